@@ -80,13 +80,13 @@ KILLS = (
     Kill("no_spool", "mixed", 19, "logs do not drain", WHOLE),
     Kill("save:open", "mixed", 19, "state lost", WHOLE),
     Kill("prev_ignored", "mixed", 21, "order", WHOLE),
-    Kill("delivered_forgotten", "mixed", 3, "twice", WHOLE),
+    Kill("delivered_forgotten", "mixed", 16, "twice", WHOLE),
     Kill("late_ack_lost", "mixed", 3, "twice", WHOLE),
     Kill("base_newest", "mixed", 19, "rows differ", WHOLE),
-    Kill("number_late", "mixed", 8, "state lost", HOST_CRASHES),
+    Kill("number_late", "mixed", 1, "state lost", HOST_CRASHES),
     Kill("c_late", "mixed", 1, "twice", HOST_CRASHES),
     Kill("hand_kept", "mixed", 3, "twice", {**HANDOFFS, "lazy": 1.0}),
-    Kill("claim_c_old", "mixed", 3, "state lost", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
+    Kill("claim_c_old", "mixed", 1, "state lost", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
     Kill("hole", "mixed", 3, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
@@ -99,7 +99,7 @@ KILLS = (
     Kill("disk:SpoolAdd", "failover", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 44, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
     Kill("late:PlaceRow", "mixed", 1, "quiescence lost", {**WHOLE, "crashes_count": 10}),
-    Kill("split:PutRecord", "mixed", 5, "no quiescence", {**WHOLE, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("split:PutRecord", "mixed", 3, "no quiescence", {**WHOLE, "crash_per_effect": 0.05, "wipes_count": 4}),
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
     Kill("agent-disk:Queued", "mixed", 19, "order", WHOLE),
     Kill("agent-late:Queued", "mixed", 19, "order", WHOLE),
@@ -116,7 +116,7 @@ KILLS = (
     Kill("sub_local", "topics", 6, "not subscribed", WHOLE),
     Kill("ckpt_no_subs", "topics", 3, "no quiescence", WHOLE),
     Kill("ret_always", "topics", 9, "order", WHOLE),
-    Kill("ret_last", "topics", 9, "no quiescence", WHOLE),
+    Kill("ret_last", "topics", 28, "no quiescence", WHOLE),
     Kill("no_notice", "topics", 81, "no quiescence", WHOLE),
     Kill("p_sum", "topics", 8, "logs do not drain", WHOLE),
     # Retained messages are durable.
@@ -128,18 +128,18 @@ KILLS = (
     # Stations that join, are drained or are lost.
     Kill("late_member", "group", 4, "logs do not drain", WHOLE),
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),
-    Kill("no_taken", "group", 8, "no quiescence", {**LOSSES, "wired_loss": 0.0}),
+    Kill("no_taken", "group", 137, "no quiescence", {**LOSSES, "wired_loss": 0.0}),
     Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
     Kill("no_shift", "group", 16, "order", DRAINS),
     # Views, snapshots and records in handover are durable.
     Kill("disk:PutView", "group", 2, "not quiet", WHOLE),
-    Kill("disk:PutStreams", "group", 5, "logs do not drain", WHOLE),
+    Kill("disk:PutStreams", "group", 29, "logs do not drain", WHOLE),
     Kill("disk:DropHeld", "group", 3, "no quiescence", {**DRAINS, "crash_per_effect": 0.02}),
     # Stations in clusters.
     Kill("own_for_all", "composite", 1, "not stable"),
     Kill("stable_for_all", "composite", 1, "not known stable"),
     Kill("views_near", "composite", 2, "logs do not drain"),
-    Kill("any_mark", "composite", 3, "not stable"),
+    Kill("any_mark", "composite", 35, "not stable"),
     # Live messages among durable ones.
     Kill("live_floor", "mixed-live", 6, "live order"),
     Kill("live_front", "mixed-live", 6, "live order"),
