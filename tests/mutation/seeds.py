@@ -271,7 +271,7 @@ KILLS = (
     Kill("single_item_raw_clock", SINGLE_ITEM, 1, "store regressed", {"skew": 1_000_000}),
     Kill("stamp_alone", SINGLE_ITEM, 4, "late", {"kind": "chain", "updates": 12, "skew": 1_000_000_000}),
     # Seeds that once revealed a bug, each with the mutant that undoes the fix.
-    Kill("live_unheld", "mixed-live", 9108103, "live order"),
+    Kill("live_unheld", "mixed-live", 9108103, "live order", {"claims_ticks_max": 1}),
 )
 
 DRIFTED_SEEDS = {

@@ -88,6 +88,7 @@ class Options(RunOptions):
     out_of_order_max: int
     nack_rows_max: int
     claims_tick: int
+    claims_ticks_max: int
     spool_grace: int
     spool_behind_rows: int
     collect_interval: int
@@ -182,6 +183,7 @@ class Options(RunOptions):
             window_bytes=self.window_bytes,
             frame_bytes=self.frame_bytes,
             claims_tick=self.claims_tick,
+            claims_ticks_max=self.claims_ticks_max,
             nack_timeout=3 * self.claims_tick + 2 * self.wired_delay,
             poll_timeout=6 * self.claims_tick + 2 * self.wired_delay,
             poll_timeout_max=SECOND,
@@ -334,6 +336,7 @@ def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:
         "out_of_order_max": pick("out_of_order_max", 1, 3, 8, 1_024),
         "nack_rows_max": pick("nack_rows_max", 1, 3, 256),
         "claims_tick": pick("claims_tick", MS, 5 * MS, 20 * MS),
+        "claims_ticks_max": pick("claims_ticks_max", 50),
         "spool_grace": pick("spool_grace", 10 * MS, 60 * MS, 400 * MS),
         "spool_behind_rows": pick("spool_behind_rows", 2, 10, 100),
         "collect_interval": pick("collect_interval", 10 * MS, 80 * MS, 400 * MS),
