@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import struct
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 from typing import Any, Final, Protocol, cast
 
@@ -66,7 +66,7 @@ class StateLog:
         store: None keeps the state in memory only.
         encode: converts plain lists to bytes.
         decode: reverses `encode`, and may raise anything for other bytes.
-        checksum: returns a 32-bit checksum.
+        checksum: returns a 32-bit checksum, and continues one that is passed as second argument, like `zlib.crc32`.
         name: the state's name in error messages.
 
     Raises:
@@ -78,7 +78,7 @@ class StateLog:
         store: StateStore | None,
         encode: Callable[[Any], bytes],
         decode: Callable[[bytes], Any],
-        checksum: Callable[[bytes], int],
+        checksum: Callable[..., int],
         name: str = "the agent's state",
     ) -> None:
         self._name = name
@@ -249,14 +249,27 @@ class StateLog:
         length, checksum = _HEAD.unpack_from(tail)
         if self._checksum(tail[_HEAD.size :]) == checksum:  # complete, with a damaged length
             return False
-        incomplete = len(tail) - _HEAD.size < length & ~_IS_ACKED <= _TORN_BYTES_MAX
-        for offset in range(1, len(tail)):
-            if payload := self._intact_payload(tail, offset):
-                # A message body may contain bytes that look like a record, so an incomplete one needs more evidence.
-                ends_log = offset + _HEAD.size + len(payload) == len(tail)
-                if not incomplete or ends_log or self._checksum(tail[_HEAD.size : offset]) == checksum:
-                    return False
-        return True
+        offsets: Iterable[int] = range(1, len(tail))
+        if len(tail) - _HEAD.size <= length & ~_IS_ACKED <= _TORN_BYTES_MAX:
+            offsets = self._possible_successors(tail, checksum)
+        return not any(self._intact_payload(tail, offset) for offset in offsets)
+
+    def _possible_successors(self, tail: bytes, checksum: int) -> Iterator[int]:
+        """Yield the offsets at which an intact record would prove that the first record's length is damaged.
+
+        A message body may contain bytes that look like a record. A successor therefore counts only if it ends the log,
+        or if the bytes before it have the first record's `checksum`. Each byte is summed once, since batches are large.
+        """
+        summed, running = _HEAD.size, self._checksum(b"")
+        top_byte_max = len(tail) >> 24
+        for offset in range(_HEAD.size, len(tail) - _HEAD.size):
+            if tail[offset] & 0x7F > top_byte_max:  # a quick test of the length
+                continue
+            end = offset + _HEAD.size + (_HEAD.unpack_from(tail, offset)[0] & ~_IS_ACKED)
+            if offset + _HEAD.size < end <= len(tail):
+                summed, running = offset, self._checksum(tail[summed:offset], running)
+                if end == len(tail) or running == checksum:
+                    yield offset
 
     def _open(self, data: bytes) -> AgentImage:
         image, intact_bytes = self._read(data)

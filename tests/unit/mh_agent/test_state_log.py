@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import zlib
 
+import cbor2
 import pytest
 
 from roamcast.mh_agent.state_log import COMPACT_BYTES, StateLog
@@ -149,6 +150,19 @@ def test_damage_at_the_end_is_cut_where_it_can_be():
     assert log.truncated_bytes > 0
     with pytest.raises(StateError, match="damaged"):
         open_log(Appended(damaged))
+
+
+def test_the_work_on_a_torn_batch_is_linear_in_its_size():
+    def checksum(data, *running):
+        summed.append(len(data))
+        return zlib.crc32(data, *running)
+
+    summed = []
+    log = StateLog(store := Replaced(), cbor2.dumps, cbor2.loads, zlib.crc32)
+    log.save(tuple(Queued(number, None, b"\0\0\x10\1\1" * 1_000) for number in range(1, 9)))  # full of likely lengths
+    log = StateLog(Replaced(store.content[:-1]), cbor2.dumps, cbor2.loads, checksum)
+    assert not log.initial_image.outbox
+    assert sum(summed) < 3 * log.truncated_bytes
 
 
 def test_zeros_after_the_end_are_cut():
