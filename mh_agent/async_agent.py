@@ -313,10 +313,13 @@ class AsyncAgent:
     async def _send_many(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
         """Join the sends that start in this turn of the loop, or while the worker commits earlier ones."""
         self.agent._require_own_process()
+        submission = Submission(bodies, to, kind)
         loop = asyncio.get_running_loop()
+        if loop is not self._loop:  # it may run in another thread, or end before the commit
+            await self._call(self.agent._commit, [submission])
+            return submission.result()
         if not self._sends and not self._commits:
             loop.call_soon(self._commit_sends)
-        submission = Submission(bodies, to, kind)
         committed = self._sends[submission] = loop.create_future()
         await committed
         return submission.result()
@@ -422,7 +425,8 @@ class AsyncAgent:
 
     def _submit(self, function: Callable[..., T], *arguments: object) -> Future[T]:
         lock = self.agent._lock
-        self._commit_sends()  # they started earlier
+        if self._sends and asyncio.get_running_loop() is self._loop:
+            self._commit_sends()  # they started earlier
 
         def job() -> T:
             with lock:

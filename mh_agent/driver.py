@@ -162,6 +162,7 @@ class Driver:
         """
         with self._lock:
             self._require_open()
+            is_nested = self._ticking  # a signal handler has interrupted a call, which may be using the link
             try:
                 self._ticking = True
                 self._core.begin(now := clock.now())
@@ -174,13 +175,15 @@ class Driver:
                     waiting = len(self._todo)
                     self._perform(effects, submits)
                     may_leave = len(self._todo) > waiting and not (self._todo.needs_thread or self._todo.syncing)
-                    if may_leave and not (submits and self._todo.hold(now, has_unconfirmed)):
+                    if is_nested:
+                        self._wake()
+                    elif may_leave and not (submits and self._todo.hold(now, has_unconfirmed)):
                         self._send_for_caller()
             except (KeyboardInterrupt, SystemExit):  # the core may now be ahead of the saved state
                 self._fail(AgentClosed("a call was interrupted"))
                 raise
             finally:
-                self._ticking = False
+                self._ticking = is_nested
             if not self._woken and (self._todo.needs_thread or self._next_wakeup() < self._sleep_until):
                 self._wake()
             return result

@@ -97,29 +97,47 @@ class UplinkQueue:
             self.drop(self._pop_live(), "not-attached")
 
     def push(self, dealer: zmq.Socket[bytes]) -> None:
-        """Send as much as the socket takes. Then drop the live messages that have waited too long."""
+        """Send as much as the socket takes. Then drop the live messages that have waited too long.
+
+        A frame is out of the queue while it is sent. A signal handler that interrupts the send and waits for the agent
+        lets the network thread push, which must not find the frame again.
+        """
         try:
             while self.frames or self._live:
                 if self._live and self._live[0].after_frames <= self._frames_sent:
-                    self._send_live(dealer, self._live[0].effect)
-                    self._pop_live()
+                    self._send_live(dealer)
                 else:
-                    dealer.send(self.frames[0], zmq.NOBLOCK)
-                    self.frames.popleft()
-                    self._frames_sent += 1
+                    self._send_frame(dealer)
         except zmq.Again:
             now = clock.now()
             while self._live and self._live[0].give_up_at <= now:
                 self.drop(self._pop_live(), "congested")
 
-    def _send_live(self, dealer: zmq.Socket[bytes], effect: SendLive) -> None:
-        """Send a live message with its deadline less the time that it has spent in the agent."""
+    def _send_frame(self, dealer: zmq.Socket[bytes]) -> None:
+        data = self.frames.popleft()
+        self._frames_sent += 1
+        try:
+            dealer.send(data, zmq.NOBLOCK)
+        except zmq.Again:
+            self._frames_sent -= 1
+            self.frames.appendleft(data)
+            raise
+
+    def _send_live(self, dealer: zmq.Socket[bytes]) -> None:
+        """Send the oldest live message with its deadline less the time that it has spent in the agent."""
+        waiting = self._live[0]
+        effect = self._pop_live()
         frame = effect.frame
         waited = (clock.now() - effect.since) // WAIT_UNIT * WAIT_UNIT
         if waited >= frame.deadline:
             self.drop(effect, "expired")
-        else:
+            return
+        try:
             dealer.send(encode_up(replace(frame, deadline=frame.deadline - waited) if waited else frame), zmq.NOBLOCK)
+        except zmq.Again:
+            self._load.add(frame.body)
+            self._live.appendleft(waiting)
+            raise
 
     def _pop_live(self) -> SendLive:
         effect = self._live.popleft().effect

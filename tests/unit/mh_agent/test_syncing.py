@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 import errno
 import os
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import zmq
 
 from roamcast.mh_agent import Agent, AgentClosed, AgentSettings, AsyncAgent, OutboxFull, StateWriteError, pending
 from roamcast.middleware.model.host_frames import Data, Hello, LiveData, Uack
@@ -138,6 +140,52 @@ def test_a_broken_socket_stops_the_agent_but_not_the_call_that_saved_its_message
     assert agent.send("bob", b"saved").number == 1 and store.bodies() == [b"saved"]
     with pytest.raises(AgentClosed, match="broken"):
         agent.send("bob", b"next")
+
+
+@pytest.mark.parametrize("waits", [False, True])
+@pytest.mark.parametrize(("deadline", "kind"), [(None, Data), (60, LiveData)])
+def test_a_signal_handler_may_send_while_the_caller_uses_the_socket(
+    attach, station, monkeypatch, deadline, kind, waits
+):
+    def send_and_signal(socket, *arguments):
+        monkeypatch.setattr(zmq.Socket, "send", send)
+        send(socket, *arguments)
+        signal.raise_signal(signal.SIGUSR1)
+
+    def handler(*_):
+        agent.send("bob", b"second", deadline)
+        assert not waits or agent.wait_for(lambda: not agent._todo, 10)
+
+    agent = attach()
+    send = zmq.Socket.send
+    monkeypatch.setattr(zmq.Socket, "send", send_and_signal)
+    previous = signal.signal(signal.SIGUSR1, handler)
+    try:
+        agent.send("bob", b"first", deadline)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    agent.send("bob", b"third", deadline)
+    assert [station.expect(kind).body for _ in range(3)] == [b"first", b"second", b"third"]
+
+
+def test_sends_go_on_after_another_event_loop_has_ended_during_a_commit(credential, store):
+    async def abandon(agent):
+        sending = asyncio.create_task(agent.send("bob", b"abandoned"))
+        await asyncio.to_thread(store.gate.await_caller)
+        assert sending.cancel()
+
+    async def main():
+        async with AsyncAgent(credential, state=store) as agent:
+            store.gate.shut()
+            try:
+                await asyncio.to_thread(asyncio.run, abandon(agent))
+            finally:
+                store.gate.open()
+            await asyncio.wait_for(agent.send("bob", b"next"), 10)
+            await agent.close(0)
+
+    asyncio.run(main())
+    assert store.bodies() == [b"abandoned", b"next"]
 
 
 def test_tasks_share_a_sync_and_keep_their_order_with_other_calls(credential, store):
