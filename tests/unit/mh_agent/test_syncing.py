@@ -96,8 +96,10 @@ def test_a_failed_shared_sync_fails_every_call_and_sends_none(attach, store, sta
     errors = [call.exception() for call in calls]
     assert all(isinstance(error, StateWriteError) and isinstance(error.__cause__, OSError) for error in errors)
     assert agent.send("bob", b"after").number == 2 and store.bodies() == [b"first", b"after"]
-    station.welcome(last_number=1)
-    assert station.expect(Data).body == b"after"
+    epoch = station.welcome(last_number=1).epoch
+    while (frame := station.expect(Data)).epoch != epoch:
+        pass  # the station may read the old connection after the new one
+    assert frame.body == b"after"
     assert {frame.body for frame in station.received if isinstance(frame, Data)} <= {b"first", b"after"}
 
 
