@@ -298,10 +298,7 @@ class HostPort:
     def _feed_earlier_live(self, channel: bytes, number: int, now: int, feed: Feed) -> None:
         """Feed a host's live messages as the budget allows, and drop the rest. None may follow its durable frame."""
         queued = self.live_input.count_of(number)
-        is_burst = self._budget.grant_reserve(now, queued)
-        if is_burst or queued <= LIVE_BEFORE_DURABLE_MAX:
-            if not is_burst:
-                self._budget.grant_slice_once(now)
+        if self._budget.grant_before_durable(now, queued) or queued <= LIVE_BEFORE_DURABLE_MAX:
             while self._budget.left > 0 and (waiting := self.live_input.pop_of(number)):
                 self._feed_waiting(waiting, now, feed)
         if dropped := self.live_input.drop(number):

@@ -56,20 +56,20 @@ class LiveBudget:
         self._credit = 0
         self.left = SLICE
 
-    def grant_slice_once(self, now: int) -> None:
-        """Begin a step of one slice, which all the frames read at the time `now` share."""
-        if self._shared_at != now:
+    def grant_before_durable(self, now: int, messages: int) -> bool:
+        """Begin a step for the queued `messages` that a durable frame would overtake.
+
+        The step gets the whole reserve if that is enough for so many small messages, and the result is True. Otherwise
+        it gets one slice, which all the frames read at the time `now` share.
+        """
+        self._refill_reserve(now)
+        is_covered = self._reserve >= max(SLICE, messages * (MESSAGE_COST + FRAME_COST))
+        if is_covered or self._shared_at != now:
             self._shared_at = now
             self.grant_slice(now)
-
-    def grant_reserve(self, now: int, messages: int) -> bool:
-        """Begin a step with the whole reserve if that is enough for so many small `messages`. Return whether it is."""
-        self._refill_reserve(now)
-        if self._reserve < max(SLICE, messages * (MESSAGE_COST + FRAME_COST)):
-            return False
-        self.grant_slice(now)
-        self.left = self._reserve
-        return True
+        if is_covered:
+            self.left = self._reserve
+        return is_covered
 
     def _refill_reserve(self, now: int) -> None:
         earned = (now - self._reserved_at) // RESERVE_DIVISOR

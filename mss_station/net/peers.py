@@ -269,8 +269,9 @@ class PeerPort:
         live.budget.charge_message(len(data))
 
     def _feed_earlier_live(self, now: int, feed: Feed) -> None:
-        """Feed a slice of the peers' live messages before log entries, which would overtake them."""
-        self.live.budget.grant_slice_once(now)
+        """Feed the peers' live messages, as far as the budget allows, before log entries that would overtake them."""
+        queued = sum(map(self.live.input.count_of, self.live.input.senders))
+        self.live.budget.grant_before_durable(now, queued)
         while self.live.budget.left > 0 and self.live.input.size:
             self.feed_live(feed)
 

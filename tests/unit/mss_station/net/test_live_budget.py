@@ -80,10 +80,10 @@ def test_saved_credit_is_bounded() -> None:
     assert station.flood() == CREDIT_MAX // MESSAGE_COST
 
 
-def test_the_frames_of_one_poll_share_a_slice() -> None:
+def test_the_frames_of_one_poll_share_a_slice_if_the_reserve_is_too_small() -> None:
     station = Station()
     counts = []
     for now in (7, 7, 8):
-        station.budget.grant_slice_once(now)
+        assert not station.budget.grant_before_durable(now, messages=2_000)
         counts.append(station.flood())
     assert counts == [SLICE // MESSAGE_COST, 0, SLICE // MESSAGE_COST]

@@ -30,7 +30,7 @@ from roamcast.middleware.peer_link.core import RETRY_MIN, UNSENT_RETRY, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, Seen
 from roamcast.mss_station.net.join import BAD_FRAMES_MAX, JOINS_BURST
 from roamcast.mss_station.net.live import CastAfterGap
-from roamcast.mss_station.net.live_budget import MESSAGE_COST, SLICE
+from roamcast.mss_station.net.live_budget import BYTES_PER_COST, MESSAGE_COST, RESERVE_MAX, SLICE
 from roamcast.mss_station.net.live_queues import FRAMES_MAX
 from roamcast.mss_station.net.peer_sender import QUEUE_FRAMES_MAX
 from roamcast.mss_station.system.metrics import Metrics
@@ -371,7 +371,17 @@ def test_a_full_live_queue_is_dropped_undecoded_and_the_gap_is_reported_once(por
     assert not any(name.startswith("reject.peer") for name in port.metrics.counters)
 
 
-def test_log_entries_wait_for_one_slice_of_live_messages_and_other_frames_for_none(port: Port) -> None:
+def test_log_entries_wait_for_a_burst_that_the_reserve_covers(port: Port) -> None:
+    port.link()
+    port.arrive(their_link())
+    for _ in range(60):
+        port.arrive(CAST, channel=LIVE_CHANNEL)
+    port.arrive(batch := DataBatch(2, ()))
+    assert [frame for _, frame in port.drain()] == [*[CAST] * 60, batch]
+
+
+def test_in_a_flood_log_entries_wait_for_one_slice_and_other_frames_for_none(port: Port) -> None:
+    port.port.live.budget.charge_message(RESERVE_MAX * BYTES_PER_COST)
     port.link()
     port.arrive(their_link())
     per_slice, batch = SLICE // MESSAGE_COST, DataBatch(2, ())
