@@ -33,10 +33,9 @@ class Setup:
     """The directory of the credentials or certificates."""
     server: str
     """A station's id, or a broker's port."""
-    names: list[str]
-    """One connection is opened for each name. The first one sends."""
+    name: str
     subscribes: bool
-    """Whether the connections receive `TOPIC` instead of the messages to their names."""
+    """Whether the client receives `TOPIC` instead of the messages to its name."""
     live: bool
 
     @property
@@ -46,7 +45,7 @@ class Setup:
 
 
 class Client(ABC):
-    """The connections of one process. They are ready to send and receive when the constructor returns."""
+    """The connection of one process. It is ready to send and receive when the constructor returns."""
 
     @abstractmethod
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
@@ -57,8 +56,8 @@ class Client(ABC):
         """Send single messages at `rate` per second, or back to back if that is 0."""
 
     @abstractmethod
-    def receive(self, last: bytes, reply_to: str | None) -> list[list[bytes]]:
-        """Return the bodies that each connection receives up to `last` or a long silence, and echo to `reply_to`."""
+    def receive(self, last: bytes, reply_to: str | None) -> list[bytes]:
+        """Return the bodies that arrive up to `last` or a long silence, and echo to `reply_to`."""
 
     @abstractmethod
     def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
@@ -106,12 +105,12 @@ class Commands:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._bodies: list[bytes] = []
-        self._received: list[list[bytes]] = []
+        self._received: list[bytes] | None = None
 
     def prepare(self, first: int, count: int) -> Json:
         """Build the bodies of the next round."""
         self._bodies = numbered(first, count)
-        self._received = []
+        self._received = None
         return {}
 
     def send(self, to: str) -> Json:
@@ -138,7 +137,7 @@ class Commands:
         """See `Client.ping`."""
         with _timed() as result:
             replies = self._client.ping(to, self._bodies)
-        self._received = [[body for body, _ in replies]]
+        self._received = [body for body, _ in replies]
         trips_ms = [1_000 * seconds for _, seconds in replies]
         shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0}
         return {**result, "trips": {name: percentile(trips_ms, share) for name, share in shares.items()}}
@@ -150,7 +149,7 @@ class Commands:
 
     def check(self) -> Json:
         """Return the faults in what this process received in the round."""
-        return total([faults(self._bodies, received) for received in self._received])
+        return total([] if self._received is None else [faults(self._bodies, self._received)])
 
 
 def main(connect: Callable[[Setup], Client]) -> None:

@@ -16,10 +16,11 @@ from benchmarks.loopback import HOST, tls_context
 from benchmarks.peers.client import PATIENCE_S, TOPIC, WINDOW, Client, Setup, main, paced
 
 
-class Connection:
+class MqttClient(Client):
     """One paho client with its network thread."""
 
-    def __init__(self, setup: Setup, name: str) -> None:
+    def __init__(self, setup: Setup) -> None:
+        name = setup.name
         self._setup = setup
         self._qos = 0 if setup.live else 1
         self._window = threading.Semaphore(WINDOW)
@@ -32,7 +33,7 @@ class Connection:
         self._client.on_subscribe = lambda *_: subscribed.set()
         self._client.on_publish = lambda *_: self._window.release()
         self._client.on_message = lambda _client, _data, message: self._inbox.put(bytes(message.payload))
-        self.connect()
+        self.resume()
         self._client.subscribe(TOPIC if setup.subscribes else name, self._qos)
         if not subscribed.wait(PATIENCE_S):
             raise TimeoutError(f"{name} could not subscribe")
@@ -42,72 +43,52 @@ class Connection:
         assert isinstance(connection, socket.socket)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # as libzmq and asyncio do
 
-    def connect(self) -> None:
+    def resume(self) -> None:
         self._client.connect(HOST, int(self._setup.server))
         self._client.loop_start()
 
-    def disconnect(self) -> None:
+    def suspend(self) -> None:
         self._client.disconnect()
         self._client.loop_stop()
 
-    def publish(self, to: str, body: bytes) -> paho.MQTTMessageInfo:
+    def _publish(self, to: str, body: bytes) -> paho.MQTTMessageInfo:
         if not self._window.acquire(timeout=PATIENCE_S):
             raise TimeoutError("mosquitto has stopped confirming messages")
         return self._client.publish(to, body, self._qos)
 
-    def next_body(self) -> bytes | None:
+    def _next_body(self) -> bytes | None:
         try:
             return self._inbox.get(timeout=self._setup.patience_s)
         except queue.Empty:
             return None
-
-
-class MqttClient(Client):
-    """One connection per name."""
-
-    def __init__(self, setup: Setup) -> None:
-        self._connections = [Connection(setup, name) for name in setup.names]
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
         self.offer(to, bodies, 0)
 
     def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
         for body in paced(bodies, rate):
-            sent = self._connections[0].publish(to, body)
+            sent = self._publish(to, body)
         sent.wait_for_publish(PATIENCE_S)
 
-    def receive(self, last: bytes, reply_to: str | None) -> list[list[bytes]]:
-        return [self._receive(connection, last, reply_to) for connection in self._connections]
-
-    @staticmethod
-    def _receive(connection: Connection, last: bytes, reply_to: str | None) -> list[bytes]:
+    def receive(self, last: bytes, reply_to: str | None) -> list[bytes]:
         bodies = []
-        while (body := connection.next_body()) is not None:
+        while (body := self._next_body()) is not None:
             bodies.append(body)
             if reply_to is not None:
-                connection.publish(reply_to, body)
+                self._publish(reply_to, body)
             if body == last:
                 break
         return bodies
 
     def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
-        connection = self._connections[0]
         replies = []
         for body in bodies:
             began = time.monotonic()
-            connection.publish(to, body)
-            if (reply := connection.next_body()) is None:
+            self._publish(to, body)
+            if (reply := self._next_body()) is None:
                 break
             replies.append((reply, time.monotonic() - began))
         return replies
-
-    def suspend(self) -> None:
-        for connection in self._connections:
-            connection.disconnect()
-
-    def resume(self) -> None:
-        for connection in self._connections:
-            connection.connect()
 
     def close(self) -> None:
         self.suspend()

@@ -13,7 +13,6 @@ from contextlib import suppress
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import TypeVar
 
 from nats.aio.client import Client as Nats
 from nats.aio.msg import Msg
@@ -23,15 +22,13 @@ from benchmarks.nats_api import connect
 from benchmarks.peers.client import BATCH, PATIENCE_S, TOPIC, WINDOW, Client, Setup, main, schedule
 from benchmarks.peers.streams import delivery_subject
 
-T = TypeVar("T")
-
 
 class Connection:
     """One nats-py client."""
 
-    def __init__(self, setup: Setup, name: str) -> None:
+    def __init__(self, setup: Setup) -> None:
         self._setup = setup
-        self._name = name
+        self._name = setup.name
         self._nats = Nats()
         self._last = b""
         self._complete = asyncio.Event()
@@ -95,11 +92,11 @@ class Connection:
 
 
 class NatsClient(Client):
-    """One connection per name, all in one event loop. The loop runs only during a command."""
+    """A connection with an event loop, which runs only during a command."""
 
     def __init__(self, setup: Setup) -> None:
         self._runner = asyncio.Runner()
-        self._connections = [Connection(setup, name) for name in setup.names]
+        self._connection = Connection(setup)
         self.resume()
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
@@ -108,7 +105,7 @@ class NatsClient(Client):
                 await connection.publish(to, body)
             await connection.settle()
 
-        self._runner.run(run(self._connections[0]))
+        self._runner.run(run(self._connection))
 
     def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
         async def run(connection: Connection) -> None:
@@ -118,13 +115,14 @@ class NatsClient(Client):
                 await connection.publish(to, body)
             await connection.settle()
 
-        self._runner.run(run(self._connections[0]))
+        self._runner.run(run(self._connection))
 
-    def receive(self, last: bytes, reply_to: str | None) -> list[list[bytes]]:
-        return self._each(lambda each: each.receive(last, partial(each.publish, reply_to) if reply_to else None))
+    def receive(self, last: bytes, reply_to: str | None) -> list[bytes]:
+        react = partial(self._connection.publish, reply_to) if reply_to else None
+        return self._runner.run(self._connection.receive(last, react))
 
     def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
-        connection = self._connections[0]
+        connection = self._connection
         waiting = iter(bodies)
         times = []
 
@@ -141,20 +139,14 @@ class NatsClient(Client):
         return [(reply, end - start) for reply, (start, end) in zip(replies, pairwise(times), strict=False)]
 
     def suspend(self) -> None:
-        self._each(Connection.disconnect)
+        self._runner.run(self._connection.disconnect())
 
     def resume(self) -> None:
-        self._each(Connection.connect)
+        self._runner.run(self._connection.connect())
 
     def close(self) -> None:
         self.suspend()
         self._runner.close()
-
-    def _each(self, work: Callable[[Connection], Awaitable[T]]) -> list[T]:
-        async def run() -> list[T]:
-            return await asyncio.gather(*map(work, self._connections))
-
-        return self._runner.run(run())
 
 
 if __name__ == "__main__":

@@ -1,11 +1,10 @@
-"""A client process with Roamcast agents. It uses the public API and default settings, with state files on disk."""
+"""A client process with a Roamcast agent. It uses the public API and default settings, with a state file on disk."""
 
 from __future__ import annotations
 
 import time
 from collections import deque
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from benchmarks.peers.client import BATCH, LIVE_DEADLINE_S, PATIENCE_S, TOPIC, WINDOW, Client, Setup, main, paced
@@ -13,12 +12,12 @@ from roamcast.mh_agent import Agent, Event, Live, Message, Receipt, Subscription
 
 
 class RoamcastClient(Client):
-    """One `Agent` per name. The system `batched` uses the batch calls, and `deferred` uses deferred syncing."""
+    """An `Agent`. The system `batched` uses the batch calls, and `deferred` uses deferred syncing."""
 
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
         self._batched = setup.system == "batched"
-        self._agents = [self._attach(name) for name in setup.names]
+        self._agent = self._attach(setup.name)
 
     def _attach(self, name: str) -> Agent:
         file = Path(self._setup.workdir, f"{name}.toml")
@@ -45,7 +44,7 @@ class RoamcastClient(Client):
             raise TimeoutError(f"{agent.name} did not attach: {agent.status}")
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
-        agent = self._agents[0]
+        agent = self._agent
         size = BATCH if self._batched else 1
         window: deque[Receipt] = deque(maxlen=WINDOW // size)
         for start in range(0, len(bodies), size):
@@ -61,13 +60,10 @@ class RoamcastClient(Client):
     def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
         deadline = LIVE_DEADLINE_S if self._setup.live else None
         for body in paced(bodies, rate):
-            self._agents[0].send(to, body, deadline)
+            self._agent.send(to, body, deadline)
 
-    def receive(self, last: bytes, reply_to: str | None) -> list[list[bytes]]:
-        with ThreadPoolExecutor(len(self._agents)) as pool:
-            return list(pool.map(lambda agent: self._receive(agent, last, reply_to), self._agents))
-
-    def _receive(self, agent: Agent, last: bytes, reply_to: str | None) -> list[bytes]:
+    def receive(self, last: bytes, reply_to: str | None) -> list[bytes]:
+        agent = self._agent
         bodies: list[bytes] = []
         while events := self._next_events(agent):
             bodies += map(_body, events)
@@ -86,7 +82,7 @@ class RoamcastClient(Client):
         return () if event is None else (event,)
 
     def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
-        agent = self._agents[0]
+        agent = self._agent
         replies = []
         for body in bodies:
             began = time.monotonic()
@@ -97,16 +93,13 @@ class RoamcastClient(Client):
         return replies
 
     def suspend(self) -> None:
-        for agent in self._agents:
-            agent.suspend()
+        self._agent.suspend()
 
     def resume(self) -> None:
-        for agent in self._agents:
-            agent.resume()
+        self._agent.resume()
 
     def close(self) -> None:
-        for agent in self._agents:
-            agent.close()
+        self._agent.close()
 
 
 def _wait_answered(receipt: Receipt) -> None:

@@ -20,7 +20,6 @@ from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
 from benchmarks.peers.client import TOPIC, Setup
 from examples.support.cluster import CommandFailed
 
-SUBSCRIBERS_PER_PROCESS = 10
 STARTING_MAX = 4
 """Client processes that start at the same time."""
 
@@ -29,7 +28,7 @@ STARTING_MAX = 4
 class Role:
     """A client process before its start."""
 
-    names: list[str]
+    name: str
     server: int = 0
     subscribes: bool = False
 
@@ -46,7 +45,7 @@ class Servers:
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """Running servers with their connected clients. A client process is named after its first connection."""
+    """Running servers with their connected clients."""
 
     pids: list[int]
     senders: list[Child]
@@ -80,8 +79,8 @@ def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_p
 
     def start(role: Role) -> Child:
         address = servers.addresses[role.server]
-        setup = Setup(entrant.system, str(workdir), address, role.names, role.subscribes, case.kind == "live")
-        child = Child(role.names[0], workdir, f"peers.{servers.client_module}", json.dumps(asdict(setup)))
+        setup = Setup(entrant.system, str(workdir), address, role.name, role.subscribes, case.kind == "live")
+        child = Child(role.name, workdir, f"peers.{servers.client_module}", json.dumps(asdict(setup)))
         return stack.enter_context(closing(child))
 
     with ThreadPoolExecutor(STARTING_MAX) as pool:
@@ -91,15 +90,13 @@ def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_p
 
 def _roles(case: Case) -> tuple[list[Role], list[Role]]:
     """Return the senders and the receivers."""
-    senders = [Role([f"sender{pair}"]) for pair in range(case.pairs)]
+    senders = [Role(f"sender{pair}") for pair in range(case.pairs)]
     names = [f"receiver{index}" for index in range(case.subscribers or case.pairs)]
-    size = SUBSCRIBERS_PER_PROCESS if case.subscribers else 1
-    shares = [names[start : start + size] for start in range(0, len(names), size)]
-    return senders, [Role(share, 1 if case.replicated else 0, case.subscribers > 0) for share in shares]
+    return senders, [Role(name, 1 if case.replicated else 0, case.subscribers > 0) for name in names]
 
 
 def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role]) -> Servers:
-    names = [name for role in roles for name in role.names]
+    names = [role.name for role in roles]
     idle = place_hosts(entrant.idle_hosts, entrant.servers, "idle")
     group = stack.enter_context(closing(StationGroup(workdir, entrant.servers, idle, names, subscribed={TOPIC: []})))
     group.wait_linked()
@@ -123,8 +120,8 @@ def _start_nats(
         node.start(nodes)
     pids = [node.wait_ready() for node in nodes]
     if entrant.system != "nats":
-        subjects = {name: TOPIC if role.subscribes else name for role in roles for name in role.names}
-        homes = {name: nodes[role.server].name for role in roles for name in role.names}
+        subjects = {role.name: TOPIC if role.subscribes else role.name for role in roles}
+        homes = {role.name: nodes[role.server].name for role in roles}
         if case.kind != "round trip":  # a consumer without messages would still cost the server time
             subjects = {name: subject for name, subject in subjects.items() if not name.startswith("sender")}
         layout = {name: {name: name} for name in subjects} if entrant.stream_per_pair else {"bench": subjects}
