@@ -43,6 +43,7 @@ from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Queued
+from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import DownFrame, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
@@ -54,6 +55,8 @@ T = TypeVar("T")
 SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so the clock is read at least this often
 NEVER: Final = 1 << 62
 REPAIR_INTERVAL: Final = SECOND
+_QUIET: Final = frozenset({Uack, Fragment})
+"""The frames that give readers nothing new."""
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
@@ -373,7 +376,7 @@ class Driver:
             self._plan_sleep(now)
             self._observe(now)
             is_offline = self._core.phase in (Phase.OFF, Phase.ENDED)
-            self._notify(stream=not frames or lost is not None or any(type(frame) is not Uack for frame in frames))
+            self._notify(stream=not frames or lost is not None or not _QUIET.issuperset(map(type, frames)))
         if todo.syncing:
             self._sync_and_send(ready)
         if is_offline:

@@ -50,12 +50,15 @@ from roamcast.middleware.model.host_frames import (
     Welcome,
 )
 from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, Item, Kind
+from roamcast.middleware.model.settings import MS
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 _SUB = Kind.SUB  # reading a member of an enum is slow
 FRAME_OVERHEAD = 48
 ITEM_OVERHEAD = 16
 """Approximate wire bytes of a frame and of a message in it, without names and body."""
+ACK_WITH_DATA_INTERVAL = 100 * MS
+"""An ACK follows a message while the radio is awake anyway, but not every message of a rapid exchange."""
 
 SessionFrame = Msg | Uack | Pong | Wait | Fates | Unsubscribed | LiveMsg | LiveRefused | Fragment | Progress | Rejected
 
@@ -91,6 +94,8 @@ class Session:
         self._saved_cursor = image.cursor
         self._cursor_dirty = False
         self._sent_data = False
+        self._ack_with_data_at = 0
+        """The time from which an ACK accompanies a message again."""
         self._timestamps: Timestamps | None = None
         """The clock of the current session; None if its station sets the timestamps."""
 
@@ -473,10 +478,12 @@ class Session:
             if (
                 inbox.unreported >= enough
                 or inbox.unreported_bytes >= enough_bytes
-                or self._sent_data
+                or (self._sent_data and self.now >= self._ack_with_data_at)
                 or self.now >= self.liveness.ack_at
             ):
                 self.send_ack()
+                if self._sent_data:
+                    self._ack_with_data_at = self.now + ACK_WITH_DATA_INTERVAL
             elif self.liveness.ack_at == NEVER:
                 self.liveness.ack_at = self.now + self._settings.ack_delay
         self._sent_data = False

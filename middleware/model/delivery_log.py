@@ -190,7 +190,7 @@ def place(epoch: int, position: int) -> int:
     return (epoch << PLACE_SHIFT) | (position + PLACE_ZERO)
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class Logged:
     """Append an event to the delivery log, and make it durable together with the next `Persist`."""
 

@@ -209,7 +209,7 @@ class LastValue:
     """True if the retained message was cleared. The record stays, so that an older message cannot replace it."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class PutRow:
     """Insert a log entry, and advance its stream's counters and the hybrid clock."""
 
@@ -218,7 +218,7 @@ class PutRow:
     """The entry's position if it is already delivered. `row.position` may change before the commit."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class PlaceRow:
     """Record that the stored entry (slot, n) is delivered at `position`.
 

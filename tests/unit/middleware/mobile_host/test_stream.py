@@ -7,6 +7,7 @@ import pytest
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Delivered, Discontinuity, Save, SendUp
+from roamcast.middleware.mobile_host.session import ACK_WITH_DATA_INTERVAL
 from roamcast.middleware.mobile_host.state import Acked, LateAck
 from roamcast.middleware.model.host_frames import Ack, Data, Msg, Pong
 from roamcast.middleware.model.rows import Kind
@@ -150,6 +151,18 @@ def test_ack_goes_with_own_data(rig, make_item):
     rig.ack(rig.take())
     rig.submit()
     assert rig.sent() == [Data(1, 1, 1, None, b"x"), Ack(1, 1)]
+
+
+def test_a_rapid_exchange_does_not_acknowledge_with_every_message(rig, make_item):
+    rig.attach()
+    acks = []
+    for position, pause in enumerate((0, ACK_WITH_DATA_INTERVAL - 1, 1), 1):
+        rig.now += pause
+        rig.msg(position - 1, position, (position, make_item(2, position)))
+        rig.ack(rig.take())
+        rig.submit()
+        acks += rig.sent(Ack)
+    assert acks == [Ack(1, 1), Ack(1, 3)]
 
 
 def test_cursor_is_saved_before_every_frame_that_reports_it(rig, make_item):
