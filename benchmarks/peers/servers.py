@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
 from benchmarks.peers.client import TOPIC, Setup
 from examples.support.cluster import CommandFailed
 
+NATS_ATTEMPTS = 3
 STARTING_MAX = 4
 """Client processes that start at the same time."""
 
@@ -111,22 +113,33 @@ def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entran
 def _start_nats(
     stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role], program: str | None
 ) -> Servers:
+    """Start the servers. A cluster is started again if it does not form, which happens when its routes collide."""
+    for _ in range(NATS_ATTEMPTS):
+        shutil.rmtree(workdir, ignore_errors=True)
+        with suppress(TimeoutError), ExitStack() as attempt:
+            servers = _try_nats(attempt, workdir, case, entrant, roles, program)
+            stack.push(attempt.pop_all())
+            return servers
+    raise CommandFailed("JetStream did not create its streams in time; try a less busy machine")
+
+
+def _try_nats(
+    stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role], program: str | None
+) -> Servers:
     workdir.mkdir()
     write_certificates(workdir)
     synced = entrant.system == "jetstream"
     nodes = [Node(workdir, f"n{index}", program, tls=True, synced=synced) for index in range(entrant.servers)]
+    pids = []
     for node in nodes:
         stack.callback(node.kill)
         node.start(nodes)
-    pids = [node.wait_ready() for node in nodes]
+        pids.append(node.wait_ready())
     if entrant.system != "nats":
         subjects = {role.name: TOPIC if role.subscribes else role.name for role in roles}
         homes = {role.name: nodes[role.server].name for role in roles}
         if case.kind != "round trip":  # a consumer without messages would still cost the server time
             subjects = {name: subject for name, subject in subjects.items() if not name.startswith("sender")}
         layout = {name: {name: name} for name in subjects} if entrant.stream_per_pair else {"bench": subjects}
-        try:
-            asyncio.run(streams.create(workdir, nodes[0].port, layout, homes, nodes[0].name, len(nodes)))
-        except TimeoutError:
-            raise CommandFailed("JetStream did not create its streams in time; try a less busy machine") from None
+        asyncio.run(streams.create(workdir, nodes[0].port, layout, homes, nodes[0].name, len(nodes)))
     return Servers(pids, [str(node.port) for node in nodes], "nats_client")
