@@ -59,6 +59,7 @@ nav:
       - tutorial.md
       - concepts.md
       - guarantees.md
+      - performance.md
   - Applications:
       - applications/messaging.md
       - applications/topics.md
