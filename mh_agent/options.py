@@ -84,7 +84,13 @@ def batch_bytes(bodies: Iterable[Body]) -> list[bytes]:
         raise TypeError(
             f"bodies must be an iterable of message bodies, not one {type(bodies).__name__}; put it in a list"
         )
-    return list(map(body_bytes, bodies))
+    batch: list[bytes] = []
+    for body in bodies:
+        try:
+            batch.append(body_bytes(body))
+        except TypeError as error:
+            raise TypeError(f"bodies[{len(batch)}]: {error}") from None
+    return batch
 
 
 def body_bytes(body: Body) -> bytes:

@@ -68,7 +68,11 @@ class Outbox:
         Raises:
             OutboxFull, MessageTooLarge, BadAddressee, TypeError: no number was used.
         """
-        self.check(to, max(bodies, key=len, default=b""), kind, self.message_bytes_max)
+        largest = max(bodies, key=len, default=b"")
+        if len(bodies) > 1 and (size := len(largest)) > (limit := self.message_bytes_max):
+            message = f"bodies[{bodies.index(largest)}] is {size} bytes; the limit is {limit}"
+            raise MessageTooLarge(message, size=size, limit=limit)
+        self.check(to, largest, kind, self.message_bytes_max)
         size = sum(map(len, bodies))
         if bodies:
             self._require_room(len(bodies), size)

@@ -17,25 +17,13 @@ from examples.support.cluster import Cluster, Station, station_command
 from examples.support.relay import Proxy, Relay
 from roamcast.middleware.model.settings import SECOND
 from tests.support.forking import ForkedProcess
+from tests.support.waiting import STEP_S, until
 
-STEP_S = 0.02
-POLL_S_MAX = 0.2
-TIMEOUT_S = 60.0
 """The limit for a wait that normally takes a second or two. It only decides how soon a broken test fails."""
 PROMPT_S = 10.0
 """The limit for a step that takes milliseconds, and must not wait for a peer or a network timeout."""
 PATIENT = {"attach_timeout": 30 * SECOND}
 """Agent settings with which a slow answer on a busy machine does not make the agent try another station."""
-
-
-def until(condition: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S) -> Any:
-    """Poll with backoff until `condition` returns a true value, and return that. Fail with `what` otherwise."""
-    started = time.monotonic()
-    while not (value := condition()):
-        waited_s = time.monotonic() - started
-        assert waited_s < timeout_s, f"not within {timeout_s:g} s: {what}"
-        time.sleep(min(STEP_S + waited_s / 8, POLL_S_MAX))
-    return value
 
 
 class Bench:

@@ -76,8 +76,8 @@ def test_a_batch_for_everyone_and_for_a_topic(make_agent, station):
 @pytest.mark.parametrize(
     ("batch", "error", "text"),
     [
-        (lambda: [b"a", 5, b"c"], TypeError, "bytes or str, not int"),
-        (lambda: [b"a", bytes(300_000), b"c"], MessageTooLarge, "300000 bytes"),
+        (lambda: [b"a", 5, b"c"], TypeError, r"bodies\[1\]: .* bytes or str, not int"),
+        (lambda: [b"a", bytes(300_000), b"c"], MessageTooLarge, r"bodies\[1\] is 300000 bytes"),
         (raising, KeyError, "no more"),
         (lambda: [b"a"] * 4, OutboxFull, "wait with flush"),
         (lambda: [bytes(50)] * 2, OutboxFull, "wait with flush"),

@@ -16,7 +16,7 @@ import zmq
 from roamcast.mh_agent import Agent, AgentClosed, AgentSettings, AsyncAgent, OutboxFull, StateWriteError, pending
 from roamcast.middleware.model.host_frames import Data, Hello, LiveData, Uack
 from roamcast.middleware.model.settings import SECOND
-from tests.support.harness import until
+from tests.support.waiting import until
 from tests.unit.mh_agent.stores import Gate, GatedStore
 
 BODIES = [b"%d" % n for n in range(8)]
