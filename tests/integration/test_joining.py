@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from examples.support.cluster import station_command
-from tests.support.harness import TIMEOUT_S, Bench, until
+from tests.support.harness import Bench, until
 from tests.support.joining import add_station, join_group
+from tests.support.waiting import TIMEOUT_S
 
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s2"}
 RESTARTS = 8

@@ -17,7 +17,8 @@ from examples.support.cluster import program, station_command
 from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Live, Message
 from tests.support.forking import ForkedProcess, run_forked, wait_for_refusal_indefinitely
-from tests.support.harness import TIMEOUT_S, Bench, until
+from tests.support.harness import Bench, until
+from tests.support.waiting import TIMEOUT_S
 
 DEADLINE_S = 0.5
 SLACK_S = 2.0

@@ -11,7 +11,8 @@ from examples.support.routed_agent import RoutedAgent
 from roamcast.mh_agent import Agent, Presence
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import SECOND
-from tests.support.harness import TIMEOUT_S, until
+from tests.support.harness import until
+from tests.support.waiting import TIMEOUT_S
 
 
 @pytest.fixture

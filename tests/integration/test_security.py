@@ -27,7 +27,8 @@ from roamcast.transport.limits import UP_FRAME_BYTES_MAX
 from roamcast.transport.sockets.agent import connect_host
 from roamcast.transport.sockets.context import new_context, set_client
 from roamcast.transport.wire.host import decode_down, encode_up
-from tests.support.harness import TIMEOUT_S, Bench, until
+from tests.support.harness import Bench, until
+from tests.support.waiting import TIMEOUT_S
 
 HUGE = (2**31, 2**40, 2**63, 2**64 - 1)
 DEEP = 200_000

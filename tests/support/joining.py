@@ -18,7 +18,8 @@ from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import StationConfig
 from tests.support.dying import die_at
 from tests.support.forking import ForkedProcess
-from tests.support.harness import TIMEOUT_S, Bench
+from tests.support.harness import Bench
+from tests.support.waiting import TIMEOUT_S
 
 MINUTE_US = 60_000_000
 

@@ -238,8 +238,8 @@ MUTANTS = [
     ("live_settle", "live_overtaken", STILL),
     ("live_number", "live_early", STILL | {"radio_loss": 0.1}),
     ("live_front", "live_early", STILL | {"window_entries": 1, "lazy": 1.0}),
-    ("live_state", "live_twice", SMALL),
-    ("live_state", "live_overtaken", SMALL),
+    ("live_state", "live_twice", SMALL | {"claims_ticks_max": 1}),
+    ("live_state", "live_overtaken", SMALL | {"claims_ticks_max": 1}),
 ]
 """The disabled rule, the finding that it causes, and options that make it likely."""
 

@@ -336,7 +336,7 @@ def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:
         "out_of_order_max": pick("out_of_order_max", 1, 3, 8, 1_024),
         "nack_rows_max": pick("nack_rows_max", 1, 3, 256),
         "claims_tick": pick("claims_tick", MS, 5 * MS, 20 * MS),
-        "claims_ticks_max": pick("claims_ticks_max", 50),
+        "claims_ticks_max": pick("claims_ticks_max", 20, 50, 50),
         "spool_grace": pick("spool_grace", 10 * MS, 60 * MS, 400 * MS),
         "spool_behind_rows": pick("spool_behind_rows", 2, 10, 100),
         "collect_interval": pick("collect_interval", 10 * MS, 80 * MS, 400 * MS),
