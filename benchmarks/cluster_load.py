@@ -16,6 +16,7 @@ from benchmarks.group import StationGroup, place_hosts
 from benchmarks.plan import Plan
 from roamcast.middleware.fifo_broadcast.cluster_costs import pairs
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
+from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.station.core import StationCore
 
 FLAT_GROUP = "flat"
@@ -25,6 +26,8 @@ TURNS_PER_MESSAGE = 20
 """Each station sends one message per this many ticks."""
 
 WARM_UP_TURNS = 10
+QUIET_TURNS = 2
+"""The rounds of delayed CLAIMS that the last messages cause, a second apart: one for `stored` and one for `stable`."""
 SITES = "north: s1 s2 s3 s4 s12 / east: s5 s6 s7 s8 s4 / south: s9 s10 s11 s12 s8"
 """Three clusters of four stations, each extended by a gateway from another cluster."""
 
@@ -60,7 +63,7 @@ def _cores(workdir: Path, stations: int, plan: Plan) -> Json:
 
 def cores(workdir: Path, stations: int, layout: Layout, turns: int) -> Json:
     """Run one round, and return the load per message of ordinary stations, gateways and the busiest station."""
-    with CoreWorld(workdir, stations) as world:
+    with CoreWorld(workdir, stations, collect_interval=DAY) as world:  # a collection would add entries of its own
         for station in world.stations.values():
             station.tick(lambda core: StationCore.set_layout(core, layout))
         for slot in world.slots:
@@ -85,6 +88,10 @@ def _send(world: CoreWorld, first: int, turns: int) -> int:
             count += 1
         world.turn()
     world.settle(30)
+    for _ in range(QUIET_TURNS):
+        world.now += SECOND
+        world.turn()
+        world.turn()
     return count
 
 
