@@ -139,7 +139,7 @@ KILLS = (
     Kill("own_for_all", "composite", 1, "not stable"),
     Kill("stable_for_all", "composite", 1, "not known stable"),
     Kill("views_near", "composite", 2, "logs do not drain"),
-    Kill("any_mark", "composite", 35, "not stable"),
+    Kill("any_mark", "composite", 60, "not stable"),
     # Live messages among durable ones.
     Kill("live_floor", "mixed-live", 6, "live order"),
     Kill("live_front", "mixed-live", 6, "live order"),
