@@ -51,11 +51,9 @@ class CommandHandlers:
         self._sponsor = sponsor
         self._rotation = rotation
         self._keys = keys
-        self._status = status
         self._updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
         self._retirement = Retirement(slot, registry, engine, self._put)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
-            "status": self._report_status,
             "topics": self._report_topics,
             "hosts enrol": self._enrol,
             "hosts revoke": self._revoke,
@@ -66,6 +64,7 @@ class CommandHandlers:
             "invite": self._invite,
             "keys rotate": self._rotate,
             **dict.fromkeys(self._updates.topics.commands, self._change_topics),
+            **status.commands,
             **mail.commands,
         }
 
@@ -87,10 +86,6 @@ class CommandHandlers:
     def _put(self, key: str, value: bytes | None) -> Version:
         check_writable(self._engine)
         return self._engine.put_config(key, value)
-
-    def _report_status(self, client: Client, request: Json) -> None:
-        status = self._status.collect_group() if request.get("group_only") else self._status.collect()
-        client.answer({"ok": True, "status": status})
 
     def _report_topics(self, client: Client, request: Json) -> None:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})

@@ -14,7 +14,7 @@ from roamcast.mss_station.errors import StoreError
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import Store
-from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.control import Client, Json
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 
@@ -48,6 +48,12 @@ class StatusReport:
         self._metrics = metrics
         self._group = group
         self._sections = sections
+        self.commands: dict[str, Callable[[Client, Json], None]] = {"status": self._report}
+        """The control requests that this class answers."""
+
+    def _report(self, client: Client, request: Json) -> None:
+        status = self.collect_group() if request.get("group_only") else self.collect()
+        client.answer({"ok": True, "status": status})
 
     def collect_group(self) -> Json:
         """Return the sections about stations, whose size does not depend on the number of hosts."""
