@@ -4,4 +4,5 @@
 - `sockets`: ZeroMQ sockets with CURVE encryption.
 - `identity`: keys, credentials and station addresses.
 - `segment`: the file format of delivery logs and agent journals.
+- `values` and `text_files`: the readers of values that people type and of files that they save.
 """

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import is_key
+from roamcast.transport.text_files import TextError, decode_text
 
 FORMAT: Final = 1
 FILE_BYTES_MAX: Final = 1 << 20
@@ -104,7 +105,9 @@ def parse_table(content: bytes, path: Path | str) -> Table:
         raise KeyFileError(f"{path} is larger than {FILE_BYTES_MAX} bytes")
     values = None
     try:
-        values = tomllib.loads(content.decode("utf-8-sig"))
+        values = tomllib.loads(decode_text(content))
+    except TextError as error:
+        raise KeyFileError(f"{path} {error}") from None
     except (ValueError, RecursionError) as error:
         place = PLACE.search(str(error))  # only the position: the rest of the message may quote a secret
     if values is None:  # raised outside the handler, because the parser's exception holds the whole content
