@@ -22,12 +22,14 @@ from typing import TYPE_CHECKING, NoReturn
 from roamcast.analytics.model.days import parse_day, today
 from roamcast.analytics.storage.locations import Location, UnsupportedLocation, check_apart
 from roamcast.transport.url_secrets import shown
+from roamcast.transport.values import choice_argument, tidy
 
 if TYPE_CHECKING:
     from roamcast.analytics.engines.interface import Engine, Say
 
 USAGE_ERROR = 2
 COULD_NOT_RUN = 3
+ENGINES = ("spark", "local")
 
 DESCRIPTION = """\
 Check one day of station delivery logs, and any agent journals, for lost, duplicated
@@ -67,7 +69,13 @@ def parser() -> argparse.ArgumentParser:
         "--date", metavar="DATE", help="UTC day as YYYY-MM-DD or YYYYMMDD, `yesterday` (default), or `all` for all logs"
     )
     add("--group", metavar="NAME", help="group to audit; required if the directory has logs of several groups")
-    add("--engine", choices=("spark", "local"), default="spark", help="`local` needs no Java (default: %(default)s)")
+    add(
+        "--engine",
+        type=choice_argument(ENGINES),
+        choices=ENGINES,
+        default="spark",
+        help="`local` needs no Java (default: %(default)s)",
+    )
     add("--master", metavar="URL", help="Spark master or sc:// URL (default: from Spark's settings, else local[*])")
     add("--keys", type=Path, metavar="FILE", help="trust only the keys in FILE, written by `mss-station logs keys`")
     add("--staging", metavar="DIR", help="directory for intermediate tables (default: OUT/.staging, or the executors)")
@@ -110,7 +118,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     """Return the options, with `date` as a day or `WHOLE`, or exit with a usage error."""
     options = parser().parse_args(arguments)
     try:
-        options.date = parse_day("yesterday" if options.date is None else options.date, today())
+        options.date = parse_day("yesterday" if options.date is None else tidy(options.date).lower(), today())
     except ValueError as error:
         parser().error(f"--date: {error}")
     if options.message is not None or options.host is not None:
@@ -127,7 +135,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def _message_id(text: str) -> tuple[int, int]:
-    if not (match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,14})", text)):
+    if not (match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,14})", tidy(text))):
         raise argparse.ArgumentTypeError(f"{text!r} is not a message id; write it as the report does, such as 2:651")
     return int(match[1]), int(match[2])
 

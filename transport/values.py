@@ -67,7 +67,7 @@ def read_count(text: str) -> int | None:
 
 
 def read_duration(text: str) -> int | None:
-    """Return the microseconds of a duration with units, such as 14 days, 0.5s or 1h30m. The caller reads bare numbers."""
+    """Return the microseconds of a duration with units, such as 14 days, 0.5s or 1h30m, but not of a bare number."""
     terms = _terms(text)
     if any(unit == "M" for _, unit in terms):  # months to some, minutes to others
         return None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import base64
 import json
-import math
 import os
 import signal
 import sys
@@ -23,6 +22,7 @@ from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlError, Conversation, Json, NotRunning
 from roamcast.transport.limits import BODY_BYTES_MAX
 from roamcast.transport.plain_text import plain
+from roamcast.transport.values import seconds_argument
 
 SIGNAL_POLL_S: Final = 0.25
 TIMEOUT_S: Final = 10.0
@@ -77,10 +77,7 @@ def add_parsers(commands: Commands) -> None:
 
 
 def _seconds(text: str) -> float:
-    try:
-        value = float(text)
-    except ValueError:
-        value = math.nan
+    value = seconds_argument(text)
     if not 0 <= value <= TIMEOUT_S_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds from 0 to {TIMEOUT_S_MAX:g}")
     return value

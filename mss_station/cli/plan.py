@@ -14,6 +14,7 @@ from roamcast.mss_station.config.cluster_syntax import FLAT, Clusters
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.limits import SLOT_MAX
+from roamcast.transport.values import count_argument
 
 # The measured default of F; see docs/operations/clusters.md.
 FIXED_COST: Final = 100.0
@@ -40,7 +41,7 @@ def add_parsers(commands: Commands) -> None:
         directory=None,
     )
     parser.add_argument(
-        "--stations", type=int, required=True, metavar="N", help=f"Number of stations, 1 to {SLOT_MAX}."
+        "--stations", type=count_argument, required=True, metavar="N", help=f"Number of stations, 1 to {SLOT_MAX}."
     )
     parser.add_argument(
         "--rate",

@@ -16,6 +16,7 @@ from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.identity.toml_files import NAME, NAME_WANTED
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
+from roamcast.transport.values import read_choice, tidy
 
 STANDBYS: Final = "standbys"
 FLAT: Final = "flat"
@@ -57,12 +58,12 @@ class Clusters:
 
 def read_clusters(text: str) -> Clusters:
     """Parse and validate the setting. Raises SchemaError."""
-    if not text.strip() or text.strip() == FLAT:
+    if not tidy(text) or read_choice(text, (FLAT,)):
         return Clusters()
     if len(text.encode()) > TEXT_BYTES_MAX:
         raise SchemaError(f"clusters: the text must not be longer than {TEXT_BYTES_MAX} bytes")
     parts: dict[str, tuple[str, ...]] = {}
-    for part in text.split("/"):
+    for part in tidy(text).split("/"):
         name, colon, rest = part.partition(":")
         if not colon:
             raise SchemaError(f"clusters: {part.strip()!r} has no cluster name; write it as {FORM!r}, or {FLAT}")

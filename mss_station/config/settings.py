@@ -20,8 +20,18 @@ from typing import Any, Final
 from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MIB, MS, SECOND, Settings
 from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
 from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.system.units import DURATIONS, SIZES, format_number, read_number
 from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX, SLOT_MAX
+from roamcast.transport.values import (
+    DURATION_UNITS,
+    DURATIONS,
+    SIZE_UNITS,
+    SIZES,
+    format_number,
+    read_choice,
+    read_count,
+    read_duration,
+    read_size,
+)
 
 Plain = int | str
 """The value of a setting: integer microseconds, bytes or a count; a keyword; or the text of a cluster layout."""
@@ -50,6 +60,8 @@ class Kind(Enum):
 
 
 UNITS: Final = {Kind.DURATION: DURATIONS, Kind.BYTES: SIZES}
+UNIT_NAMES: Final = {Kind.DURATION: DURATION_UNITS, Kind.BYTES: SIZE_UNITS}
+READERS: Final = {Kind.DURATION: read_duration, Kind.BYTES: read_size, Kind.COUNT: read_count}
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +96,7 @@ class Setting:
         most = self.show(self.most)
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
         bounds = f"of at least {least}" if self.most == INT64_MAX else f"from {least} to {most}"
-        units = f" (units: {', '.join(UNITS[self.kind])})" if self.kind in UNITS else ""
+        units = f" (units: {UNIT_NAMES[self.kind]})" if self.kind in UNITS else ""
         return f"{what} {bounds}{units}" + "".join(f", or {word}" for word in self.words)
 
     def check(self, value: Any) -> Plain:
@@ -104,16 +116,26 @@ class Setting:
 
     def read(self, text: str) -> Plain:
         """Parse and validate a value that was entered as text. Raises SchemaError."""
-        if self.kind is Kind.WORD or text in self.words:
-            return self.check(text)
+        word = read_choice(text, self.words)
+        if word is not None or self.kind is Kind.WORD:
+            return self.check(word or text)
         if self.kind is Kind.CLUSTERS:
             return str(read_clusters(text))
-        number = read_number(text, UNITS.get(self.kind, {}))
+        bare = read_count(text)
+        number = READERS[self.kind](text) if bare is None else bare
         if number is None:
             raise SchemaError(f"{self.name} must be {self.wanted}, not {text!r}")
-        if text.strip().isdigit() and self.kind is Kind.DURATION and not self.least <= number <= self.most:
-            raise SchemaError(f"{self.name} must be {self.wanted}; {text} without a unit means microseconds")
+        if bare is not None and self.kind is Kind.DURATION and not self.least <= number <= self.most:
+            raise SchemaError(f"{self.name} must be {self.wanted}; {bare} without a unit means microseconds")
         return self.check(number)
+
+    def warning(self, text: str) -> str | None:
+        """Return a warning if `text` is a duration without a unit, which is often meant as milliseconds or seconds."""
+        bare = read_count(text) if self.kind is Kind.DURATION else None
+        if not bare:
+            return None
+        meant = f"; if you meant milliseconds, write {self.show(bare * MS)}" if bare * MS <= self.most else ""
+        return f"{self.name}: {bare} has no unit and is read as microseconds, which is {self.show(bare)}{meant}"
 
     def show(self, value: Plain) -> str:
         """Format `value` in the form that `read` accepts."""

@@ -14,6 +14,7 @@ from roamcast.mss_station.config.settings import SETTINGS, setting
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
+from roamcast.transport.text_files import TextError, parse_json
 from roamcast.transport.wire.config_value import decode_map, encode_map
 
 JSON_CHARS_MAX: Final = LAN_VALUE_BYTES_MAX // 4
@@ -63,6 +64,12 @@ def read_value(key: str, text: str, before: bytes | None) -> bytes:
     raise SchemaError(f"{key!r}: this release has no schema for such a key; {key_hint(key)}")
 
 
+def value_warning(key: str, text: str) -> str | None:
+    """Return a warning if `text` is a valid value of `key` that probably means something else to its author."""
+    known = SETTINGS.get(key.removeprefix(schema.SETTINGS)) if key.startswith(schema.SETTINGS) else None
+    return None if known is None else known.warning(text)
+
+
 def key_hint(key: str) -> str:
     """Return the end of an error about the unknown `key`: the setting that it resembles, or the forms of keys."""
     others = (schema.STATIONS, schema.HOSTS, schema.REVOKED, topic_schema.TOPICS, topic_schema.GROUPS)
@@ -85,9 +92,9 @@ def _edit_map(key: str, text: str, before: bytes | None, fixed: dict[str, str], 
     if len(text) > JSON_CHARS_MAX:
         raise SchemaError(f"{key}: the value must not be longer than {JSON_CHARS_MAX} characters")
     try:
-        new = json.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise SchemaError(f"{key}: the value must be one JSON object ({error})") from None
+        new = parse_json(text)
+    except TextError as error:
+        raise SchemaError(f"{key}: the value must be one JSON object, but it {error}") from None
     if not isinstance(new, dict):
         raise SchemaError(f"{key}: the value must be one JSON object")
     old = schema.read_map(key, before)

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import INT64_MAX, SLOT_MAX, STATIONS_MAX
 from roamcast.transport.segment.format import key_id
+from roamcast.transport.text_files import TextError, parse_json
 
 KEYS_NAME: Final = "keys.json"
 SCHEMA: Final = 1
@@ -26,6 +27,15 @@ KEYS_MAX: Final = 64
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 HEX32: Final = re.compile(r"[0-9a-f]{64}")
+
+
+class KeysError(DecodeError):
+    """The content is not a valid keys.json. The message gives the line and column, or the field."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(0, reason)
+        self.text = reason
+        self.args = (reason,)  # a byte offset would mislead
 
 
 class SignedBy:
@@ -74,48 +84,48 @@ def keys_text(file: KeysFile) -> str:
 
 
 def read_keys(data: bytes) -> KeysFile:
-    """Parse the content of keys.json. Any invalid input raises DecodeError."""
+    """Parse the content of keys.json. Any invalid input raises KeysError."""
     if len(data) > FILE_BYTES_MAX:
-        raise DecodeError(0, f"more than {FILE_BYTES_MAX} bytes")
+        raise KeysError(f"more than {FILE_BYTES_MAX} bytes")
     try:
-        plain = json.loads(data)
-    except (ValueError, RecursionError):
-        raise DecodeError(0, "invalid JSON") from None
+        plain = parse_json(data)
+    except TextError as error:
+        raise KeysError(f"it {error}") from None
     if not isinstance(plain, dict) or plain.get("schema") != SCHEMA:
-        raise DecodeError(0, f"not a key list of schema {SCHEMA}")
+        raise KeysError(f"not a key list of schema {SCHEMA}")
     listed = plain.get("stations")
     if not isinstance(listed, list) or len(listed) > STATIONS_MAX:
-        raise DecodeError(0, "stations must be a list")
-    stations = tuple(_station(each) for each in listed)
+        raise KeysError("stations must be a list")
+    stations = tuple(_station(each, f"station {index}: ") for index, each in enumerate(listed, 1))
     if len({each.id for each in stations}) < len(stations) or len({each.slot for each in stations}) < len(stations):
-        raise DecodeError(0, "a station or a slot is named twice")
+        raise KeysError("a station or a slot is named twice")
     return KeysFile(_name(plain, "group"), _name(plain, "station"), _integer(plain, "written", INT64_MAX), stations)
 
 
-def _station(plain: Any) -> StationKeys:
+def _station(plain: Any, where: str) -> StationKeys:
     if not isinstance(plain, dict):
-        raise DecodeError(0, "a station must be a map")
+        raise KeysError(f"{where}it must be an object")
     keys = plain.get("keys")
     if not isinstance(keys, list) or len(keys) > KEYS_MAX or not all(_is_key(key) for key in keys):
-        raise DecodeError(0, f"keys must be at most {KEYS_MAX} of 64 hexadecimal digits each")
-    return StationKeys(_name(plain, "id"), _integer(plain, "slot", SLOT_MAX), tuple(keys))
+        raise KeysError(f"{where}keys must be at most {KEYS_MAX} of 64 hexadecimal digits each")
+    return StationKeys(_name(plain, "id", where), _integer(plain, "slot", SLOT_MAX, where), tuple(keys))
 
 
 def _is_key(value: Any) -> bool:
     return isinstance(value, str) and HEX32.fullmatch(value) is not None
 
 
-def _name(plain: dict[str, Any], field: str) -> str:
+def _name(plain: dict[str, Any], field: str, where: str = "") -> str:
     value = plain.get(field)
     if not isinstance(value, str) or not NAME.fullmatch(value):
-        raise DecodeError(0, f"{field} must be a name")
+        raise KeysError(f"{where}{field} must be a name")
     return value
 
 
-def _integer(plain: dict[str, Any], field: str, maximum: int) -> int:
+def _integer(plain: dict[str, Any], field: str, maximum: int, where: str = "") -> int:
     value = plain.get(field)
     if type(value) is not int or not 0 <= value <= maximum:
-        raise DecodeError(0, f"{field} must be an integer from 0 to {maximum}")
+        raise KeysError(f"{where}{field} must be an integer from 0 to {maximum}")
     return value
 
 

@@ -4,7 +4,7 @@
 
 The content is a CBOR array: group, sponsor, slot, endpoint, the sponsor's CURVE and Ed25519 public keys, a CURVE secret
 key generated for this token, and the expiry time. Length and checksum distinguish a truncated paste from a mistyped
-one. White space, such as line breaks added by a mail program, is ignored.
+one. Surrounding quotes and white space, such as line breaks added by a mail program, are ignored.
 
 Anyone who has the token can join with it. `mss-station invite` shows it once, and no error quotes it.
 """
@@ -30,6 +30,7 @@ from roamcast.transport.identity.toml_files import ENDPOINT
 from roamcast.transport.identity.toml_files import NAME as NAME_FORM
 from roamcast.transport.limits import ENDPOINT_BYTES_MAX
 from roamcast.transport.plain_text import printable
+from roamcast.transport.values import read_token
 from roamcast.transport.wire.cbor import read_whole
 from roamcast.transport.wire.schema import NAME, NATURAL, SLOT, group, octets, text
 
@@ -86,7 +87,7 @@ def parse(pasted: str, wall: int | None = None) -> Token:
     Raises:
         TokenError: the text is not a token, or the token is truncated, mistyped, of another format or expired.
     """
-    line = "".join(pasted.split())
+    line = read_token(pasted)
     prefix = PREFIX.match(line)
     if prefix is None:
         raise TokenError(f"not an invitation token: tokens begin with rci{FORMAT}. and come from mss-station invite")

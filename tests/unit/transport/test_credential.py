@@ -86,8 +86,8 @@ def test_a_missing_oversize_or_binary_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(KeyFileError, match="larger than"):
         read_credential(write(tmp_path / "large", "#" * ((1 << 20) + 1)))
     binary = write(tmp_path / "binary", "")
-    binary.write_bytes(b"\xff\xfe")
-    with pytest.raises(KeyFileError, match="damaged"):
+    binary.write_bytes(b"\x89PNG")
+    with pytest.raises(KeyFileError, match="is not valid UTF-8 text"):
         read_credential(binary)
 
 

@@ -57,6 +57,14 @@ def test_every_setting_is_described() -> None:
         ("spacing-us", "0", 0),
         ("copies", "auto", "auto"),
         ("copies", "2", 2),
+        ("copies", " Auto", "auto"),
+        ("away-max", "2 Weeks", 14 * DAY),
+        ("spool-bytes-max", "256MB", 256_000_000),
+        ("retain-rows", "2_000_000", 2_000_000),
+        ("presence", "Yes", "on"),
+        ("failover", "false", "off"),
+        ("log-level", "INFO ", "info"),
+        ("clusters", " Flat", ""),
     ],
 )
 def test_a_value_is_read(name: str, text: str, value: Any) -> None:
@@ -67,7 +75,7 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
     ("name", "text", "message"),
     [
         ("away-max", "14", "14 without a unit means microseconds"),
-        ("away-max", "two weeks", r"a duration from 1s to 366d \(units: us, ms, s, min, h, d\), not 'two weeks'"),
+        ("away-max", "two weeks", r"a duration from 1s to 366d \(units: us, ms, s, min, h, d, w\), not 'two weeks'"),
         ("away-max", "400d", "not 400d"),
         ("window-entries", "0", "a whole number from 1 to 65536, not 0"),
         ("window-entries", "7d", "not '7d'"),
@@ -83,6 +91,15 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
 def test_an_invalid_value_is_refused_with_the_valid_range(name: str, text: str, message: str) -> None:
     with pytest.raises(SchemaError, match=message):
         setting(name).read(text)
+
+
+def test_only_a_duration_without_a_unit_gets_a_warning() -> None:
+    assert setting("away-max").warning("86400000") == (
+        "away-max: 86400000 has no unit and is read as microseconds, which is 86400ms; "
+        "if you meant milliseconds, write 1d"
+    )
+    assert setting("away-max").warning("1d") is None
+    assert setting("window-entries").warning("7") is None
 
 
 @pytest.mark.parametrize("value", [None, "30d", True, 1.5, b"x", [1], -1])
