@@ -19,7 +19,7 @@ DURATIONS: Final = {"us": 1, "ms": MS, "s": SECOND, "min": 60 * SECOND, "h": 3_6
 """The units in which durations are shown, in microseconds."""
 SIZES: Final = {"B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
 """The units in which sizes are shown, in bytes."""
-DURATION_UNITS: Final = "us, ms, s, min, h, d, w"
+DURATION_UNITS: Final = "us, ms, s, min, h, d"
 SIZE_UNITS: Final = "B, kB, MB, GB, TB, KiB, MiB, GiB, TiB"
 """The units that error messages list."""
 CHARACTERS_MAX: Final = 100

@@ -48,14 +48,23 @@ def test_message_reads_any_bytes_from_standard_input(
     assert base64.b64decode(request["body"]) == b"\xff\n" * (BODY_BYTES_MAX // 2) and request["wait"] == 2.0
 
 
-@pytest.mark.parametrize("timeout", ["-1", "nan", "inf", "soon"])
+@pytest.mark.parametrize(
+    ("timeout", "wanted"),
+    [
+        ("-1", "from 0 to 3600"),
+        ("inf", "from 0 to 3600"),
+        ("2h", "from 0 to 3600"),
+        ("nan", "or a duration"),
+        ("soon", "or a duration"),
+    ],
+)
 def test_an_invalid_timeout_is_a_usage_error(
-    fake_station: FakeStation, timeout: str, capsys: pytest.CaptureFixture[str]
+    fake_station: FakeStation, timeout: str, wanted: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as caught:
         main(["message", str(fake_station.path), "s2", "x", "--timeout", timeout])
     assert caught.value.code == 2 and not fake_station.requests
-    assert f"'{timeout}' is not a number of seconds from 0 to 3600" in capsys.readouterr().err
+    assert f"'{timeout}' is not a number of seconds {wanted}" in capsys.readouterr().err
 
 
 def test_a_message_refused_by_a_crowded_socket_exits_with_3(

@@ -75,7 +75,7 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
     ("name", "text", "message"),
     [
         ("away-max", "14", "14 without a unit means microseconds"),
-        ("away-max", "two weeks", r"a duration from 1s to 366d \(units: us, ms, s, min, h, d, w\), not 'two weeks'"),
+        ("away-max", "two weeks", r"a duration from 1s to 366d \(units: us, ms, s, min, h, d\), not 'two weeks'"),
         ("away-max", "400d", "not 400d"),
         ("window-entries", "0", "a whole number from 1 to 65536, not 0"),
         ("window-entries", "7d", "not '7d'"),
