@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.custody.admission import Admission
@@ -17,55 +19,91 @@ from roamcast.middleware.state.stream import backlog_size
 ISOLATED = "this station is isolated: no peer stores a second copy of its messages"
 
 
-def core_status(
-    station: StationState,
-    *,
-    backpressure_reason: str | None,
-    admission: Admission,
-    failover: Failover,
-    downlink: Downlink,
-    bodies: Bodies,
-    retention: Retention,
-    live: Live,
-) -> dict[str, Any]:
-    """Return the state of hosts, custody records, streams, garbage collection and live messages."""
-    table, fifo = station.table, station.fifo
-    records = sorted(station.all_records(), key=lambda record: record.key)
-    return {
-        "slot": station.own,
-        "position": table.last_position,
-        "hlc": station.hlc,
-        "uplinks": backpressure_reason or (ISOLATED if failover.is_isolated else "open"),
-        "attached": [station.name_of(record.host_id[0]) for record in records if record.channel is not None],
-        "records": [_record(station, downlink, record) for record in records],
-        "expired_hosts": sorted(
-            station.name_of(number)
-            for number, state in station.registry.states.items()
-            if state.has_expired and not station.has_left(number)
-        ),
-        "pending": [
-            {"host": station.name_of(number), "epoch": each.hello.epoch, "former": each.hello.last, "since": each.since}
-            for (number, _), each in sorted(admission.attempts.items())
-        ],
-        "streams": [_stream(station, origin) for origin in fifo.origins],
-        "oldest_undelivered": _oldest_undelivered(station),
-        "rows": table.rows_total,
-        "row_bytes": table.bytes_total,
-        "spool_items": len(station.spools),
-        "backlog": {"entries": station.queues.entries, "bytes": station.queues.bytes},
-        "failover": {
-            "enabled": station.settings.failover,
-            "copies": fifo.copies,
-            "isolated": failover.is_isolated,
-            "duplicates": len(station.duplicates),
-        },
-        "lean_rows": table.lean_total,
-        "bodies_awaited": len(bodies),
-        "collection_held_by": retention.holder() if table.rows_total or station.queues.entries else 0,
-        "live": dict(sorted(live.counts.items())),
-        "live_refused": live.refusal_reason(),
-        "peers": [{"slot": slot, "live": fifo.is_live(slot, station.now)} for slot in fifo.peers],
-    }
+@dataclass(frozen=True, slots=True)
+class CoreStatus:
+    """Read-only queries on a core. The result of `StationCore.inspect`, valid until the core's next input."""
+
+    station: StationState
+    backpressure_reason: str | None
+    admission: Admission
+    failover: Failover
+    downlink: Downlink
+    bodies: Bodies
+    retention: Retention
+    live: Live
+
+    def complete(self) -> dict[str, Any]:
+        """Return the totals and the state of all hosts."""
+        return {**self.totals(), **self.hosts(self.host_numbers())}
+
+    def totals(self) -> dict[str, Any]:
+        """Return the state of streams, garbage collection and live messages. The cost is independent of the hosts."""
+        station, failover = self.station, self.failover
+        table, fifo = station.table, station.fifo
+        return {
+            "slot": station.own,
+            "position": table.last_position,
+            "hlc": station.hlc,
+            "uplinks": self.backpressure_reason or (ISOLATED if failover.is_isolated else "open"),
+            "streams": [_stream(station, origin) for origin in fifo.origins],
+            "oldest_undelivered": _oldest_undelivered(station),
+            "rows": table.rows_total,
+            "row_bytes": table.bytes_total,
+            "spool_items": len(station.spools),
+            "backlog": {"entries": station.queues.entries, "bytes": station.queues.bytes},
+            "failover": {
+                "enabled": station.settings.failover,
+                "copies": fifo.copies,
+                "isolated": failover.is_isolated,
+                "duplicates": len(station.duplicates),
+            },
+            "lean_rows": table.lean_total,
+            "bodies_awaited": len(self.bodies),
+            "collection_held_by": self.retention.holder() if table.rows_total or station.queues.entries else 0,
+            "live": dict(sorted(self.live.counts.items())),
+            "live_refused": self.live.refusal_reason(),
+            "peers": [{"slot": slot, "live": fifo.is_live(slot, station.now)} for slot in fifo.peers],
+        }
+
+    @property
+    def attaching(self) -> int:
+        """The number of hosts whose attachment waits, usually for their former station."""
+        return len(self.admission.attempts)
+
+    def host_numbers(self) -> list[int]:
+        """Return the numbers of the hosts that have a state, a custody record or an attachment, in ascending order."""
+        host_ids = (*self.station.records, *self.admission.attempts)
+        return sorted({*self.station.registry.states, *(number for number, _ in host_ids)})
+
+    def hosts(self, numbers: Iterable[int]) -> dict[str, list[Any]]:
+        """Return the lists of the status that have an element per host, restricted to the hosts `numbers`.
+
+        Raises:
+            StoreNotCommitted: The driver cannot read the backlog.
+        """
+        station = self.station
+        chosen = dict.fromkeys(numbers)
+        records = sorted((each for number in chosen for each in station.records_of(number)), key=lambda each: each.key)
+        states = station.registry.states
+        attempts = sorted(item for item in self.admission.attempts.items() if item[0][0] in chosen)
+        return {
+            "attached": [station.name_of(record.host_id[0]) for record in records if record.channel is not None],
+            "records": [_record(station, self.downlink, record) for record in records],
+            "expired_hosts": sorted(
+                station.name_of(number)
+                for number in chosen
+                if number in states and states[number].has_expired and not station.has_left(number)
+            ),
+            "pending": [
+                {"host": station.name_of(number), "epoch": at.hello.epoch, "former": at.hello.last, "since": at.since}
+                for (number, _), at in attempts
+            ],
+        }
+
+
+def core_status(station: StationState, **parts: Any) -> dict[str, Any]:
+    """Return the complete status of the core that has these parts."""
+    return CoreStatus(station, **parts).complete()
 
 
 def _record(station: StationState, downlink: Downlink, record: Record) -> dict[str, Any]:
