@@ -273,6 +273,11 @@ class LanNode:
 
     # ---- status ----
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether this node refuses local updates until it has synchronised with a fresh peer."""
+        return self._freshness.stale
+
     def status(self) -> dict[str, Any]:
         """Return the state for `mss-station status`.
 

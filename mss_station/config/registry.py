@@ -245,6 +245,10 @@ class ConfigRegistry:
         """Return the revoked hosts, sorted by number."""
         return sorted(self._hosts.out.values(), key=lambda host: host.number)
 
+    def host_count(self) -> int:
+        """Return the number of hosts that may attach, in constant time."""
+        return len(self._hosts.live)
+
     def is_revoked(self, name: str) -> bool:
         """Return whether the host with this name is revoked."""
         return name in self._hosts.out

@@ -105,7 +105,7 @@ class ConfigReplicator:
 
     def declare_fresh(self) -> bool:
         """Accept local updates without waiting for a fresh peer. Return whether this station was stale."""
-        was_stale = bool(self._node.status()["stale"])
+        was_stale = self.is_stale
         self._node.declare_fresh()
         return was_stale
 
@@ -113,6 +113,11 @@ class ConfigReplicator:
         """Return the slots of the peers that missed a packet and have not responded since."""
         peers = [self._registry.peer(id) for id in self._node.status()["lapsed"]]
         return [info.slot for info in peers if info is not None]
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether local updates are refused until this station has synchronised with a fresh peer."""
+        return self._node.is_stale
 
     def status(self) -> dict[str, Any]:
         """Return the `configuration` section of the station status."""

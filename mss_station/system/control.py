@@ -84,7 +84,11 @@ class Client:
 
     def answer(self, answer: Json) -> None:
         """Queue the answer to the current request. It is sent before the next poll."""
-        self.pending += json.dumps(answer).encode() + b"\n"
+        self.answer_encoded(json.dumps(answer))
+
+    def answer_encoded(self, line: str) -> None:
+        """Queue an answer that is already encoded as one line of JSON."""
+        self.pending += line.encode() + b"\n"
         self.awaits_answer = False
         self.active_at = self._clock()
 

@@ -74,7 +74,7 @@ class PeersSeen:
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-            _log.warning("%s is not readable (%s); it will be replaced", self._path, error)
+            _log.warning("peers_seen_unreadable: %s is not readable (%s); it will be replaced", self._path, error)
             return {}
 
     def remember(self, slot: int, seen: Seen) -> None:
@@ -89,7 +89,7 @@ class PeersSeen:
                 sync_file(file.fileno())
             os.replace(temporary, self._path)
         except OSError as error:
-            _log.warning("%s cannot be written: %s", self._path, error.strerror)
+            _log.warning("peers_seen_unwritten: %s cannot be written: %s", self._path, error.strerror)
 
 
 FREE_SHARE: Final = 10
