@@ -17,6 +17,7 @@ from roamcast.middleware.mobile_host.settings import DEADLINE_S_MAX
 from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.limits import PING_S_MAX
 from roamcast.transport.plain_text import plain
+from roamcast.transport.values import seconds_argument
 
 POLL_S = 0.25
 REFUSAL_S = 0.5
@@ -73,7 +74,7 @@ def parser() -> argparse.ArgumentParser:
         command.add_argument("file", metavar="FILE", help="credential that `mss-station hosts enrol` wrote")
         command.add_argument(
             "--ping-idle",
-            type=float,
+            type=seconds_argument,
             metavar="S",
             help="seconds between pings on an idle connection; set it below the timeout of a NAT (default: 240)",
         )
@@ -88,9 +89,15 @@ def parser() -> argparse.ArgumentParser:
     audience.add_argument("--to", metavar="HOST", help="send to this host only (default: every host)")
     audience.add_argument("--topic", metavar="T", help="send to the subscribers of this topic")
     send.add_argument("--retain", action="store_true", help="keep it for later subscribers; an empty TEXT clears it")
-    send.add_argument("--deadline", type=float, metavar="S", help="send live: deliver within S seconds or not at all")
     send.add_argument(
-        "--timeout", type=float, default=30.0, metavar="S", help="seconds to wait for a station (default: 30)"
+        "--deadline", type=seconds_argument, metavar="S", help="send live: deliver within S seconds or not at all"
+    )
+    send.add_argument(
+        "--timeout",
+        type=seconds_argument,
+        default=30.0,
+        metavar="S",
+        help="seconds to wait for a station (default: 30)",
     )
     send.add_argument("text", metavar="TEXT", type=str.encode, help="the message, sent as UTF-8")
     return top

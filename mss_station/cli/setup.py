@@ -26,8 +26,9 @@ from roamcast.mss_station.services.invitations import VALID, VALID_MAX
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.mss_station.system.files import create_station, typed_endpoint
-from roamcast.mss_station.system.units import DURATIONS, format_number, read_number
 from roamcast.transport.limits import SLOT_MAX
+from roamcast.transport.text_files import TextError, decode_text
+from roamcast.transport.values import DURATIONS, count_argument, format_number, read_duration
 
 NAME_RULE: Final = "up to 64 letters, digits, '.', '_' or '-'"
 
@@ -48,7 +49,7 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument(
         "--slot",
         default=1,
-        type=int,
+        type=count_argument,
         help=f"Index of the station in vector timestamps, 1 to {SLOT_MAX} (default 1). A slot is never reused.",
     )
     parser.add_argument("--group", required=True, help=f"Name of the group: {NAME_RULE}.")
@@ -165,8 +166,8 @@ def init(options: argparse.Namespace) -> str:
 
 def invite(options: argparse.Namespace) -> str:
     """Return a new invitation token and nothing else, so that the output can be piped to `join`."""
-    valid = read_number(options.valid, DURATIONS)
-    if valid is None or options.valid.isdigit() or not 60 * SECOND <= valid <= VALID_MAX:
+    valid = read_duration(options.valid)
+    if valid is None or not 60 * SECOND <= valid <= VALID_MAX:
         raise UsageError(f"--valid must be a duration from 1min to 7d (90min, 2h), not {options.valid!r}")
     try:
         answer = ask(options.dir, {"command": "invite", "valid": valid})
@@ -191,7 +192,10 @@ def join_group(options: argparse.Namespace) -> str:
         raise UsageError(
             "not an invitation token, but the name of a file; to read the token from it: mss-station join DIR - < FILE"
         )
-    token = sys.stdin.read() if options.token == "-" else options.token
+    try:
+        token = decode_text(sys.stdin.buffer.read()) if options.token == "-" else options.token
+    except TextError as error:
+        raise Error(f"not an invitation token: standard input {error}") from None
     wall = Clock().wall()
     info = join(
         directory,

@@ -20,6 +20,7 @@ from roamcast.mss_station.config.text import shown
 from roamcast.mss_station.config.topic_schema import PERMISSIONS, RECEIVE, SEND, format_names, split_names
 from roamcast.mss_station.config.updates import describe_overridden, read_outcome
 from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
+from roamcast.transport.values import choice_argument
 
 LISTS_EXPLAINED: Final = (
     "A permission list contains host names, groups (@NAME), or '*' for all current and future hosts. Lists only allow; "
@@ -93,7 +94,9 @@ def _add_topic_commands(commands: Commands) -> None:
 
 def _add_permission_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="TOPIC", help="Name of the topic.")
-    parser.add_argument("permission", choices=PERMISSIONS, help="Permission to change.")
+    parser.add_argument(
+        "permission", type=choice_argument(PERMISSIONS), choices=PERMISSIONS, help="Permission to change."
+    )
     parser.add_argument("names", metavar="WHO", nargs="+", help="Host names, groups (@NAME), or '*' for every host.")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import secrets
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
@@ -35,6 +34,7 @@ from roamcast.mss_station.config.topic_schema import (
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_past
 from roamcast.transport.limits import UINT32_MAX
+from roamcast.transport.text_files import TextError, parse_json
 
 TOPICS_MAX: Final = 10_000
 """The most topics in a group. Any change to a topic or a listed host makes every station scan all topics."""
@@ -292,9 +292,9 @@ def _names(key: str, text: str) -> list[str]:
     if not text.lstrip().startswith("["):
         return split_names(text)
     try:
-        found = json.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise SchemaError(f"{key}: this is not a JSON list ({error})") from None
+        found = parse_json(text)
+    except TextError as error:
+        raise SchemaError(f"{key}: this is not a JSON list: it {error}") from None
     if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
         raise SchemaError(f"{key}: the list must contain only names")
     return [str(name) for name in found]

@@ -199,7 +199,7 @@ def test_a_permission_held_through_a_group_cannot_be_revoked_directly(operator: 
         ("config delete topics/news/send", "nothing to delete"),
         ("config delete groups/crew", "nothing to delete"),
         ("config set settings/topics-per-host 1001", "from 1 to 1000"),
-        ("config set settings/presence yes", "one of off, on"),
+        ("config set settings/presence maybe", "one of off, on"),
     ],
 )
 def test_a_usage_error_is_reported_and_changes_nothing(operator: Operator, line: str, text: str) -> None:
