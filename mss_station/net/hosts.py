@@ -154,7 +154,7 @@ class HostPort:
 
     Args:
         socket: A bound ROUTER with ROUTER_MANDATORY. Sends never block.
-        number_of: Returns the number of an enrolled host by name, or None if the host is unknown or revoked.
+        number_of: Returns the number of the host with this User-Id, or None if its key is no longer valid.
         ban: Makes authentication refuse the named host until the given time.
         budget: The budget for work on live messages.
     """
@@ -358,12 +358,13 @@ class HostPort:
         reused = channel in self._known
         if reused:  # the earlier connection with this id has ended
             self.failed[channel] = Failure(True, None)
-        name = user_of(part, "host")
-        number = None if name is None else self._number_of(name)
-        if name is None or number is None:  # revoked since its handshake
+        user = user_of(part, "host")
+        number = None if user is None else self._number_of(user)
+        if user is None or number is None:  # revoked, or given another key, since its handshake
             self._metrics.count("frames_of_unknown_hosts")
             self.close(channel, answer=False)
             return None
+        name = user.partition("/")[0]
         if reused or has_chosen_id(channel, part):  # the station never assigns an id twice
             self._metrics.count("reject.routing-id")
             self._metrics.line(logging.WARNING, "routing_id_refused", f"host {name!r} chose its own routing id", name)
@@ -372,7 +373,7 @@ class HostPort:
         if len(self._known) >= CHANNELS_KNOWN_MAX:  # safe to evict: this only caches the result of authentication
             for old in list(self._known)[: CHANNELS_KNOWN_MAX // 2]:
                 del self._known[old]
-        owner = self._known[channel] = Owner(number, name, f"host:{name}")
+        owner = self._known[channel] = Owner(number, name, f"host:{user}")
         return owner
 
     def _may_attach(self, channel: bytes, owner: Owner, hello: Hello, now: int) -> bool:
