@@ -24,7 +24,6 @@ import tomli_w
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from roamcast.middleware.model.settings import DAY, SECOND
-from roamcast.mss_station.system.units import DURATIONS, read_number
 from roamcast.transport.durable_files import sync_file, sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
@@ -40,6 +39,7 @@ from roamcast.transport.identity.toml_files import (
     read_table,
 )
 from roamcast.transport.limits import INT64_MAX, PORT_MAX, SLOT_MAX
+from roamcast.transport.values import read_count, read_duration
 
 STATION_FILE: Final = "station.toml"
 CURVE_FILE: Final = "curve.key"
@@ -405,7 +405,7 @@ def _log_upload(table: Table) -> LogUpload | None:
     destination = log.text("upload", DESTINATION, "the absolute path of a folder, or a URL")
     if "upload-every" not in values:
         return LogUpload(destination)
-    every = read_number(str(values["upload-every"]), DURATIONS)
+    every = read_duration(str(values["upload-every"])) or read_count(str(values["upload-every"]))
     if not isinstance(values["upload-every"], str) or every is None or not UPLOAD_EVERY_MIN <= every <= DAY:
         raise log.wrong("upload-every", "a duration from 10s to 1d (30s, 15min, 1h)")
     return LogUpload(destination, every)
