@@ -191,13 +191,15 @@ class Retention:
         """Delete a queue's entries up to the first needed one, within one tick's budget. Return the cost."""
         queues = self.station.queues
         head = None
+        deleted = []
         cost = WRITE_COST
         for backlog_entry in queues.read(audience, queues.queues[audience].head.position - 1):
             if cost >= TICK_BUDGET or needs.is_needed(backlog_entry.row, audience):
                 head = backlog_entry
                 break
+            deleted.append(backlog_entry)
             cost += 2 * ENTRY_COST + backlog_entry.row.held // BYTES_PER_COST
-        self.station.persist(queues.trim(audience, head))
+        self.station.persist(queues.trim(audience, deleted, head))
         return cost
 
     def _forget_duplicates(self) -> Iterator[int]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.live.service import Live
@@ -42,6 +43,7 @@ from roamcast.middleware.model.runs import expand
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
 from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState, not_a_member
 from roamcast.middleware.state.stream import passed_vector, vector_pairs
@@ -52,6 +54,7 @@ TIMESTAMP_LEAD = 300 * SECOND
 """The most by which an agent's timestamp may lead this station's wall clock, or the hybrid clock's `TIMESTAMP_STEP`.
 The station sets the timestamp itself otherwise, so that a faulty host cannot push all clocks into the future."""
 TIMESTAMP_STEP = MS
+_RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 
 
 class Uplink:
@@ -66,6 +69,7 @@ class Uplink:
         sessions: Sessions,
         subscriptions: Subscriptions,
         live: Live,
+        quotas: Quotas,
     ) -> None:
         self.station = station
         self.live = live
@@ -74,8 +78,10 @@ class Uplink:
         self.expiry = expiry
         self.backpressure = backpressure
         self.sessions = sessions
+        self.quotas = quotas
         self._uack: dict[Channel, Record] = {}
         """The channels that get a UACK at the end of this tick."""
+        self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._uack.__setitem__)
         self._progress: dict[Channel, None] = {}
         """Channels that get a PROGRESS at the end of this tick."""
         self.silence_at = 0
@@ -105,11 +111,11 @@ class Uplink:
                     self._progress[channel] = None
             case Data() | TopicData():
                 if self._first_frame(channel, record):
-                    self._data(channel, record, frame)
+                    self._admit(channel, record, frame)
             case DataRun() | TopicRun():
                 if self._first_frame(channel, record):
                     for message in expand(frame):
-                        self._data(channel, record, message)
+                        self._admit(channel, record, message)
             case Ping(_, cursor, acked):
                 record.unanswered_acks = 0
                 if self._acknowledge(channel, record, cursor, acked):
@@ -123,7 +129,7 @@ class Uplink:
             case Detach():
                 self.sessions.detach(record)
             case Leave():
-                if self._first_frame(channel, record):
+                if self._first_frame(channel, record) and not self.slowed.holds_leave(channel, frame):
                     self._leave(channel, record)
 
     def _pong(self, record: Record) -> Pong:
@@ -223,6 +229,17 @@ class Uplink:
         self.downlink.window_opened(record)
         return True
 
+    def _admit(self, channel: Channel, record: Record, frame: Data | TopicData) -> None:
+        """Accept a message now, unless a quota delays it."""
+        if not (self.quotas.is_on or self.slowed.queues) or not self.slowed.holds(channel, record, frame):
+            self._data(channel, record, frame)
+
+    def _accept_slowed(self, channel: Channel, record: Record, frame: Data | TopicData | Leave) -> None:
+        if isinstance(frame, Leave):
+            self._leave(channel, record)
+        else:
+            self._data(channel, record, frame)
+
     def _data(self, channel: Channel, record: Record, frame: Data | TopicData) -> None:
         """Turn the host's next message into a log entry. `delivered` acknowledges it."""
         station = self.station
@@ -246,6 +263,11 @@ class Uplink:
             kind, addressee, body = self._on_topic(channel, record, frame)
         else:
             kind, addressee, body = self._addressed(record, frame)
+        if self.quotas.is_on or kind is _RETAINED:
+            host = record.host_id[0]
+            self.quotas.charge(host, len(frame.body))
+            if (refusal := self.quotas.over_quota(record.host_id, kind, addressee, frame)) is not None:
+                kind, addressee, body = Kind.REFUSED, host, refusal.reason.encode()
         station.registry.entered[record.host_id] = frame.number
         row = station.write_row(
             kind,
@@ -270,9 +292,12 @@ class Uplink:
     def _addressed(self, record: Record, frame: Data) -> tuple[Kind, int, bytes]:
         """Return (kind, addressee, body) of the entry for a broadcast or direct message, which may be a refusal."""
         station = self.station
+        addressee = 0 if frame.to is None else station.numbers.get(frame.to, 0)
+        refusal = self.quotas.forbidden(record.host_id[0], None if frame.to is None else addressee)
+        if refusal is not None:
+            return Kind.REFUSED, record.host_id[0], refusal.reason.encode()
         if frame.to is None:
             return Kind.BROADCAST, 0, frame.body
-        addressee = station.numbers.get(frame.to, 0)
         if station.is_member(addressee):
             return Kind.MAIL, addressee, frame.body  # a direct message
         return Kind.REFUSED, record.host_id[0], not_a_member(frame.to).encode()

@@ -37,6 +37,7 @@ from roamcast.middleware.model.live_past import NOTHING, Id, Lists, Past
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import MS, Settings
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
+from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState, not_a_member
 
@@ -62,7 +63,7 @@ class _Carried(LiveMessage):
 class Live:
     """The live service of one station. `start` must be called in the first tick."""
 
-    def __init__(self, station: StationState, downlink: Downlink, subscriptions: Subscriptions) -> None:
+    def __init__(self, station: StationState, downlink: Downlink, subscriptions: Subscriptions, quotas: Quotas) -> None:
         self.station = station
         self.counts: Counter[str] = Counter()
         """Status counters: accepted messages ('taken'), deliveries ('given'), and drops by cause."""
@@ -74,6 +75,7 @@ class Live:
         """The delta-causal core, created by `start`."""
         self._downlink = downlink
         self._subscriptions = subscriptions
+        self._quotas = quotas
         self._tags: TagTable
         self._held = HeldHorizon(station)
         self._peers: tuple[int, ...] = ()
@@ -152,6 +154,8 @@ class Live:
                 station.send_to_host(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
             return
         kind, addressee, refusal = self._audience(record, frame)
+        if refusal is None and self._quotas.is_on:
+            refusal = self._charge(record.host_id[0], len(frame.body))
         if refusal is None:
             refusal = self.skew.refusal()
         if refusal is None:
@@ -190,14 +194,27 @@ class Live:
         if len(frame.body) > LIVE_BYTES_MAX:
             return Kind.BROADCAST, 0, ("too-large", f"a live message has at most {LIVE_BYTES_MAX} bytes")
         if frame.to is None:
-            return Kind.BROADCAST, 0, None
+            return Kind.BROADCAST, 0, self._forbidden(record, None)
         if frame.is_topic:
             number = topics.number(frame.to, station.numbers)
             known = topics.exists(number) and topics.may_send(number, record.host_id[0])
             refusal = None if known else ("no-right", f"no topic {frame.to!r}, or no right to send")
             return Kind.TOPIC, number, refusal
         number = station.numbers.get(frame.to, 0)
-        return Kind.MAIL, number, None if station.is_member(number) else ("unknown", not_a_member(frame.to))
+        unknown = None if station.is_member(number) else ("unknown", not_a_member(frame.to))
+        return Kind.MAIL, number, self._forbidden(record, number) or unknown
+
+    def _forbidden(self, record: Record, addressee: int | None) -> tuple[str, str] | None:
+        refusal = self._quotas.forbidden(record.host_id[0], addressee)
+        return None if refusal is None else ("no-right", refusal.reason)
+
+    def _charge(self, host: int, size: int) -> tuple[str, str] | None:
+        """Count a message against the sender's rates, or return its refusal: a live message cannot wait."""
+        if (setting := self._quotas.exceeded_rate(host)) is not None:
+            self._quotas.report(host, "refused", setting)
+            return "rate", f"this host sends too much (settings/{setting})"
+        self._quotas.charge(host, size)
+        return None
 
     # ---- from another station ----
 

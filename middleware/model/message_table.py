@@ -14,6 +14,7 @@ from operator import attrgetter
 
 from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind, Row, Vector, entry
+from roamcast.middleware.model.senders import SenderBytes
 from roamcast.middleware.model.writes import DurableState
 
 _position = attrgetter("position")
@@ -89,6 +90,7 @@ class MessageTable:
         self.bytes_total = sum(row.held for origin in self.origins for row in origin.rows)
         self.lean_total = sum(row.lean for origin in self.origins for row in origin.rows)
         """The number of header-only entries."""
+        self._senders: SenderBytes | None = None
         placed = sorted((row for o in self.origins for row in o.rows if row.position is not None), key=_position)
         self._log_first = _position(placed[0]) if placed else self.last_position + 1
         self._log = [None] * (self.last_position + 1 - self._log_first)
@@ -115,6 +117,15 @@ class MessageTable:
         self.rows_total += 1
         self.bytes_total += row.held
         self.lean_total += row.lean
+        if self._senders is not None:
+            self._senders.add(row)
+
+    def count_senders(self, is_wanted: bool) -> None:
+        """Start or stop keeping the sums that `bytes_of` returns."""
+        if not is_wanted:
+            self._senders = None
+        elif self._senders is None:
+            self._senders = SenderBytes(row for origin in self.origins for row in origin.rows)
 
     def fill(self, row: Row, item: bytes) -> None:
         """Add the payload to a header-only entry."""
@@ -155,6 +166,8 @@ class MessageTable:
             self.rows_total -= 1
             self.bytes_total -= row.held
             self.lean_total -= row.lean
+            if self._senders is not None:
+                self._senders.remove(row)
             if row.addressee:
                 is_direct = row.kind is Kind.MAIL or row.kind is Kind.REFUSED
                 (self._dropped_hosts if is_direct else self._dropped_topics).add(row.addressee)
@@ -183,6 +196,10 @@ class MessageTable:
             dropped.clear()
 
     # ---- queries ----
+
+    def bytes_of(self, host: int) -> int:
+        """Return the payload size of the host's messages in the table; 0 without `count_senders`."""
+        return 0 if self._senders is None else self._senders.by_host.get(host, 0)
 
     def vector(self, counter: str) -> list[int]:
         """Return one counter of every stream, by slot. `counter` is 'stored', 'delivered', 'floor' or 'settled'."""

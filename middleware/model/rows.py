@@ -61,6 +61,8 @@ class Kind(IntEnum):
 
 CONTROL_KINDS = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE, Kind.EXPIRE, Kind.PROGRESS})
 TOPIC_KINDS = frozenset({Kind.TOPIC, Kind.RETAINED, Kind.CLEAR})
+MESSAGE_KINDS = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
+"""The kinds that carry a host's message to other hosts."""
 SUBSCRIPTION_KINDS = frozenset({Kind.SUB, Kind.UNSUB, Kind.NOSUB})
 PRESENCE_KINDS = frozenset({Kind.ONLINE, Kind.OFFLINE})
 VALUE_KINDS = frozenset({Kind.RETAINED}) | PRESENCE_KINDS

@@ -78,6 +78,14 @@ class Settings:
     """Unused."""
     spool_bytes_max: int = 256 * MIB
     """The size of one host's backlog beyond which it is discarded, whether or not the host is attached."""
+    sender_rate: int = 0
+    """The messages per second that a station accepts from one host; 0 for no limit."""
+    sender_byte_rate: int = 0
+    """The same limit in body bytes per second."""
+    sender_backlog_max: int = 0
+    """The payload size of one host's messages that may wait for recipients or stations; 0 for no limit."""
+    retained_bytes_max: int = 0
+    """The payload size of the retained messages of all topics; 0 for no limit."""
     away_max: int = 30 * DAY
     """The absence after which a host expires."""
     ephemeral_away_max: int = 60 * SECOND

@@ -6,16 +6,15 @@ once, when a request enters the group. When one is revoked, `delivery.subscripti
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from roamcast.middleware.model.rows import PRESENCE
+from roamcast.middleware.model.senders import Hosts as Hosts
+from roamcast.middleware.model.senders import Senders
 
 PRESENCE_PREFIX = "$presence/"
 """The prefix of a presence topic's name. The host's name follows it."""
-
-Hosts = Container[int] | None
-"""A set of host numbers; None for all hosts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +36,7 @@ class Topics:
     Args:
         topics: the configured topics.
         presence: whether hosts may subscribe to presence topics.
+        senders: the permissions that concern no topic.
         before: the previous snapshot, from which the names of removed topics are kept.
         former: further names of current or removed topics, by number, that predate `before`.
     """
@@ -46,10 +46,12 @@ class Topics:
         topics: Iterable[Topic] = (),
         *,
         presence: bool = False,
+        senders: Senders | None = None,
         before: Topics | None = None,
         former: Mapping[int, str] | None = None,
     ) -> None:
         self.presence = presence
+        self.senders = senders or Senders()
         self._by_name = {topic.name: topic for topic in topics}
         self._by_number = {topic.number: topic for topic in self._by_name.values()}
         names: dict[int, str] = {} if before is None else before._names

@@ -7,11 +7,13 @@ from dataclasses import dataclass, replace
 
 from roamcast.middleware.model.backlog import Backlog, BacklogEntry, PutBacklog, TrimBacklog
 from roamcast.middleware.model.rows import Row, Vector, entry
+from roamcast.middleware.model.senders import SenderBytes
 from roamcast.middleware.model.writes import DropSnapshot, Write
 
 FIRST_PAGE = 4
 PAGE_MAX = 256
 """A reader starts with small pages, because many readers need only the first entry."""
+COUNTED_PER_TICK = 512
 
 
 @dataclass(slots=True)
@@ -47,12 +49,37 @@ class Queues:
         self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
         self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
         self._uncommitted: list[Write] = []
+        self._senders: SenderBytes | None = None
+        self._counted_to: int | None = None
+        """The last position that `_senders` covers, while later entries have yet to be counted."""
 
     def committed(self) -> None:
-        """Tell the backlog that the previous tick's writes are committed."""
+        """Tell the backlog that the previous tick's writes are committed, and count some more of its entries."""
         if self._uncommitted:
             writes, self._uncommitted = self._uncommitted, []
             self.backlog.committed(writes)
+        if self._counted_to is not None and self._senders is not None:
+            page = self.backlog.following(self._counted_to, COUNTED_PER_TICK)
+            for backlog_entry in page:
+                self._senders.add(backlog_entry.row)
+            self._counted_to = page[-1].position if len(page) == COUNTED_PER_TICK else None
+
+    def count_senders(self, is_wanted: bool) -> None:
+        """Start or stop keeping the sums that `bytes_of` returns. Existing entries are counted over the next ticks."""
+        if not is_wanted:
+            self._senders = self._counted_to = None
+        elif self._senders is None:
+            self._senders = SenderBytes()
+            self._counted_to = 0 if self.entries else None
+
+    @property
+    def has_counted(self) -> bool:
+        """Whether `bytes_of` covers the whole backlog."""
+        return self._counted_to is None
+
+    def bytes_of(self, host: int) -> int:
+        """Return the payload size of the host's messages in the backlog; 0 without `count_senders`."""
+        return 0 if self._senders is None else self._senders.by_host.get(host, 0)
 
     def noted(self, write: Write) -> Write:
         """Return `write`, which changes the backlog, and remember it for `committed`."""
@@ -73,11 +100,17 @@ class Queues:
             queue.end_offset = offset + row.size
             self.entries += 1
             self.bytes += row.size
+            if self._senders is not None and self._counted_to is None:
+                self._senders.add(row)
             entries.append(added)
         return self.noted(PutBacklog(tuple(entries)))
 
-    def trim(self, audience: int, head: BacklogEntry | None) -> Write:
-        """Delete the entries of `audience` before `head`, or all of them if it is None."""
+    def trim(self, audience: int, deleted: Iterable[BacklogEntry], head: BacklogEntry | None) -> Write:
+        """Delete the entries `deleted` of `audience`: those before `head`, or all of them if it is None."""
+        if self._senders is not None:
+            for backlog_entry in deleted:
+                if self._counted_to is None or backlog_entry.position <= self._counted_to:
+                    self._senders.remove(backlog_entry.row)
         queue = self.queues[audience]
         rank, offset = (queue.end_rank, queue.end_offset) if head is None else (head.rank, head.offset)
         self.entries -= rank - queue.head.rank
@@ -93,6 +126,8 @@ class Queues:
         self.queues.clear()
         self.entries = self.bytes = 0
         self._uncommitted.clear()
+        if self._senders is not None:
+            self._senders, self._counted_to = SenderBytes(), None
         return DropSnapshot()
 
     def read(self, audience: int, after: int) -> Iterator[BacklogEntry]:

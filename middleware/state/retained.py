@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, Kind, Row, SpoolItem
+from roamcast.middleware.model.rows import PRESENCE, PRESENCE_KINDS, VALUE_KINDS, Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import DropLast, DurableState, LastValue, PutItems, PutLast, Write
 from roamcast.middleware.state.spools import Spools
 
@@ -45,6 +45,8 @@ class RetainedMessages:
                 self._spools.use(value.slot, value.n)
                 size = image.items[value.slot, value.n].size
                 self._kept[topic] = SpoolItem(value.slot, value.n, None, size)
+        self.bytes = sum(map(self.size_of, self._values))
+        """The payload size of all retained messages, without presence."""
 
     def placed(self, row: Row) -> list[Write]:
         """Apply a delivered entry of one of the `SETTING_KINDS`, if it is newer than the topic's retained message."""
@@ -53,7 +55,9 @@ class RetainedMessages:
         if before is not None and order <= before.order:
             return []
         value = LastValue(topic, order, row.slot, row.n, row.position or 0, row.kind is Kind.CLEAR)
+        self.bytes -= self.size_of(topic)
         self._values[topic] = value
+        self.bytes += row.size if row.kind is Kind.RETAINED else 0
         return [PutLast(value), *self._forget(topic)]
 
     def _forget(self, topic: int) -> list[Write]:
@@ -75,6 +79,7 @@ class RetainedMessages:
 
     def remove(self, topics: Sequence[int]) -> list[Write]:
         """Delete the retained messages of removed topics."""
+        self.bytes -= sum(map(self.size_of, set(topics)))
         gone = [topic for topic in topics if self._values.pop(topic, None) is not None]
         freed = [write for topic in gone for write in self._forget(topic)]
         return [DropLast(tuple(gone)), *freed] if gone else []
@@ -93,6 +98,11 @@ class RetainedMessages:
         if value is None or value.cleared:
             return None
         return self._kept.get(topic) or self._table.origins[value.slot].get(value.n)
+
+    def size_of(self, topic: int) -> int:
+        """Return the payload size of the topic's retained message; 0 if it has none or is a presence topic."""
+        holder = self.holder(topic) if topic < PRESENCE else None
+        return 0 if holder is None else holder.size
 
     def for_subscription(
         self, topic: int, position: int | None, has_passed: Callable[[int, int], bool]

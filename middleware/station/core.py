@@ -48,6 +48,7 @@ from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Wr
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
+from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.station.control_entries import ControlEntries
@@ -89,11 +90,12 @@ class StationCore:
     ) -> None:
         station = self.station = StationState(slot, founders, settings, image, encode_item, layout, placement)
         self.backpressure = Backpressure(station)
+        self.quotas = Quotas(station)
         self.subscriptions = Subscriptions(station)
         self.presence = Presence(station)
         self.bodies = Bodies(station)
         self.downlink = Downlink(station, self.subscriptions, self.bodies)
-        self.live = Live(station, self.downlink, self.subscriptions)
+        self.live = Live(station, self.downlink, self.subscriptions, self.quotas)
         self.sessions = Sessions(
             station, self.downlink, self.backpressure, self.subscriptions, self.presence, self.live
         )
@@ -103,7 +105,14 @@ class StationCore:
         self.admission = Admission(station, self.sessions, self.handoff, self.backpressure, self.expiry.takeovers)
         self.failover = Failover(station, self.sessions, self.admission)
         self.uplink = Uplink(
-            station, self.downlink, self.expiry, self.backpressure, self.sessions, self.subscriptions, self.live
+            station,
+            self.downlink,
+            self.expiry,
+            self.backpressure,
+            self.sessions,
+            self.subscriptions,
+            self.live,
+            self.quotas,
         )
         self.progress = Progress(station, self.sessions, self.migration)
         self.watermark = Watermark(station)
@@ -351,6 +360,7 @@ class StationCore:
         if settings.failover and not self.station.settings.failover:
             self.station.next_tick.append(self.failover.enabled)
         self.station.settings = self.station.fifo.settings = settings
+        self.quotas.configure()
         self.live.configure()
 
     def set_layout(self, layout: Layout) -> None:
@@ -482,6 +492,7 @@ class StationCore:
             if due is not None and due <= station.now:
                 self.retention.collect()
                 self._check_uplinks()
+        self.uplink.slowed.run_timers()
         self.uplink.close_silent()
         self._delivery.run(station.own)
 
@@ -490,7 +501,7 @@ class StationCore:
         station = self.station
         if self.joining_station is not None:
             return self.joining_station.next_deadline()
-        if station.next_tick or self.downlink.has_due or self.subscriptions.has_ends:
+        if station.next_tick or self.downlink.has_due or self.subscriptions.has_ends or not station.queues.has_counted:
             return station.now
         candidates = [
             self.reservation.next_deadline(),
@@ -499,6 +510,7 @@ class StationCore:
             self.failover.next_deadline(),
             *([] if station.view.handing_over else self._custody_deadlines()),
             station.fifo.next_deadline(station.now),
+            self.uplink.slowed.next_deadline(),
             self.uplink.silence_at if station.channels else None,
         ]
         return min((due for due in candidates if due is not None), default=None)
@@ -579,6 +591,10 @@ class StationCore:
     def backpressure_reason(self) -> str | None:
         """Return why messages from hosts are not accepted, or None if they are."""
         return self.backpressure.blocked_reason()
+
+    def limited_senders(self) -> list[dict[str, Any]]:
+        """Return `host`, `action` and `setting` of up to 100 senders slowed or refused in the last minute."""
+        return self.quotas.limited_senders()
 
     def highest_known(self, slot: int) -> int:
         """Return the highest number known to exist in the stream of station `slot`."""

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MIB, MS, SECOND, Settings
 from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
+from roamcast.mss_station.config.host_lists import HOSTS_WANTED, NOBODY, read_hosts
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX, SLOT_MAX
 from roamcast.transport.values import (
@@ -31,10 +32,11 @@ from roamcast.transport.values import (
     read_count,
     read_duration,
     read_size,
+    read_switch,
 )
 
 Plain = int | str
-"""The value of a setting: integer microseconds, bytes or a count; a keyword; or the text of a cluster layout."""
+"""The value of a setting: integer microseconds, bytes or a count; a keyword; or the text of clusters or names."""
 
 KIB: Final = 1 << 10
 GIB: Final = 1 << 30
@@ -57,6 +59,7 @@ class Kind(Enum):
     COUNT = "count"
     WORD = "word"
     CLUSTERS = "clusters"
+    HOSTS = "hosts"
 
 
 UNITS: Final = {Kind.DURATION: DURATIONS, Kind.BYTES: SIZES}
@@ -92,6 +95,8 @@ class Setting:
             return "one of " + ", ".join(self.words)
         if self.kind is Kind.CLUSTERS:
             return f"{FLAT}, or NAME: STATIONS / NAME: STATIONS / standbys: STATIONS (such as {FORM})"
+        if self.kind is Kind.HOSTS:
+            return HOSTS_WANTED
         least = self.show(self.least)
         most = self.show(self.most)
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
@@ -103,10 +108,10 @@ class Setting:
         """Return `value` if it is valid for this setting. Raises SchemaError."""
         if self.kind is Kind.WORD or value in self.words:
             valid = value in self.words
-        elif self.kind is Kind.CLUSTERS:
+        elif self.kind in (Kind.CLUSTERS, Kind.HOSTS):
             valid = isinstance(value, str)
             if valid:
-                read_clusters(value)
+                self.read(value)
         else:
             valid = type(value) is int and self.least <= value <= self.most
         if not valid:
@@ -121,6 +126,10 @@ class Setting:
             return self.check(word or text)
         if self.kind is Kind.CLUSTERS:
             return str(read_clusters(text))
+        if self.kind is Kind.HOSTS:
+            return " ".join(read_hosts(self.name, text)) or NOBODY
+        if self.name in QUOTAS and read_switch(text) is False:
+            return 0
         bare = read_count(text)
         number = READERS[self.kind](text) if bare is None else bare
         if number is None:
@@ -150,6 +159,9 @@ def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_M
     field = field or name.replace("-", "_")
     return Setting(name, kind, about, getattr(Settings(), field), least, most, field=field)
 
+
+QUOTAS: Final = ("sender-rate", "sender-byte-rate", "sender-backlog-max", "retained-bytes-max")
+"""The settings that 0, or the word off, turns off."""
 
 PUBLISH_PEERS: Final = 8
 """The default of `publish-peers`, chosen by measurement; see docs/reference/station-link.md."""
@@ -204,6 +216,53 @@ SETTINGS: Final = {
             "Maximum size of the backlog of one host, attached or absent. It is checked at each collection, and counts "
             "messages older than spool-grace. Beyond it, the host expires as after away-max.",
             KIB,
+        ),
+        Setting("may-broadcast", Kind.HOSTS, "Hosts that may broadcast, durably or live.", "*"),
+        Setting(
+            "may-send-direct", Kind.HOSTS, "Hosts that may send direct messages, durable or live, to any host.", "*"
+        ),
+        Setting(
+            "open-recipients",
+            Kind.HOSTS,
+            "Hosts, such as a backend, to which every host may send direct messages despite may-send-direct.",
+            NOBODY,
+        ),
+        _core(
+            "sender-rate",
+            Kind.COUNT,
+            "Messages per second that a station accepts from one host. Further durable messages wait, and live ones "
+            "are dropped. With 0, there is no limit.",
+            0,
+            SECOND,
+        ),
+        _core(
+            "sender-byte-rate",
+            Kind.BYTES,
+            "Size of the bodies per second that a station accepts from one host, enforced like sender-rate. With 0, "
+            "there is no limit.",
+            0,
+        ),
+        _core(
+            "sender-backlog-max",
+            Kind.BYTES,
+            "Maximum size of one host's messages that wait for a recipient or a station. Further ones are refused. "
+            "Keep it well below spool-bytes-max, so that no sender can make a recipient expire. With 0, there is no "
+            "limit.",
+            0,
+        ),
+        _core(
+            "retained-bytes-max",
+            Kind.BYTES,
+            "Maximum size of the retained messages of all topics. A retained message that would exceed it is refused. "
+            "With 0, there is no limit.",
+            0,
+        ),
+        Setting(
+            "quota-exempt",
+            Kind.HOSTS,
+            "Hosts, such as a backend, to which sender-rate, sender-byte-rate, sender-backlog-max and "
+            "retained-bytes-max do not apply.",
+            NOBODY,
         ),
         _core(
             "away-max",
@@ -403,6 +462,12 @@ def setting(name: str) -> Setting:
 def _sharing_words(name: str) -> list[str]:
     words = set(name.lower().replace("_", "-").split("-"))
     return [other for other in SETTINGS if words & set(other.split("-"))][:3]
+
+
+def host_lists(values: Mapping[str, Plain]) -> dict[str, tuple[str, ...]]:
+    """Return the names in each setting that lists hosts, using the default for a setting without a value."""
+    lists = (each for each in SETTINGS.values() if each.kind is Kind.HOSTS)
+    return {each.name: read_hosts(each.name, str(values.get(each.name, each.default))) for each in lists}
 
 
 def defaults(values: Mapping[str, Plain]) -> dict[str, Plain]:

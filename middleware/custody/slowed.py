@@ -1,0 +1,181 @@
+"""The messages of senders that a quota slows down.
+
+They wait in memory, in order and unacknowledged, while the session's other frames pass. The agent keeps them in its
+outbox, so nothing is lost with the session or the station. Messages for which there is no room are ignored, and are
+requested again once the others have been accepted: a UACK that follows a WAIT makes every agent resend its outbox.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from heapq import heappop, heappush
+from itertools import count
+
+from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.host_frames import VERSION_1_2, Data, Leave, Progress, TopicData, Wait
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import MIB, MS, SECOND
+from roamcast.middleware.state.quotas import BURST, Quotas
+from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
+
+SESSION_BYTES_MAX = 9 * MIB
+"""The memory for one session's messages. It holds an outbox of the default size, which is then sent only once."""
+STATION_BYTES_MAX = 64 * MIB
+"""The memory for all sessions. Beyond it, each session still keeps one message."""
+MESSAGE_OVERHEAD = 256
+MESSAGES_PER_TICK = 512
+INTERVAL = 50 * MS
+"""The shortest time between two turns of a session, which lets its messages share commits."""
+KEEPALIVE = 2 * SECOND
+"""The silence after which the agent is told that its messages are not stuck. It reports a stall after 3 s."""
+
+
+@dataclass(slots=True)
+class _Queue:
+    """The waiting messages of one session."""
+
+    channel: Channel
+    record: Record
+    epoch: int
+    next_number: int
+    setting: str
+    """The setting that causes the delay."""
+    answered_at: int
+    messages: deque[Data | TopicData] = field(default_factory=deque)
+    size: int = 0
+    has_overflowed: bool = False
+    leave: Leave | None = None
+    """A LEAVE that has followed the messages."""
+
+
+class SlowedSenders:
+    """The queues of all slowed sessions at one station.
+
+    Args:
+        accept: Handles a frame whose turn has come.
+        acknowledge: Sends a session a UACK at the end of the tick.
+    """
+
+    def __init__(
+        self,
+        station: StationState,
+        quotas: Quotas,
+        accept: Callable[[Channel, Record, Data | TopicData | Leave], None],
+        acknowledge: Callable[[Channel, Record], None],
+    ) -> None:
+        self.station = station
+        self.queues: dict[Channel, _Queue] = {}
+        self.size = 0
+        """The memory that all queues use, in bytes."""
+        self._quotas = quotas
+        self._accept = accept
+        self._acknowledge = acknowledge
+        self._turns: list[tuple[int, int, _Queue]] = []
+        """A heap of (time, tie-breaker, queue), with one item for each queue."""
+        self._order = count()
+
+    def holds(self, channel: Channel, record: Record, frame: Data | TopicData) -> bool:
+        """Take over a message that must wait, or that follows one. Return False if the caller must handle it now."""
+        station = self.station
+        queue = self._queue_of(channel)
+        if queue is None:
+            is_next = frame.number == station.registry.accepted(record.host_id) + 1
+            if not is_next or (setting := self._cause_of_delay(record, frame)) is None:
+                return False
+            queue = _Queue(channel, record, record.session_epoch, frame.number, setting, station.now)
+            self.queues[channel] = queue
+            self._quotas.report(record.host_id[0], "slowed", setting)
+            self._schedule(queue, self._quotas.paid_at(record.host_id[0]) - BURST + 1)
+        size = len(frame.body) + MESSAGE_OVERHEAD
+        has_room = queue.size + size <= SESSION_BYTES_MAX and self.size + size <= STATION_BYTES_MAX
+        if frame.number == queue.next_number and not queue.has_overflowed and (has_room or not queue.messages):
+            queue.messages.append(frame)
+            queue.next_number += 1
+            queue.size += size
+            self.size += size
+        elif frame.number >= queue.next_number:
+            queue.has_overflowed = True
+        return True
+
+    def holds_leave(self, channel: Channel, frame: Leave) -> bool:
+        """Take over a LEAVE that must not overtake waiting messages."""
+        queue = self._queue_of(channel)
+        if queue is not None:
+            queue.leave = frame
+        return queue is not None
+
+    def next_deadline(self) -> int | None:
+        """Return the monotonic time of the next turn, or None."""
+        return self._turns[0][0] if self._turns else None
+
+    def run_timers(self) -> None:
+        """Give the sessions their turns, within the budget of one tick."""
+        budget = MESSAGES_PER_TICK
+        while self._turns and self._turns[0][0] <= self.station.now and budget > 0:
+            queue = heappop(self._turns)[2]
+            budget -= 1
+            if self._queue_of(queue.channel) is queue:
+                budget -= self._release(queue, budget + 1)
+                self._continue(queue)
+
+    def _release(self, queue: _Queue, limit: int) -> int:
+        """Accept up to `limit` messages that the quotas allow. Return their number."""
+        for released in range(limit):
+            if not queue.messages:
+                return released
+            if (setting := self._cause_of_delay(queue.record, queue.messages[0])) is not None:
+                queue.setting = setting
+                return released
+            frame = queue.messages.popleft()
+            queue.size -= len(frame.body) + MESSAGE_OVERHEAD
+            self.size -= len(frame.body) + MESSAGE_OVERHEAD
+            queue.answered_at = self.station.now
+            self._accept(queue.channel, queue.record, frame)
+        return limit
+
+    def _continue(self, queue: _Queue) -> None:
+        """Schedule the queue's next turn, or end it."""
+        station = self.station
+        channel, record = queue.channel, queue.record
+        paid_at = self._quotas.paid_at(record.host_id[0])
+        wait = Wait(f"this host is slowed down by settings/{queue.setting}", 0, 0)
+        # A whole outbox is requested only when a whole burst of it can be accepted.
+        if queue.messages or (queue.has_overflowed and paid_at > station.now):
+            self._quotas.report(record.host_id[0], "slowed", queue.setting)
+            if station.now - queue.answered_at >= KEEPALIVE:
+                queue.answered_at = station.now
+                station.send_to_host(channel, Progress() if record.version >= VERSION_1_2 else wait)
+            self._schedule(queue, paid_at - BURST + 1 if queue.messages else paid_at)
+            return
+        self._end(queue)
+        if queue.has_overflowed:  # an agent that is leaving times out after its last UACK, and repeats its LEAVE
+            station.send_to_host(channel, wait)
+            self._acknowledge(channel, record)
+        elif queue.leave is not None:
+            self._accept(channel, record, queue.leave)
+
+    def _schedule(self, queue: _Queue, due: int) -> None:
+        due = max(self.station.now + INTERVAL, min(due, queue.answered_at + KEEPALIVE))
+        heappush(self._turns, (due, next(self._order), queue))
+
+    def _cause_of_delay(self, record: Record, frame: Data | TopicData) -> str | None:
+        kind = frame.kind if isinstance(frame, TopicData) else Kind.BROADCAST if frame.to is None else Kind.MAIL
+        return self._quotas.cause_of_delay(record.host_id[0], kind, len(frame.body))
+
+    def _queue_of(self, channel: Channel) -> _Queue | None:
+        """Return the queue of the channel's session. One whose session has ended is discarded."""
+        queue = self.queues.get(channel)
+        if queue is None:
+            return None
+        if self.station.channels.get(channel) is queue.record and queue.record.session_epoch == queue.epoch:
+            return queue
+        self._end(queue)
+        return None
+
+    def _end(self, queue: _Queue) -> None:
+        del self.queues[queue.channel]
+        queue.messages.clear()
+        self.size -= queue.size

@@ -1,0 +1,170 @@
+"""The permissions and quotas of senders (docs/operations/limits.md).
+
+The station that accepts a message applies them once, on entry. A refusal is itself a log entry, so stations cannot
+disagree about a message, even while their configurations or counts differ.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from roamcast.middleware.model.host_frames import Data, TopicData
+from roamcast.middleware.model.rows import MESSAGE_KINDS, HostId, Item, Kind
+from roamcast.middleware.model.settings import SECOND, Settings
+from roamcast.middleware.state.station import StationState
+
+BURST = SECOND
+"""The time's worth of its rates that an idle sender may use at once."""
+REPORTED_FOR = 60 * SECOND
+REPORTED_MAX = 100
+"""The status lists the senders that were limited most recently, within `REPORTED_FOR`."""
+
+
+class Refusal(NamedTuple):
+    """The cause of a refusal."""
+
+    setting: str
+    text: str
+
+    @property
+    def reason(self) -> str:
+        """The explanation for the sender."""
+        return f"{self.text} (settings/{self.setting})"
+
+
+NO_BROADCAST = Refusal("may-broadcast", "no right to broadcast")
+NO_DIRECT = Refusal("may-send-direct", "no right to send direct messages to this host")
+
+
+class Quotas:
+    """The limits on the hosts that send through one station. Times are in monotonic microseconds."""
+
+    def __init__(self, station: StationState) -> None:
+        self.station = station
+        self.is_on = False
+        """Whether a quota can slow a sender down."""
+        self._paid_at: dict[int, tuple[int, str]] = {}
+        """By host: the time by which its rates cover all that it has sent, and the setting that last charged it."""
+        self._retaining: dict[int, tuple[int, int]] = {}
+        """By topic, (number, size) of this station's last retained message, until it is delivered."""
+        self._limited: dict[tuple[int, str, str], int] = {}
+        """The last time of each (host, action, setting), oldest first."""
+        self._settings = Settings()
+        self.configure()
+
+    def configure(self) -> None:
+        """Apply the station's settings. New rates start with a clean slate, so that raising them helps at once."""
+        station = self.station
+        before, settings = self._settings, station.settings
+        self._settings = settings
+        if (before.sender_rate, before.sender_byte_rate) != (settings.sender_rate, settings.sender_byte_rate):
+            self._paid_at.clear()
+        self.is_on = bool(settings.sender_rate or settings.sender_byte_rate or settings.sender_backlog_max)
+        station.table.count_senders(settings.sender_backlog_max > 0)
+        station.queues.count_senders(settings.sender_backlog_max > 0)
+
+    # ---- slowing ----
+
+    def paid_at(self, host: int) -> int:
+        """Return the time from which the host may send a whole burst again."""
+        return self._paid_at.get(host, (0, ""))[0]
+
+    def exceeded_rate(self, host: int) -> str | None:
+        """Return the setting of a rate that the host has used up, or None."""
+        paid_at, setting = self._paid_at.get(host, (0, ""))
+        return setting if paid_at >= self.station.now + BURST and not self._is_exempt(host) else None
+
+    def charge(self, host: int, size: int) -> None:
+        """Count a message with a body of `size` bytes. It takes the time that the stricter rate gives it."""
+        settings = self._settings
+        by_count = -(-SECOND // settings.sender_rate) if settings.sender_rate else 0
+        by_size = -(-SECOND * size // settings.sender_byte_rate) if settings.sender_byte_rate else 0
+        if (by_count or by_size) and not self._is_exempt(host):
+            paid_at = max(self.paid_at(host), self.station.now) + max(by_count, by_size)
+            self._paid_at[host] = paid_at, "sender-rate" if by_count >= by_size else "sender-byte-rate"
+
+    def cause_of_delay(self, host: int, kind: Kind, size: int) -> str | None:
+        """Return the setting for which the host's next message must wait, or None.
+
+        Entries in the message table may have been received already, so they cause no refusal. The message waits until
+        a collection has deleted them, or has moved them to the backlog.
+        """
+        if (setting := self.exceeded_rate(host)) is not None:
+            return setting
+        limit = self._settings.sender_backlog_max
+        if not limit or kind not in MESSAGE_KINDS or self._is_exempt(host):
+            return None
+        station = self.station
+        room = limit - station.queues.bytes_of(host) - size
+        is_undecided = not station.queues.has_counted or station.table.bytes_of(host) > room
+        return "sender-backlog-max" if room >= 0 and is_undecided else None
+
+    def _is_exempt(self, host: int) -> bool:
+        return self.station.topics.senders.is_exempt(host)
+
+    # ---- refusing ----
+
+    def forbidden(self, host: int, addressee: int | None) -> Refusal | None:
+        """Check the permission to send to `addressee`, which is None for a broadcast."""
+        senders = self.station.topics.senders
+        if addressee is None:
+            return None if senders.may_broadcast(host) else self._refuse(host, NO_BROADCAST)
+        return None if senders.may_send(host, addressee) else self._refuse(host, NO_DIRECT)
+
+    def over_quota(self, sender: HostId, kind: Kind, addressee: int, frame: Data | TopicData) -> Refusal | None:
+        """Check the quotas for the entry that this station is about to write for `frame`."""
+        station = self.station
+        host, size = sender[0], len(frame.body)
+        if kind not in MESSAGE_KINDS or self._is_exempt(host):
+            return None
+        limit = self._settings.sender_backlog_max
+        if limit and (waiting := station.queues.bytes_of(host)) + size > limit:
+            text = f"over quota: {waiting} bytes of this sender are undelivered, and {size} more would exceed {limit}"
+            return self._refuse(host, Refusal("sender-backlog-max", text))
+        limit = self._settings.retained_bytes_max
+        if limit and kind is Kind.RETAINED and isinstance(frame, TopicData):
+            n = station.table.origins[station.own].stored + 1
+            head = station.own, n, station.names[host], sender[1] & 0xFFFFFFFF, frame.number
+            payload = station.encode_item(Item(*head, kind, frame.body, frame.topic, station.wall))
+            if not self._reserve_retained(addressee, n, len(payload)):
+                text = f"over quota: the retained messages of all topics would exceed {limit} bytes"
+                return self._refuse(host, Refusal("retained-bytes-max", text))
+        return None
+
+    def _reserve_retained(self, topic: int, n: int, size: int) -> bool:
+        """Count the retained message `n` until it is delivered, if it fits or is no larger than the last."""
+        station = self.station
+        size_of = station.retained.size_of
+        delivered = station.table.origins[station.own].delivered
+        self._retaining = {other: pending for other, pending in self._retaining.items() if pending[0] > delivered}
+        others = sum(max(0, new - size_of(other)) for other, (_, new) in self._retaining.items() if other != topic)
+        growth = size - size_of(topic)
+        if growth > 0 and station.retained.bytes + others + growth > self._settings.retained_bytes_max:
+            return False
+        if growth > 0:
+            self._retaining[topic] = n, size
+        return True
+
+    def _refuse(self, host: int, refusal: Refusal) -> Refusal:
+        self.report(host, "refused", refusal.setting)
+        return refusal
+
+    # ---- the operator's view ----
+
+    def report(self, host: int, action: str, setting: str) -> None:
+        """Tell the operator that a message of the host was 'slowed' or 'refused' because of `setting`."""
+        station = self.station
+        station.notice("warning", f"sender-{action}", host=station.name_of(host), setting=setting)
+        self._limited.pop((host, action, setting), None)
+        self._limited[host, action, setting] = station.now
+        if len(self._limited) > REPORTED_MAX:
+            del self._limited[next(iter(self._limited))]
+
+    def limited_senders(self) -> list[dict[str, Any]]:
+        """Return the senders that were limited recently, the latest first."""
+        station = self.station
+        return [
+            {"host": station.name_of(host), "action": action, "setting": setting}
+            for (host, action, setting), time in reversed(self._limited.items())
+            if station.now - time < REPORTED_FOR
+        ]
