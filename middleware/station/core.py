@@ -53,7 +53,7 @@ from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.station.control_entries import ControlEntries
 from roamcast.middleware.station.delivery import Delivery
-from roamcast.middleware.station.status import core_status
+from roamcast.middleware.station.status import CoreStatus
 from roamcast.middleware.station.topology import Topology
 
 WALL_JUMP = 300 * SECOND
@@ -657,7 +657,11 @@ class StationCore:
 
     def status(self) -> dict[str, Any]:
         """Return the core's part of the station status as plain data."""
-        return core_status(
+        return self.inspect().complete()
+
+    def inspect(self) -> CoreStatus:
+        """Return the queries for single parts of the status."""
+        return CoreStatus(
             self.station,
             backpressure_reason=self.backpressure_reason(),
             admission=self.admission,

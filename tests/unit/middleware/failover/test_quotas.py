@@ -1,0 +1,353 @@
+"""Permissions and quotas of senders, with real agent cores of host link 1.1 ("old") and of the current version."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.custody import slowed
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.host_frames import Data
+from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind
+from roamcast.middleware.model.senders import Senders
+from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.topics import Topic, Topics
+from roamcast.middleware.state import queues
+from tests.unit.middleware.failover.device import Device
+from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
+
+any_agent = pytest.mark.parametrize("old", ["", "w"], ids=["current", "old"])
+KILOBYTE = "x" * 1_000
+
+
+def permit(net: Group, **rights: list[Device]) -> None:
+    senders = Senders(**{right: {host.number for host in hosts} for right, hosts in rights.items()})
+    for slot in net.cores:
+        net.tick(slot, lambda core: core.set_topics(Topics([Topic(7, "t"), Topic(8, "u")], senders=senders)))
+
+
+def configure(net: Group, **changes: int) -> None:
+    net.settings = replace(net.settings, **changes)
+    for slot in net.cores:
+        net.tick(slot, lambda core: core.configure(net.settings))
+
+
+def flood(host: Device, bodies: list[str], to: str | None) -> None:
+    host.do(lambda core: core.submit_many([body.encode() for body in bodies], to, Kind.MAIL if to else Kind.BROADCAST))
+
+
+def numbered(count: int, padding: str = "") -> list[str]:
+    return [f"{number}{padding}" for number in range(count)]
+
+
+def warnings(net: Group) -> set[tuple[str, ...]]:
+    notices = (fault for fault in net.faults if isinstance(fault, Notice) and fault.level != "info")
+    return {(notice.event, notice.fields["host"], notice.fields.get("setting", "")) for notice in notices}
+
+
+def outcomes(host: Device) -> Counter[str]:
+    return Counter(host.receipts.values())
+
+
+def assert_counts_match_the_disks(net: Group) -> None:
+    for slot, core in net.cores.items():
+        for host in net.hosts.values():
+            rows = (kept.row for kept in net.backlog(slot))
+            size = sum(row.size for row in rows if row.host == host.number and row.kind in MESSAGE_KINDS)
+            assert core.station.queues.bytes_of(host.number) == size
+
+
+# ---- permissions ----
+
+
+@any_agent
+def test_phones_may_write_only_to_the_backend(old):
+    net = Group(1, 2)
+    w, peer, backend = net.attach(old, w=1, peer=2, backend=2)
+    permit(net, broadcast=[backend], direct=[backend], open_recipients=[backend])
+    for body, to in [("all", None), ("chat", "peer"), ("probe", "stranger"), ("report", "backend")]:
+        w.send(body, to)
+    backend.send("reply", "w")
+    backend.send("news")
+    net.run(SECOND)
+    assert list(w.receipts.values()) == ["refused", "refused", "refused", "stored"]
+    assert (peer.got, backend.got[0], w.got[-2:]) == (["news"], "report", ["reply", "news"])
+    assert warnings(net) == {("sender-refused", "w", "may-broadcast"), ("sender-refused", "w", "may-send-direct")}
+
+
+def test_live_messages_need_the_same_permissions():
+    net = Group(1)
+    w, peer, backend = net.attach(w=1, peer=1, backend=1)
+    permit(net, broadcast=[], direct=[], open_recipients=[backend])
+    w.do(lambda core: core.send_live(b"all", SECOND // 2, None, Kind.BROADCAST))
+    w.send_live("chat", "peer")
+    w.send_live("report", "backend")
+    net.run(SECOND)
+    assert (peer.got, backend.got) == ([], ["report"])
+    assert outcomes(w)["dropped"] == 2
+
+
+# ---- rates ----
+
+
+@any_agent
+def test_a_slowed_sender_keeps_its_session_and_order_and_delays_nobody(old):
+    net = Group(1, 2, sender_rate=10)
+    w, other, reader = net.attach(old, w=1, other=1, reader=2)
+    flood(w, numbered(600), "reader")
+    net.run(30 * SECOND)
+    assert 300 <= len(reader.got) <= 311
+    other.send("to the slowed host", "w")
+    assert w.got == ["to the slowed host"] and other.receipts == {1: "stored"}
+    assert net.cores[1].limited_senders() == [{"host": "w", "action": "slowed", "setting": "sender-rate"}]
+    net.run(30 * SECOND)
+    assert reader.got == numbered(600) and w.hellos == [1]
+    assert warnings(net) == {("sender-slowed", "w", "sender-rate")}
+    net.run(61 * SECOND)
+    assert net.cores[1].limited_senders() == [] and net.cores[1].uplink.slowed.size == 0
+
+
+@any_agent
+def test_a_wait_longer_than_every_timeout_causes_no_reconnect(old):
+    net = Group(1, sender_byte_rate=20)
+    w, reader = net.attach(old, w=1, reader=1)
+    flood(w, numbered(3, KILOBYTE), "reader")
+    net.run(45 * SECOND)
+    assert len(reader.got) == 1
+    net.run(60 * SECOND)
+    assert reader.got == numbered(3, KILOBYTE) and w.hellos == [1]
+
+
+def test_an_outbox_that_fits_the_queue_is_sent_once(monkeypatch):
+    net = Group(1, sender_rate=50)
+    w, reader = net.attach(w=1, reader=1)
+    frames, up = [], net.up
+    monkeypatch.setattr(net, "up", lambda channel, frame: (frames.append(frame), up(channel, frame)))
+    flood(w, numbered(500), "reader")
+    net.run(10 * SECOND)
+    assert len(reader.got) == sum(isinstance(frame, Data) for frame in frames) == 500
+
+
+@any_agent
+@pytest.mark.parametrize(("limit", "size"), [("SESSION_BYTES_MAX", 5_000), ("STATION_BYTES_MAX", 0)])
+def test_messages_without_room_are_requested_again(monkeypatch, old, limit, size):
+    monkeypatch.setattr(slowed, limit, size)
+    net = Group(1, sender_rate=20)
+    w, reader = net.attach(old, w=1, reader=1)
+    flood(w, numbered(200), "reader")
+    for _ in range(110):
+        assert net.cores[1].uplink.slowed.size <= max(size, 300)
+        net.run(100 * MS)
+    assert reader.got == numbered(200) and w.hellos == [1]
+
+
+def test_reconnecting_gives_no_new_burst():
+    net = Group(1, sender_rate=10)
+    w, reader = net.attach(w=1, reader=1)
+    flood(w, numbered(50), "reader")
+    for _ in range(5):
+        w.boot(1)
+    assert len(w.hellos) == 6 and len(reader.got) <= 11
+    net.run(5 * SECOND)
+    assert reader.got == numbered(50) and net.cores[1].uplink.slowed.size == 0
+
+
+def test_lifting_the_rate_releases_the_waiting_messages_in_order():
+    net = Group(1, sender_rate=1)
+    w, reader = net.attach(w=1, reader=1)
+    flood(w, numbered(700), "reader")
+    configure(net, sender_rate=0)
+    w.send("last", "reader")
+    net.run(3 * SECOND)
+    assert reader.got == [*numbered(700), "last"] and w.hellos == [1]
+
+
+def test_waiting_messages_survive_closed_uplinks():
+    net = Group(1, sender_rate=5)
+    w, reader = net.attach(w=1, reader=1)
+    flood(w, numbered(30), "reader")
+    net.tick(1, lambda core: core.set_uplinks("disk full"))
+    net.run(4 * SECOND)
+    assert len(reader.got) <= 6
+    net.tick(1, lambda core: core.set_uplinks(None))
+    net.run(6 * SECOND)
+    assert reader.got == numbered(30) and w.hellos == [1]
+
+
+def test_leave_does_not_overtake_waiting_messages(monkeypatch):
+    net = Group(1, sender_rate=1)
+    w, reader = net.attach(w=1, reader=1)
+    flood(w, numbered(5), "reader")
+    monkeypatch.setattr(w.core, "take", lambda: None)  # the test device treats the end of its agent as a fault
+    w.do(AgentCore.leave)
+    net.run(5 * SECOND)
+    assert reader.got == numbered(5) and net.cores[1].station.has_left(w.number)
+
+
+def test_live_messages_beyond_the_rate_are_dropped():
+    net = Group(1, sender_rate=3)
+    w, reader = net.attach(w=1, reader=1)
+    for body in numbered(10):
+        w.send_live(body, "reader")
+    net.run(SECOND)
+    assert reader.got == numbered(3) and outcomes(w)["dropped"] == 7
+    assert warnings(net) == {("sender-refused", "w", "sender-rate")}
+
+
+def test_no_quota_applies_to_an_exempt_host():
+    net = Group(1, sender_rate=1, sender_byte_rate=1, sender_backlog_max=1, retained_bytes_max=1)
+    backend, reader = net.attach(backend=1, reader=1)
+    permit(net, exempt=[backend])
+    flood(backend, numbered(20), "reader")
+    backend.publish("kept", retain=True)
+    assert outcomes(backend) == {"stored": 21} and reader.got == numbered(20) and not warnings(net)
+
+
+# ---- the backlog ----
+
+
+@pytest.mark.parametrize("quota", [0, 10_000])
+@pytest.mark.parametrize("kind", ["direct", "broadcast", "topic"])
+def test_only_the_quota_keeps_a_flood_from_destroying_other_mail(kind, quota):
+    net = Group(1, 2, spool_bytes_max=20_000, sender_backlog_max=quota)
+    w, ada, bob = net.attach(w=1, ada=2, bob=2)
+    bob.subscribe()
+    bob.suspend()
+    ada.send("important", "bob")
+    for _ in range(40):
+        w.publish(KILOBYTE) if kind == "topic" else w.send(KILOBYTE, "bob" if kind == "direct" else None)
+    net.run(3 * COLLECTED)
+    bob.boot(2)
+    if quota:
+        assert bob.got == ["+t", "important", *[KILOBYTE] * 9] and outcomes(w) == {"stored": 9, "refused": 31}
+        assert ("sender-refused", "w", "sender-backlog-max") in warnings(net) and w.hellos == [1]
+    else:
+        assert "important" not in bob.got and ("backlog-discarded", "bob", "") in warnings(net)
+
+
+def test_a_fast_sender_whose_messages_are_read_is_slowed_but_never_refused():
+    net = Group(1, 2, sender_backlog_max=10_000)
+    w, reader = net.attach(w=1, reader=2)
+    flood(w, numbered(40, KILOBYTE), "reader")
+    net.run(5 * COLLECTED)
+    assert reader.got == numbered(40, KILOBYTE) and outcomes(w) == {"stored": 40}
+
+
+def test_the_quota_follows_the_sender_across_stations_and_restarts_until_its_mail_is_read(monkeypatch):
+    monkeypatch.setattr(queues, "COUNTED_PER_TICK", 2)
+    net = Group(1, 2)
+    w, bob = net.attach(w=1, bob=1)
+    bob.suspend()
+    flood(w, [KILOBYTE] * 9, "bob")
+    net.run(COLLECTED)
+    configure(net, sender_backlog_max=10_000)
+    w.move(2)
+    w.send(KILOBYTE, "bob")
+    net.wait_for(lambda: w.receipts.get(10) == "refused")
+    net.kill(2)
+    net.start(2)
+    w.boot(2)
+    w.send(KILOBYTE, "bob")
+    net.wait_for(lambda: w.receipts.get(11) == "refused")
+    bob.boot(1)
+    net.run(COLLECTED)
+    w.send(KILOBYTE, "bob")
+    assert w.receipts[12] == "stored" and len(bob.got) == 10
+
+
+def test_nothing_is_accepted_until_the_backlog_is_counted(monkeypatch):
+    monkeypatch.setattr(queues, "COUNTED_PER_TICK", 1)
+    net = Group(1)
+    w, bob = net.attach(w=1, bob=1)
+    bob.suspend()
+    flood(w, [KILOBYTE] * 30, "bob")
+    net.run(COLLECTED)
+    configure(net, sender_backlog_max=20_000)
+    w.send(KILOBYTE, "bob")
+    assert 31 not in w.receipts
+    net.wait_for(lambda: w.receipts.get(31) == "refused")
+
+
+def test_random_traffic_roaming_and_crashes_respect_every_quota(seed, monkeypatch):
+    monkeypatch.setattr(queues, "COUNTED_PER_TICK", 3)
+    monkeypatch.setattr(slowed, "SESSION_BYTES_MAX", 4_000)
+    rng = random.Random(seed)
+    quota = 8_000
+    net = Group(1, 2, 3, sender_rate=4, sender_byte_rate=2_000, sender_backlog_max=quota, spool_bytes_max=3 * quota)
+    *senders, bob = net.attach("w", w=1, v=2, bob=3)
+    bob.suspend()
+    sent: dict[Device, list[str]] = {sender: [] for sender in senders}
+    for _ in range(60):
+        sender, action = rng.choice(senders), rng.random()
+        if action < 0.6:
+            bodies = [f"{sender.name}{len(sent[sender]) + i} " + "x" * rng.randrange(900) for i in range(5)]
+            sent[sender] += bodies
+            flood(sender, bodies, rng.choice(["bob", None]))
+        elif action < 0.8:
+            sender.move(rng.choice(net.slots))
+        elif action < 0.9:
+            net.kill(slot := rng.choice(net.slots))
+            net.start(slot)
+        else:
+            bob.boot(3)
+            net.run(2 * SECOND)
+            bob.suspend()
+        net.run(rng.randrange(6 * SECOND))
+        for core in net.cores.values():
+            assert all(core.station.queues.bytes_of(each.number) <= quota + 200 for each in senders)
+    net.wait_for(lambda: not any(sender.core.status()["outbox"] for sender in senders), 600 * SECOND)
+    assert_counts_match_the_disks(net)
+    bob.boot(3)
+    net.drain()
+    assert_counts_match_the_disks(net)
+    for sender, bodies in sent.items():
+        stored = [body for number, body in enumerate(bodies, 1) if sender.receipts[number] == "stored"]
+        assert stored and [body for body in bob.got if body[0] == sender.name] == stored
+        assert set(outcomes(sender)) <= {"stored", "refused"}
+
+
+# ---- retained messages ----
+
+
+def retain(host: Device, topic: str, size: int) -> str | None:
+    host.do(lambda core: core.submit(b"x" * size, topic, Kind.RETAINED))
+    return host.receipts.get(host.core.session.outbox.highest)
+
+
+def test_retained_messages_may_shrink_but_not_grow_beyond_their_quota():
+    net = Group(1, 2, retained_bytes_max=2_500)
+    w, v = net.attach(w=1, v=2)
+    assert [retain(w, "t", 2_000), retain(v, "u", 1_000), retain(v, "u", 200)] == ["stored", "refused", "stored"]
+    net.run(COLLECTED)
+    configure(net, retained_bytes_max=100)
+    net.kill(1)
+    net.start(1)
+    w.boot(1)
+    assert [retain(w, "t", size) for size in (2_001, 2_000, 1_000, 0)] == ["refused", "stored", "stored", "stored"]
+    assert len({core.station.retained.bytes for core in net.cores.values()}) == 1
+    assert 200 < net.cores[1].station.retained.bytes < 400
+
+
+def test_retained_messages_that_await_their_second_copy_count():
+    net = Group(1, 2, 3, retained_bytes_max=2_500)
+    (w,) = net.attach(w=1)
+    net.hold = entries(of=1)
+    for topic in "ttu":
+        retain(w, topic, 2_000)
+    net.hold = nothing
+    net.drain()
+    assert [w.receipts[number] for number in (1, 2, 3)] == ["stored", "stored", "refused"]
+
+
+def test_stations_that_concurrently_exceed_the_retained_quota_still_agree():
+    net = Group(1, 2, retained_bytes_max=2_500)
+    w, v = net.attach(w=1, v=2)
+    net.hold = entries()
+    assert [retain(w, "t", 2_000), retain(v, "u", 2_000)] == ["stored", "stored"]
+    net.hold = nothing
+    net.drain()
+    assert net.disks[1].last.keys() == net.disks[2].last.keys() == {7, 8}
