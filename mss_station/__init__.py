@@ -1,4 +1,4 @@
-"""The station: `from roamcast.mss_station import Station`, and the command `mss-station`.
+"""The station: `from roamcast.mss_station import Station, Admin`, and the command `mss-station`.
 
 The public names are imported on first use, so that the command can report a missing `station` extra in one line.
 """
@@ -9,13 +9,49 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from roamcast.middleware.causal_unicast.errors import MailRefused
-from roamcast.mss_station.errors import MailReaderBusy, MailUnknown, StationStopped
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.errors import (
+    InvalidHosts,
+    MailReaderBusy,
+    MailUnknown,
+    NotFound,
+    NotNow,
+    OutcomeUnknown,
+    StationStopped,
+    StoreError,
+    UsageError,
+)
+from roamcast.transport.errors import KeyFileError
 
 if TYPE_CHECKING:
+    from roamcast.mss_station.admin.api import Admin, Status
+    from roamcast.mss_station.admin.batch import BatchResult, NewHost
+    from roamcast.mss_station.admin.configuration import PastWrite
+    from roamcast.mss_station.admin.entries import Change, ConfigEntry, Write
+    from roamcast.mss_station.admin.groups import Group
+    from roamcast.mss_station.admin.host_list import read_host_list
+    from roamcast.mss_station.admin.hosts import Enrolment, Host, Refreshed
+    from roamcast.mss_station.admin.settings import Setting
+    from roamcast.mss_station.admin.topics import Topic, TopicActivity
     from roamcast.mss_station.mail.api import MailLoss, StationMessage
     from roamcast.mss_station.station import Station
+    from roamcast.mss_station.system.control import ControlError, NotRunning
 else:
-    _MODULES = {"MailLoss": "mail.api", "Station": "station", "StationMessage": "mail.api"}
+    _NAMES = {
+        "admin.api": ("Admin", "Status"),
+        "admin.batch": ("BatchResult", "NewHost"),
+        "admin.configuration": ("PastWrite",),
+        "admin.entries": ("Change", "ConfigEntry", "Write"),
+        "admin.groups": ("Group",),
+        "admin.host_list": ("read_host_list",),
+        "admin.hosts": ("Enrolment", "Host", "Refreshed"),
+        "admin.settings": ("Setting",),
+        "admin.topics": ("Topic", "TopicActivity"),
+        "mail.api": ("MailLoss", "StationMessage"),
+        "station": ("Station",),
+        "system.control": ("ControlError", "NotRunning"),
+    }
+    _MODULES = {name: module for module, names in _NAMES.items() for name in names}
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:
@@ -27,11 +63,37 @@ else:
 
 
 __all__ = [
+    "Admin",
+    "BatchResult",
+    "Change",
+    "ConfigEntry",
+    "ControlError",
+    "Enrolment",
+    "Error",
+    "Group",
+    "Host",
+    "InvalidHosts",
+    "KeyFileError",
     "MailLoss",
     "MailReaderBusy",
     "MailRefused",
     "MailUnknown",
+    "NewHost",
+    "NotFound",
+    "NotNow",
+    "NotRunning",
+    "OutcomeUnknown",
+    "PastWrite",
+    "Refreshed",
+    "Setting",
     "Station",
     "StationMessage",
     "StationStopped",
+    "Status",
+    "StoreError",
+    "Topic",
+    "TopicActivity",
+    "UsageError",
+    "Write",
+    "read_host_list",
 ]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from roamcast.middleware.errors import Error
 
 
@@ -11,6 +13,34 @@ class UsageError(Error):
 
 class SchemaError(UsageError):
     """A key or value of the replicated configuration does not match its schema."""
+
+
+class NotFound(SchemaError):
+    """The configuration has no host, group, topic or entry of this name."""
+
+
+class InvalidHosts(UsageError):
+    """Some hosts of a list cannot be enrolled. The message names the first ones."""
+
+    SHOWN = 20
+
+    def __init__(self, problems: Sequence[str]) -> None:
+        super().__init__(problems)
+        self.problems = tuple(problems)
+        """One message for each of these hosts, which starts with its line or its position in the list."""
+
+    def __str__(self) -> str:
+        omitted = len(self.problems) - self.SHOWN
+        lines = [*self.problems[: self.SHOWN], *([f"... and {omitted} more"] if omitted > 0 else [])]
+        return "\n  ".join(["no host was enrolled; correct the list and try again:", *lines])
+
+
+class NotNow(Error):
+    """The station cannot make the change at present, and has changed nothing. A later attempt may succeed."""
+
+
+class OutcomeUnknown(Error):
+    """The station did not answer a request. It may have carried the request out, or may still do so."""
 
 
 class StationRetired(Error):

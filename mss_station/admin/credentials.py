@@ -1,68 +1,136 @@
-"""The list of stations in a host's credential, and its replacement by `mss-station hosts refresh`."""
+"""The credentials that a station issues to hosts: their content, and their files."""
 
 from __future__ import annotations
 
 import os
 import secrets
 import stat
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+import tomli_w
+
+from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.schema import ACTIVE
-from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.config.stored import host_keys, read_part
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.system.files import StationInfo, write_credential, write_credential_without_secret
+from roamcast.mss_station.system.files import StationInfo, dump_toml, read_station, write_new
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
+from roamcast.transport.identity.credential import StationAddress, read_keys, read_stations
+from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import SLOT_MAX
 
 
-def station_addresses(directory: Path, own: StationInfo, registry: ConfigRegistry) -> tuple[StationAddress, ...]:
-    """Return the station in `directory` and its active peers, sorted by slot."""
-    addresses = [StationAddress(own.id, own.slot, own.hosts, read_host_keys(directory).public)]
-    addresses += [
-        StationAddress(peer.id, peer.slot, peer.hosts, peer.key_for_hosts)
-        for peer in registry.members()
-        if peer.state == ACTIVE and peer.id != own.id
-    ]
-    return tuple(sorted(addresses, key=lambda address: address.slot))
+@dataclass(frozen=True, slots=True)
+class Issued:
+    """The content of a credential file."""
+
+    group: str
+    name: str
+    public: str
+    secret: str | None = field(repr=False)
+    """None if the host has generated its key itself."""
+    last: int
+    """Slot of the station that enrolled the host."""
+    stations: tuple[StationAddress, ...]
+
+    def text(self) -> str:
+        """Return the file's text.
+
+        Without a secret, the stations are inline tables, so that the host can append the line `secret = "..."`. After
+        a `[[stations]]` header, that line would belong to the last station.
+        """
+        identity = {"group": self.group, "name": self.name, "public": self.public}
+        stations = [asdict(station) for station in self.stations]
+        if self.secret is not None:
+            return dump_toml({**identity, "secret": self.secret, "last": self.last, "stations": stations})
+        tables = "".join(f"    {{ {', '.join(tomli_w.dumps(station).splitlines())} }},\n" for station in stations)
+        return dump_toml({**identity, "last": self.last}) + f"stations = [\n{tables}]\n"
+
+    def write(self, path: Path) -> None:
+        """Atomically create the file, with mode 0600. Raises KeyFileError, also if it exists."""
+        write_new(path, self.text(), 0o600)
 
 
-def refresh_credential(directory: Path, path: Path) -> tuple[str, tuple[StationAddress, ...]]:
+def read_issued(path: Path) -> Issued:
+    """Read a credential with or without its secret key. Raises KeyFileError."""
+    table = read_table(path, private=True)
+    secret = read_keys(table).secret if "secret" in table.values else None
+    last = table.integer("last", 0, SLOT_MAX)
+    return Issued(table.name("group"), table.name("name"), table.key("public"), secret, last, read_stations(table))
+
+
+class Issuer:
+    """The source of credentials for the group of the station in `directory`."""
+
+    def __init__(self, directory: Path) -> None:
+        self.own = own = read_station(directory).info
+        peers = [peer for peer in read_part(directory, [schema.STATIONS]).members() if peer.id != own.id]
+        addresses = [StationAddress(own.id, own.slot, own.hosts, read_host_keys(directory).public)]
+        addresses += [
+            StationAddress(peer.id, peer.slot, peer.hosts, peer.key_for_hosts)
+            for peer in peers
+            if peer.state == schema.ACTIVE
+        ]
+        self.stations = tuple(sorted(addresses, key=lambda address: address.slot))
+        """This station and its active peers."""
+
+    def issue(self, name: str, public_key: str | None, slot: int) -> Issued:
+        """Return a credential for a host that is enrolled at `slot`, with a new key pair unless it has its own."""
+        if public_key is not None:
+            return Issued(self.own.group, name, public_key, None, slot, self.stations)
+        keys = generate()
+        return Issued(self.own.group, name, keys.public, keys.secret, slot, self.stations)
+
+    def reuse(self, path: Path, name: str, public_key: str | None, slot: int) -> Issued:
+        """Return the credential in the existing file `path`. Raises KeyFileError unless `issue` could have made it."""
+        kept = f"{path} already exists and is not overwritten"
+        try:
+            found = read_issued(path)
+        except KeyFileError as error:
+            raise KeyFileError(f"{kept} ({error})") from None
+        has_key = found.secret is not None if public_key is None else found.public == public_key
+        if (found.group, found.name, found.last) != (self.own.group, name, slot) or not has_key:
+            raise KeyFileError(
+                f"{kept}: its host, station or key differs from this command's (it belongs to host {found.name} of "
+                f"group {found.group}, enrolled at slot {found.last}); choose another file"
+            )
+        return found
+
+    def check_reachable(self, path: Path, found: Issued) -> None:
+        """Raise KeyFileError if a reused credential has none of the group's current station keys."""
+        if {station.key for station in found.stations}.isdisjoint(station.key for station in self.stations):
+            raise KeyFileError(
+                f"{path} already exists and is not overwritten: it has the keys of other stations, perhaps of an "
+                f"earlier group named {found.group}; move it away"
+            )
+
+
+def refresh_credential(directory: Path, path: Path) -> Issued:
     """Atomically replace the stations in the credential `path` by those that the station in `directory` knows.
 
-    The file keeps its mode and owner, and a symbolic link is followed. A credential that lacks its secret key keeps the
-    form to which the host can append it.
-
-    Returns:
-        The host's name, and the stations.
+    The file keeps its mode and owner, and a symbolic link is followed.
 
     Raises:
         KeyFileError: The file cannot be read or written, or is not the credential of a current host of the group.
         UsageError: The station has left the group, or is leaving it.
     """
-    config, _, registry = read_configuration(directory)
-    own = config.info
-    if (record := registry.own_record()) is not None and record.state != ACTIVE:
+    issuer = Issuer(directory)
+    own = issuer.own
+    record = read_part(directory, [schema.station_key(own.id)]).own_record()
+    if record is not None and record.state != schema.ACTIVE:
         raise UsageError(f"station {own.id} is {record.state}; use the directory of an active station")
-    table = read_table(path, private=True)
-    group, name, public = table.name("group"), table.name("name"), table.key("public")
-    last = table.integer("last", 0, SLOT_MAX)
-    keys = read_keys(table) if "secret" in table.values else None
-    if (mismatch := _mismatch(own, registry, group, name, public)) is not None:
+    issued = replace(read_issued(path), stations=issuer.stations)
+    if (mismatch := _mismatch(own, read_part(directory, host_keys([issued.name])), issued)) is not None:
         raise KeyFileError(f"{path} is unchanged: {mismatch}")
 
-    stations = station_addresses(directory, own, registry)
     target = path.resolve()
     temporary = target.with_name(f".{target.name}.{secrets.token_hex(4)}")
     try:
-        if keys is None:
-            write_credential_without_secret(temporary, group, name, public, last, stations)
-        else:
-            write_credential(temporary, Credential(group, name, keys, last, stations))
+        issued.write(temporary)
         old = target.stat()
         if old.st_uid != temporary.stat().st_uid:
             os.chown(temporary, old.st_uid, old.st_gid)
@@ -72,17 +140,20 @@ def refresh_credential(directory: Path, path: Path) -> tuple[str, tuple[StationA
         temporary.unlink(missing_ok=True)
         raise KeyFileError(f"{path} is unchanged: {error}") from error
     sync_folder(target.parent)
-    return name, stations
+    return issued
 
 
-def _mismatch(own: StationInfo, registry: ConfigRegistry, group: str, name: str, public: str) -> str | None:
+def _mismatch(own: StationInfo, registry: ConfigRegistry, issued: Issued) -> str | None:
     """Return why the credential is not that of a current host of the station's group, or None if it is."""
+    group, name = issued.group, issued.name
     if group != own.group:
         return f"it belongs to group {group}, and station {own.id} to group {own.group}; use a station of group {group}"
     if registry.is_revoked(name):
         return f"host {name} was revoked; enrol the device under a new name"
+    if registry.is_withdrawn(issued.public):
+        return f"its key was replaced by `mss-station hosts rekey`; use the new credential of host {name}"
     host = registry.named(name)
-    if host is None or host.key != public:
+    if host is None or host.key != issued.public:
         return (
             f"station {own.id} knows no host {name} with this key; the file belongs to another group named {group}, or "
             "the enrolment has not reached this station"

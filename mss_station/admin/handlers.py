@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
+from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.admin.changes import Handler, change_commands
+from roamcast.mss_station.admin.client import refusal
 from roamcast.mss_station.admin.retirement import Retirement
 from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_updates import past_topics
-from roamcast.mss_station.config.updates import Updates, check_serving
-from roamcast.mss_station.errors import StoreNotCommitted, UsageError
+from roamcast.mss_station.config.updates import Updates
+from roamcast.mss_station.errors import NotNow, StoreNotCommitted
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.system.control import Client, Json
-from roamcast.transport.errors import KeyFileError
 from roamcast.transport.wire.invitation import utc
 
 
@@ -45,25 +47,21 @@ class CommandHandlers:
         mail: MailRequestHandler,
         status: StatusReport,
     ) -> None:
-        self._slot = slot
         self._registry = registry
         self._engine = engine
         self._sponsor = sponsor
         self._rotation = rotation
         self._keys = keys
-        self._updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
+        updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
+        changes = change_commands(slot, registry, updates, self._core_for_enrolment)
         self._retirement = Retirement(slot, registry, engine, self._put)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
-            "hosts enrol": self._enrol,
-            "hosts revoke": self._revoke,
-            "config set": self._set,
-            "config delete": self._delete,
             "declare-fresh": self._declare_fresh,
             "stations retire": self._retire,
             "invite": self._invite,
             "keys rotate": self._rotate,
-            **dict.fromkeys(self._updates.topics.commands, self._change_topics),
+            **{command: partial(self._change, handler) for command, handler in changes.items()},
             **status.commands,
             **mail.commands,
         }
@@ -76,8 +74,7 @@ class CommandHandlers:
                 raise Error(f"this station does not know the command {request.get('command')!r}")
             command(client, request)
         except Error as error:
-            is_usage_error = isinstance(error, KeyFileError | UsageError)
-            client.answer({"ok": False, "error": str(error), "wrong_use": is_usage_error})
+            client.answer(refusal(error))
             if isinstance(error, StoreNotCommitted) and self._engine.has_open_tick:
                 raise  # the core may be half changed, so the engine must discard the tick
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
@@ -90,36 +87,20 @@ class CommandHandlers:
     def _report_topics(self, client: Client, request: Json) -> None:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
-    def _enrol(self, client: Client, request: Json) -> None:
+    def _change(self, handler: Handler, client: Client, request: Json) -> None:
+        answer_when_durable(self._engine, client, handler(request))
+
+    def _core_for_enrolment(self) -> StationCore:
         core = self._engine.core
         reason = core.backpressure_reason() or self._engine.committer.reason
         if reason is not None:
-            raise Error(f"no host can be enrolled now: {reason}")
-        check_serving(core.view)
-        host = self._updates.new_host(self._slot, str(request["name"]), str(request["key"]), core.host_numbers())
-        self._updates.publish(host)
-        core.enrol(host.number, host.name)
-        answer_when_durable(self._engine, client, {"host": asdict(host)})
-
-    def _revoke(self, client: Client, request: Json) -> None:
-        self._updates.revoke(str(request["name"]))
-        answer_when_durable(self._engine, client, {})
-
-    def _set(self, client: Client, request: Json) -> None:
-        version = self._updates.set(str(request["key"]), str(request["text"]))
-        answer_when_durable(self._engine, client, {"version": list(version)})
-
-    def _delete(self, client: Client, request: Json) -> None:
-        version = self._updates.delete(str(request["key"]))
-        answer_when_durable(self._engine, client, {"version": list(version)})
+            raise NotNow(f"no host can be enrolled now: {reason}")
+        return core
 
     def _declare_fresh(self, client: Client, request: Json) -> None:
         check_writable(self._engine)
         self._engine.open_tick()
         answer_when_durable(self._engine, client, {"was_stale": self._engine.replicator.declare_fresh()})
-
-    def _change_topics(self, client: Client, request: Json) -> None:
-        answer_when_durable(self._engine, client, self._updates.topics.perform(request))
 
     def _retire(self, client: Client, request: Json) -> None:
         if request["lost"]:

@@ -9,19 +9,21 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from roamcast.middleware.lan_update.effects import LanPersist
+from roamcast.middleware.lan_update.effects import Changed, LanPersist
 from roamcast.middleware.model.config_records import PutAlive
 from roamcast.middleware.model.effects import Persist
+from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.admin.changes import change_commands
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import make_node
-from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_updates import past_topics
-from roamcast.mss_station.config.updates import Updates, check_serving
+from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.runtime.bootstrap import Opened, make_core, make_log, open_store, prime_core
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import StationConfig, read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
@@ -40,28 +42,27 @@ class StoppedStation:
         self._node = make_node(config.info, opened.image.lan, signer)
         self._node.begin(self._clock.now(), self._clock.wall())
         self._node.start()
-        self.updates = Updates(opened.registry, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
+        self._core: StationCore | None = None
+        updates = Updates(opened.registry, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
+        self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core)
 
-    def enrol(self, name: str, key: str) -> HostRecord:
-        """Write a new host's record, custody record and log entry. Raises SchemaError, LanRefused."""
-        opened = self._opened
-        slot = self._config.info.slot
-        core = make_core(opened.registry, slot, opened.image)
-        check_serving(core.view)
-        core.begin(self._clock.now(), self._clock.wall())
-        prime_core(opened.registry, core)
-        core.set_linked()
-        numbers = core.host_numbers()
-        record = self.updates.new_host(slot, name, key, numbers)
-        self.updates.publish(record)
-        core.enrol(record.number, record.name)
-        effects = core.flush()
-        self._writes += [write for effect in effects if isinstance(effect, Persist) for write in effect.writes]
-        self._writes += self._log.stage(effects, commits=True, name_of=core.host_name)
-        return record
+    def perform(self, request: Json) -> Json:
+        """Carry out a request of `change_commands`, and return its answer."""
+        answer = self._commands[request["command"]](request)
+        self._flush_configuration()
+        return answer
 
-    def commit(self) -> None:
-        """Make the changes durable.
+    def _started_core(self) -> StationCore:
+        if self._core is None:
+            opened = self._opened
+            core = self._core = make_core(opened.registry, self._config.info.slot, opened.image)
+            core.begin(self._clock.now(), self._clock.wall())
+            prime_core(opened.registry, core)
+            core.set_linked()
+        return self._core
+
+    def _flush_configuration(self) -> None:
+        """Collect the writes of the configuration, and apply them to the registry.
 
         The time at which the configuration was last up to date (`PutAlive`) is not advanced, because the station has
         not synchronised with any peer.
@@ -69,6 +70,16 @@ class StoppedStation:
         for effect in self._node.flush():
             if isinstance(effect, LanPersist):
                 self._writes += [write for write in effect.writes if not isinstance(write, PutAlive)]
+            elif isinstance(effect, Changed):
+                self._opened.registry.apply(effect.entry)
+
+    def commit(self) -> None:
+        """Make the changes durable."""
+        if self._core is not None:
+            effects = self._core.flush()
+            self._writes += [write for effect in effects if isinstance(effect, Persist) for write in effect.writes]
+            self._writes += self._log.stage(effects, commits=True, name_of=self._core.host_name)
+        self._flush_configuration()
         self._opened.store.commit(self._writes)
 
 

@@ -5,40 +5,30 @@ from __future__ import annotations
 import argparse
 import json
 import re
-import sys
+import textwrap
 from collections.abc import Sequence
 from typing import Any, Final
 
 from roamcast.middleware.errors import Error
-from roamcast.middleware.model.config_records import Entry, LanImage, PutHistory, Version
-from roamcast.mss_station.admin.client import apply_change, check_answer
-from roamcast.mss_station.cli.arguments import (
-    RUNNING_STATION,
-    Commands,
-    add_command,
-    add_group,
-    check_station_directory,
-)
+from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.configuration import PastWrite
+from roamcast.mss_station.admin.entries import Change, ConfigEntry
+from roamcast.mss_station.admin.settings import Setting
+from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
+from roamcast.mss_station.cli.changes import admin_for_change, describe_overridden, remarks, reports_interrupt, warn
 from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
-from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS, Setting
-from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.updates import describe_overridden, lost_to, read_outcome
-from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.store import read_found, read_history
-from roamcast.mss_station.system.control import Json, NotRunning, ask
+from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS
+from roamcast.mss_station.config.topic_schema import some_names
+from roamcast.mss_station.errors import NotFound
+from roamcast.mss_station.system.control import Json, NotRunning
 
+LINE_CHARS: Final = 100
 CELL_CHARS: Final = 72
 """Longest value shown in a table. `config get` shows the whole value."""
 
 NEGATIVE: Final = re.compile(r"-\d")
-
-ONE_COPY: Final = (
-    "warning: with failover on and settings/copies 1, a host may have to wait for a station that is down, and losing "
-    "that station can lose acknowledged messages"
-)
 
 
 class _Parser(argparse.ArgumentParser):
@@ -128,39 +118,32 @@ def add_parsers(commands: Commands) -> None:
 
 def get(options: argparse.Namespace) -> str:
     """Return the value of one entry, or the default of a setting that has no entry."""
-    _, image, registry = read_configuration(options.dir)
-    key = options.key
-    entry = _existing_entries(image).get(key)
-    if entry is not None:
-        if options.json:
-            return json.dumps(config_text.describe(entry), indent=1)
-        overridden = lost_to(read_history(options.dir, key), entry.version)
-        return "\n".join([config_text.shown(entry), *(describe_overridden(write.entry) for write in overridden)])
-    setting = _setting_of(key)
-    if setting is None:
-        raise SchemaError(f"there is no entry {key!r}; {config_text.key_hint(key)}")
-    default = registry.default(setting.name)
+    admin, key = Admin(options.dir), options.key
+    try:
+        entry = admin.config.get(key)
+    except NotFound:
+        if (setting := _setting_of(admin, key)) is None:
+            raise
+        default = {"key": key, "value": setting.default, "default": True}
+        return json.dumps(default) if options.json else f"{setting.default_text} (default)"
     if options.json:
-        return json.dumps({"key": key, "value": default, "default": True})
-    return f"{setting.show(default)} (default)"
+        return json.dumps(_entry_json(entry), indent=1)
+    overridden = [write.entry for write in reversed(admin.config.history(key)) if write.lost_to == entry.version]
+    return "\n".join([entry.text, *map(describe_overridden, overridden)])
 
 
 def list_entries(options: argparse.Namespace) -> str:
     """Return a list of the entries, of the settings, or of lost+found."""
-    _, image, registry = read_configuration(options.dir)
+    admin = Admin(options.dir)
     if options.settings:
-        return _settings_json(registry) if options.json else _settings_table(registry)
-    if options.found:
-        entries = [found.entry for found in read_found(options.dir)]
-    else:
-        entries = [entry for _, entry in sorted(_existing_entries(image).items())]
-    entries = [entry for entry in entries if entry.key.startswith(options.prefix)]
+        settings = admin.settings.list()
+        if options.json:
+            return json.dumps(list(map(_setting_json, settings)), indent=1)
+        return "\n\n".join(["setting = value, and its description", *map(_setting_paragraph, settings)])
+    entries = admin.config.found(options.prefix) if options.found else admin.config.list(options.prefix)
     if options.json:
-        return json.dumps([config_text.describe(entry) for entry in entries], indent=1)
-    rows = [
-        [entry.key, _shorten(config_text.shown(entry)), entry.version.node, config_text.time_of(entry.version)]
-        for entry in entries
-    ]
+        return json.dumps(list(map(_entry_json, entries)), indent=1)
+    rows = [[entry.key, _shorten(entry.text), entry.by, entry.at] for entry in entries]
     return format_table(["key", "value", "written by", "time (UTC)"], rows) or "no entries"
 
 
@@ -168,145 +151,119 @@ def _shorten(text: str) -> str:
     return text if len(text) <= CELL_CHARS else f"{text[: CELL_CHARS - 4]} ..."
 
 
-def _settings_json(registry: ConfigRegistry) -> str:
-    settings = [
-        {
-            "name": setting.name,
-            "value": registry.value(setting.name),
-            "default": registry.default(setting.name),
-            "kind": setting.kind.value,
-            "wanted": setting.wanted,
-            "about": setting.about,
-            "effect": setting.effect,
-        }
-        for setting in SETTINGS.values()
-    ]
-    return json.dumps(settings, indent=1)
+def _entry_json(entry: ConfigEntry) -> Json:
+    return {
+        "key": entry.key,
+        "value": entry.value,
+        "deleted": entry.value is None,
+        "by": entry.by,
+        "at": entry.at,
+        "version": list(entry.version),
+    }
 
 
-def _settings_table(registry: ConfigRegistry) -> str:
-    rows = []
-    for setting in SETTINGS.values():
-        value = registry.value(setting.name)
-        shown = "" if value is None else _shorten(setting.show(value))
-        description = f"{setting.about} Must be {setting.wanted}."
-        rows.append([setting.name, shown, setting.show(registry.default(setting.name)), description])
-    return format_table(["setting", "value", "default", "description"], rows)
+def _setting_json(setting: Setting) -> Json:
+    return {
+        "name": setting.name,
+        "value": setting.value if setting.is_set else None,
+        "default": setting.default,
+        "kind": setting.kind,
+        "wanted": setting.wanted,
+        "about": setting.about,
+        "effect": setting.effect,
+    }
+
+
+def _setting_paragraph(setting: Setting) -> str:
+    default = f"(default: {setting.default_text})" if setting.is_set else "(default)"
+    lines = textwrap.wrap(f"{setting.name} = {setting.text} {default}", LINE_CHARS, subsequent_indent=8 * " ")
+    for text in (setting.about, f"Must be {setting.wanted}."):
+        lines += textwrap.wrap(
+            text, LINE_CHARS, initial_indent=4 * " ", subsequent_indent=4 * " ", break_on_hyphens=False
+        )
+    return "\n".join(lines)
 
 
 def history(options: argparse.Namespace) -> str:
     """Return the writes of one key that this station has recorded, newest first."""
-    _, image, _ = read_configuration(options.dir)
-    writes = read_history(options.dir, options.key)[::-1]
+    writes = Admin(options.dir).config.history(options.key)
     if not writes:
-        raise SchemaError(f"this station has recorded no write of {options.key!r}")
-    current = image.entries.get(options.key)
+        raise NotFound(f"this station has recorded no write of {options.key!r}")
     if options.json:
-        return json.dumps([_write_json(write, current) for write in writes], indent=1)
-    rows = [
-        [
-            config_text.time_of(write.entry.version),
-            config_text.shown(write.entry),
-            write.entry.version.node,
-            _write_state(write, current),
-        ]
-        for write in writes
-    ]
+        return json.dumps(list(map(_write_json, writes)), indent=1)
+    rows = [[write.entry.at, write.entry.text, write.entry.by, _write_state(write)] for write in writes]
     return format_table(["time (UTC)", "value", "written by", "state"], rows)
 
 
-def _is_current(write: PutHistory, current: Entry | None) -> bool:
-    return current is not None and current.version == write.entry.version
-
-
-def _write_json(write: PutHistory, current: Entry | None) -> Json:
+def _write_json(write: PastWrite) -> Json:
     return {
-        **config_text.describe(write.entry),
-        "state": "holds" if _is_current(write, current) else "lost" if write.lost_to else "replaced",
+        **_entry_json(write.entry),
+        "state": "holds" if write.is_current else "lost" if write.lost_to else "replaced",
         "lost_to": list(write.lost_to) if write.lost_to else None,
-        "known_here": config_text.utc_text(write.wall),
+        "known_here": write.known_at,
     }
 
 
-def _write_state(write: PutHistory, current: Entry | None) -> str:
+def _write_state(write: PastWrite) -> str:
     if write.lost_to is not None:
         return f"lost to the concurrent write of {write.lost_to.node} at {config_text.time_of(write.lost_to)}"
-    return "current" if _is_current(write, current) else "replaced"
+    return "current" if write.is_current else "replaced"
 
 
 # ---- writing ----
 
 
+@reports_interrupt
 def put(options: argparse.Namespace) -> str:
     """Write an entry."""
-    answer = apply_change(
-        options.dir,
-        {"command": "config set", "key": options.key, "text": options.value},
-        lambda station: {"version": list(station.updates.set(options.key, options.value))},
-        _if_unanswered(options),
-    )
-    if options.key in (f"{schema.SETTINGS}copies", f"{schema.SETTINGS}failover"):
-        settings = read_configuration(options.dir)[2].settings()
-        if settings.failover and settings.copies == 1:
-            sys.stderr.write(f"{ONE_COPY}\n")
-    return _report(options, Version(*answer["version"]))
+    admin = admin_for_change(options.dir)
+    return _report(admin, options, admin.config.set(options.key, options.value))
 
 
+@reports_interrupt
 def delete(options: argparse.Namespace) -> str:
     """Delete an entry."""
-    answer = apply_change(
-        options.dir,
-        {"command": "config delete", "key": options.key},
-        lambda station: {"version": list(station.updates.delete(options.key))},
-        _if_unanswered(options),
-    )
-    return _report(options, Version(*answer["version"]))
+    admin = admin_for_change(options.dir)
+    return _report(admin, options, admin.config.delete(options.key))
 
 
 def declare_fresh(options: argparse.Namespace) -> str:
     """Make a running station accept configuration changes without waiting for an up-to-date peer."""
-    check_station_directory(options.dir)
     try:
-        answer = check_answer(ask(options.dir, {"command": "declare-fresh"}))
+        was_stale = Admin(options.dir).config.declare_fresh()
     except NotRunning as error:
         raise Error(f"{error}; start it first with: mss-station run {options.dir}") from None
     if options.json:
-        return json.dumps({"was_stale": answer["was_stale"]})
-    state = "was stale" if answer["was_stale"] else "was not stale"
+        return json.dumps({"was_stale": was_stale})
+    state = "was stale" if was_stale else "was not stale"
     return f"the configuration {state}; this station accepts changes without waiting for a peer"
 
 
-def _if_unanswered(options: argparse.Namespace) -> str:
-    return f"the change may or may not have been made; check with mss-station config get {options.dir} {options.key}"
-
-
-def _report(options: argparse.Namespace, version: Version) -> str:
+def _report(admin: Admin, options: argparse.Namespace, change: Change) -> str:
     """Describe a write: the new value, the value that it replaced, and when it takes effect."""
     key = options.key
-    outcome = read_outcome(options.dir, key, version)
+    warn(change.warnings)
+    if key.startswith(schema.SETTINGS) and key in change.unknown:
+        warn([f"no such host or group yet: {some_names(change.unknown[key])}"])
+    (write,) = change.writes
     if options.json:
         report = {
-            **config_text.describe(outcome.entry),
-            "replaced": None if outcome.before is None else config_text.describe(outcome.before),
-            "unseen": [config_text.describe(entry) for entry in outcome.unseen],
+            **_entry_json(write.entry),
+            "replaced": None if write.replaced is None else _entry_json(write.replaced),
+            "unseen": list(map(_entry_json, write.overridden)),
         }
         return json.dumps(report, indent=1)
-    setting = _setting_of(key)
-    if outcome.entry.value is not None:
-        headline = f"{key} is {config_text.shown(outcome.entry)}"
+    setting = _setting_of(admin, key)
+    if write.entry.value is not None:
+        headline = f"{key} is {write.entry.text}"
     elif setting is not None:
-        _, _, registry = read_configuration(options.dir)
-        headline = f"{key} is reset to {setting.show(registry.default(setting.name))}"
+        headline = f"{key} is reset to {setting.default_text}"
     else:
         is_permission = key.count("/") == 2
         headline = f"{key} is deleted" + (": every host has this permission" if is_permission else "")
-    return "\n".join([headline, *outcome.remarks(), AT_ONCE if setting is None else setting.effect])
+    return "\n".join([headline, *remarks(write), AT_ONCE if setting is None else setting.effect])
 
 
-def _setting_of(key: str) -> Setting | None:
-    return SETTINGS.get(key.removeprefix(schema.SETTINGS)) if key.startswith(schema.SETTINGS) else None
-
-
-def _existing_entries(image: LanImage) -> dict[str, Entry]:
-    """Return the entries without tombstones."""
-    return {key: entry for key, entry in image.entries.items() if entry.value is not None}
+def _setting_of(admin: Admin, key: str) -> Setting | None:
+    name = key.removeprefix(schema.SETTINGS)
+    return admin.settings.get(name) if key.startswith(schema.SETTINGS) and name in SETTINGS else None

@@ -1,63 +1,50 @@
-"""`mss-station hosts`: enrol, list and revoke hosts, and refresh their credentials."""
+"""`mss-station hosts`: enrol, list, rekey and revoke hosts, and refresh their credentials."""
 
 from __future__ import annotations
 
 import argparse
 import json
+import sys
+import time
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import Final
 
-from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.client import OutcomeUnknown, apply_change
-from roamcast.mss_station.admin.credentials import refresh_credential, station_addresses
-from roamcast.mss_station.admin.offline import StoppedStation
+from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.batch import NewHost
+from roamcast.mss_station.admin.host_list import read_host_list
+from roamcast.mss_station.admin.hosts import Enrolment
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
-from roamcast.mss_station.cli.output import format_table
-from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.schema import HostRecord
-from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.updates import check_host
-from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.system.control import Json
-from roamcast.mss_station.system.files import StationInfo, write_credential, write_credential_without_secret
-from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import Credential, read_keys
-from roamcast.transport.identity.curve import generate
-from roamcast.transport.identity.toml_files import read_table
-from roamcast.transport.limits import SLOT_MAX
+from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn
+from roamcast.mss_station.cli.output import counted, format_table
+from roamcast.mss_station.config.topic_schema import some_names, split_names
+from roamcast.mss_station.errors import UsageError
 
 KEY_OPTION: Final = "--public-key"
+STANDARD_STREAM: Final = Path("-")
+TERMINAL_PROGRESS_S: Final = 0.2
+LOG_PROGRESS_S: Final = 2.0
 
 
 def add_parsers(commands: Commands) -> None:
     """Add the `hosts` commands."""
-    group = add_group(commands, "hosts", "Enrol, list and revoke hosts, and refresh their credentials.")
+    group = add_group(commands, "hosts", "Enrol, list, rekey and revoke hosts, and refresh their credentials.")
+    _add_enrolment_commands(group)
 
     parser = add_command(
         group,
-        "enrol",
-        enrol,
-        "Add a host to the group and write its credential file.",
-        "If the command is interrupted or gets no answer, run it again with the same arguments.",
-        example="/var/lib/s1 ann --out ann.toml",
+        "rekey",
+        rekey,
+        "Give a host a new key and write its new credential file.",
+        "Use this if a device is lost. Each station disconnects the old device when it receives the change, and never "
+        "accepts the old key again. The host keeps its name, groups, permissions, subscriptions and waiting messages.",
+        example="/var/lib/s1 ann --out ann-new.toml",
     )
-    parser.add_argument("name", metavar="NAME", help="Name of the host: up to 64 letters, digits, '.', '_' or '-'.")
-    parser.add_argument(
-        "--out",
-        required=True,
-        type=Path,
-        metavar="FILE",
-        help="Credential file to write. An existing file is never overwritten; it is reused if an earlier run of the "
-        "same command wrote it.",
-    )
-    parser.add_argument(
-        KEY_OPTION,
-        metavar="KEY",
-        help="CURVE public key (40 Z85 characters) of a key pair that the host generated itself. The host then appends "
-        "its secret key to the credential.",
-    )
+    parser.add_argument("name", metavar="NAME", help="Name of the host.")
+    _add_credential_arguments(parser)
 
     parser = add_command(
         group,
@@ -80,10 +67,81 @@ def add_parsers(commands: Commands) -> None:
         "revoke",
         revoke,
         "Revoke a host permanently.",
-        "Each station ends the host's session when it receives the revocation. The name cannot be enrolled again.",
+        "Each station ends the host's session when it receives the revocation. The name cannot be enrolled again; to "
+        "keep it for another device, use `hosts rekey`.",
         example="/var/lib/s1 ann",
     )
-    parser.add_argument("name", metavar="NAME", help="Name of the host.")
+    parser.add_argument("name", metavar="NAME", nargs="?", help="Name of the host.")
+    parser.add_argument(
+        "--file", type=Path, metavar="FILE", help="Revoke all hosts in FILE, listed as for `hosts enrol-many`."
+    )
+
+
+def _add_enrolment_commands(group: Commands) -> None:
+    parser = add_command(
+        _WithAlias(group, "enroll"),
+        "enrol",
+        enrol,
+        "Add a host to the group and write its credential file.",
+        "If the command is interrupted or gets no answer, run it again with the same arguments.",
+        example="/var/lib/s1 ann --out ann.toml",
+    )
+    parser.add_argument("name", metavar="NAME", help="Name of the host: up to 64 letters, digits, '.', '_' or '-'.")
+    _add_credential_arguments(parser)
+    parser.add_argument("--groups", default="", metavar="LIST", help="Comma-separated groups to add the host to.")
+
+    parser = add_command(
+        _WithAlias(group, "enroll-many"),
+        "enrol-many",
+        enrol_many,
+        "Enrol all hosts in a file and write their credential files.",
+        "All rows are checked before anything changes. If the command is interrupted, run it again with the same "
+        "arguments: it continues, and keeps the credentials that it has written.",
+        example="/var/lib/s1 fleet.csv --out credentials",
+    )
+    parser.add_argument(
+        "file",
+        type=Path,
+        metavar="FILE",
+        help="One name per line, or a CSV table with the column `name` and optionally `public_key` and `groups`; '-' "
+        "for standard input.",
+    )
+    parser.add_argument(
+        "--out",
+        required=True,
+        type=Path,
+        metavar="FOLDER",
+        help="Folder that receives NAME.toml for each host. It is created.",
+    )
+    parser.add_argument(
+        "--skip-enrolled",
+        action="store_true",
+        help="Leave out hosts that are revoked, or enrolled with a key that is not in FOLDER, instead of failing.",
+    )
+
+
+def _add_credential_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--out",
+        required=True,
+        type=Path,
+        metavar="FILE",
+        help="Credential file to write, or '-' for standard output. An existing file is never overwritten; it is "
+        "reused if an earlier run of the same command wrote it.",
+    )
+    parser.add_argument(
+        KEY_OPTION,
+        metavar="KEY",
+        help="Public key (40 characters of Z85) that `mh-agent keygen` printed on the device. The credential then has "
+        "no secret key until the device runs `mh-agent add-key`.",
+    )
+
+
+class _WithAlias:
+    """A list of subcommands that gives the next one a second name."""
+
+    def __init__(self, commands: Commands, alias: str) -> None:
+        self.add_parser = partial(commands.add_parser, aliases=[alias])
 
 
 def join_key_option(arguments: Sequence[str]) -> list[str]:
@@ -98,120 +156,116 @@ def join_key_option(arguments: Sequence[str]) -> list[str]:
     return words
 
 
+@reports_interrupt
 def enrol(options: argparse.Namespace) -> str:
-    """Enrol a host at this station.
+    """Enrol a host at this station."""
+    hosts = Admin(options.dir).hosts
+    groups = split_names(options.groups)
+    enrolment = hosts.enrol(options.name, out=_out(options), public_key=options.public_key, groups=groups)
+    return _report(options, enrolment, f"host {options.name} enrolled")
 
-    The credential is written first, so that a crash cannot lose the key, and is removed if the station refuses. If the
-    station does not answer, the file stays and a repeated command reuses its key.
-    """
-    name = options.name
-    out = options.out
-    config, _, registry = read_configuration(options.dir)
-    repeated = out.exists()
-    record = registry.named(name)
-    key = _key_of_earlier_run(options, config.info) if repeated else _create_credential(options, config.info, registry)
-    if repeated and record is not None and record.key != key:
-        raise SchemaError(f"host {name!r} is already enrolled with a different key than the one in {out}")
-    if not repeated or record is None:
-        record = _request_enrolment(options, key, repeated)
+
+@reports_interrupt
+def rekey(options: argparse.Namespace) -> str:
+    """Replace the key of a host."""
+    enrolment = Admin(options.dir).hosts.rekey(options.name, out=_out(options), public_key=options.public_key)
+    return _report(options, enrolment, f"host {options.name} has a new key, and its old one is shut out")
+
+
+def _out(options: argparse.Namespace) -> Path | None:
+    return None if options.out == STANDARD_STREAM else options.out
+
+
+def _report(options: argparse.Namespace, enrolment: Enrolment, headline: str) -> str:
+    warn(enrolment.warnings)
+    host, out = enrolment.host, _out(options)
     if options.json:
-        return json.dumps({"host": asdict(record), "credential": str(out)})
-    report = f"host {name} enrolled; its credential is {out}"
-    if options.public_key is not None and not repeated:
-        report += f'\nthe host must add its secret key to {out}: secret = "..."'
+        record = {"name": host.name, "number": host.number, "key": host.public_key, "slot": host.slot}
+        text = {"text": enrolment.credential} if out is None else {}
+        return json.dumps({"host": record, "credential": str(options.out), **text})
+    if out is None:
+        return enrolment.credential.removesuffix("\n")
+    report = f"{headline}; its credential is {out}"
+    if options.public_key is not None:
+        report += f'\nthe host must add its secret key to {out}: secret = "..." (see `mh-agent add-key`)'
     return report
 
 
-def _request_enrolment(options: argparse.Namespace, key: str, repeated: bool) -> HostRecord:
-    """Ask the station to enrol the host. If it refuses, remove the credential unless an earlier run wrote it."""
-    name = options.name
-    out = options.out
-    request = {"command": "hosts enrol", "name": name, "key": key}
-    if_unanswered = f"host {name} may or may not be enrolled; its key is in {out}: run the same command again"
-    try:
-        answer = apply_change(
-            options.dir, request, lambda station: {"host": asdict(station.enrol(name, key))}, if_unanswered
-        )
-    except OutcomeUnknown:
-        raise
-    except Error:
-        if not repeated:
-            out.unlink(missing_ok=True)
-            raise
-        _, _, registry = read_configuration(options.dir)
-        record = registry.named(name)
-        if record is None or record.key != key:
-            raise
-        return record  # the station has just carried out the earlier, unanswered request
-    return HostRecord(**answer["host"])
+@reports_interrupt
+def enrol_many(options: argparse.Namespace) -> str:
+    """Enrol the hosts in a file."""
+    if options.out == STANDARD_STREAM:
+        raise UsageError("--out must be a folder, because each host gets a file of its own")
+    hosts = Admin(options.dir).hosts
+    with closing(_Progress()) as progress:
+        rows = _read_list(options.file)
+        result = hosts.enrol_many(rows, options.out, skip_enrolled=options.skip_enrolled, progress=progress.show)
+    warn(result.warnings)
+    if options.json:
+        return json.dumps({**asdict(result), "credentials": str(options.out)})
+    before = f", {len(result.already_enrolled)} already enrolled" if result.already_enrolled else ""
+    lines = [f"{counted(len(result.enrolled), 'host')} enrolled{before}; their credentials are in {options.out}"]
+    if result.skipped:
+        lines.append(f"skipped {counted(len(result.skipped), 'host')}: {some_names(result.skipped)}")
+    return "\n".join(lines)
 
 
-def _create_credential(options: argparse.Namespace, own: StationInfo, registry: ConfigRegistry) -> str:
-    """Write the credential and return the host's public key."""
-    check_host(options.name, options.public_key)
-    stations = station_addresses(options.dir, own, registry)
-    if options.public_key is None:
-        keys = generate()
-        write_credential(options.out, Credential(own.group, options.name, keys, own.slot, stations))
-        return keys.public
-    key = str(options.public_key)
-    write_credential_without_secret(options.out, own.group, options.name, key, own.slot, stations)
-    return key
+class _Progress:
+    """A count on standard error: one changing line on a terminal, and otherwise a line every few seconds."""
+
+    def __init__(self) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._due = 0.0
+
+    def show(self, done: int, total: int) -> None:
+        now = time.monotonic()
+        if now >= self._due or done == total:
+            self._due = now + (TERMINAL_PROGRESS_S if self._is_terminal else LOG_PROGRESS_S)
+            text = f"enrolling: {done} of {total}"
+            print(f"\r{text}" if self._is_terminal else f"{text}\n", end="", file=sys.stderr, flush=True)
+
+    def close(self) -> None:
+        if self._is_terminal and self._due:
+            print(file=sys.stderr)
 
 
-def _key_of_earlier_run(options: argparse.Namespace, own: StationInfo) -> str:
-    """Return the public key in the existing credential. Raises KeyFileError unless the same command wrote the file."""
-    out = options.out
-    try:
-        table = read_table(out, private=True)
-        key = read_keys(table).public if options.public_key is None else table.key("public")
-        group = table.name("group")
-        name = table.name("name")
-        slot = table.integer("last", 0, SLOT_MAX)
-    except KeyFileError as error:
-        raise KeyFileError(f"{out} already exists and is not overwritten ({error})") from None
-    if (group, name, slot) != (own.group, options.name, own.slot) or options.public_key not in (None, key):
-        raise KeyFileError(
-            f"{out} already exists and is not overwritten: its host, station or key differs from this command's (it "
-            f"belongs to host {name} of group {group}, enrolled at slot {slot}); choose another file"
-        )
-    return key
+def _read_list(path: Path) -> list[NewHost]:
+    return read_host_list(sys.stdin.buffer.read() if path == STANDARD_STREAM else path)
+
+
+def names_in_file(path: Path) -> list[str]:
+    """Return the names in a list of hosts. The path '-' is standard input."""
+    return [host.name for host in _read_list(path)]
 
 
 def refresh(options: argparse.Namespace) -> str:
     """Replace the stations in a credential."""
-    name, stations = refresh_credential(options.dir, options.file)
-    ids = [station.id for station in stations]
+    done = Admin(options.dir).hosts.refresh(options.file)
     if options.json:
-        return json.dumps({"name": name, "credential": str(options.file), "stations": ids})
-    return f"{options.file} lists the stations {', '.join(ids)}; restart the agent of host {name} with this file"
+        return json.dumps({"name": done.name, "credential": str(options.file), "stations": done.stations})
+    stations = ", ".join(done.stations)
+    return f"{options.file} lists the stations {stations}; restart the agent of host {done.name} with this file"
 
 
 def list_hosts(options: argparse.Namespace) -> str:
     """Return a list of all hosts, ordered by host number."""
-    _, _, registry = read_configuration(options.dir)
-    records = [(record, False) for record in registry.hosts()] + [(record, True) for record in registry.revoked()]
-    records.sort(key=lambda pair: pair[0].number)
+    hosts = Admin(options.dir).hosts.list()
     if options.json:
-        hosts = [
-            {"name": record.name, "number": record.number, "slot": record.slot, "revoked": revoked}
-            for record, revoked in records
-        ]
-        return json.dumps(hosts, indent=1)
-    rows = [[record.name, record.number, "revoked" if revoked else "enrolled"] for record, revoked in records]
+        listed = [{"name": h.name, "number": h.number, "slot": h.slot, "revoked": h.revoked} for h in hosts]
+        return json.dumps(listed, indent=1)
+    rows = [[host.name, host.number, "revoked" if host.revoked else "enrolled"] for host in hosts]
     return format_table(["host", "number", "state"], rows) or "no hosts"
 
 
+@reports_interrupt
 def revoke(options: argparse.Namespace) -> str:
-    """Revoke a host."""
-    name = options.name
-
-    def revoke_offline(station: StoppedStation) -> Json:
-        station.updates.revoke(name)
-        return {}
-
-    if_unanswered = f"host {name} may or may not be revoked; run the same command again"
-    apply_change(options.dir, {"command": "hosts revoke", "name": name}, revoke_offline, if_unanswered)
+    """Revoke a host, or those in a file."""
+    if (options.name is None) == (options.file is None):
+        raise UsageError("give either the name of a host or --file")
+    names = options.name if options.file is None else names_in_file(options.file)
+    admin_for_change(options.dir).hosts.revoke(names)
     if options.json:
-        return json.dumps({"revoked": name})
-    return f"host {name} is revoked; each station ends its session when it receives the revocation"
+        return json.dumps({"revoked": names})
+    if options.file is not None:
+        return f"revoked {counted(len(names), 'host')}; each station ends the sessions when it receives the revocations"
+    return f"host {names} is revoked; each station ends its session when it receives the revocation"

@@ -12,11 +12,11 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.client import apply_change
+from roamcast.mss_station.admin.client import session
 from roamcast.mss_station.admin.init import create_first_store, fill
 from roamcast.mss_station.admin.join import NewStation, Rejoin, join
-from roamcast.mss_station.admin.offline import StoppedStation
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
+from roamcast.mss_station.cli.changes import reports_interrupt
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.settings import failover_advice
@@ -213,11 +213,12 @@ def join_group(options: argparse.Namespace) -> str:
     )
 
 
+@reports_interrupt
 def rotate(options: argparse.Namespace) -> str:
     """Begin a rotation of the link and signing keys, or replace the key for hosts."""
     path: Path = options.dir
 
-    def rotate_offline(station: StoppedStation) -> Json:
+    def rotate_offline() -> Json:
         if options.hosts:
             rotation.rotate_hosts(path)
         else:
@@ -227,7 +228,8 @@ def rotate(options: argparse.Namespace) -> str:
 
     if_unanswered = f"the keys may or may not have changed; check with mss-station config history {path} stations/ID"
     request = {"command": "keys rotate", "hosts": options.hosts}
-    waits_for = apply_change(path, request, rotate_offline, if_unanswered)["waits_for"]
+    with session(path, if_unanswered) as station:
+        waits_for = station.request(request, rotate_offline)["waits_for"]
     if options.json:
         return json.dumps({"waits_for": waits_for})
     if options.hosts:

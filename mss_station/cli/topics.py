@@ -5,21 +5,20 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterable
-from functools import partial
 from pathlib import Path
 from typing import Final
 
-from roamcast.middleware.model.config_records import Version
-from roamcast.mss_station.admin.client import apply_change
+from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.entries import Change
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
+from roamcast.mss_station.cli.changes import admin_for_change, describe_overridden, remarks, reports_interrupt, warn
+from roamcast.mss_station.cli.hosts import names_in_file
 from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config import topic_schema
 from roamcast.mss_station.config.settings import AT_ONCE
-from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.text import shown
-from roamcast.mss_station.config.topic_schema import PERMISSIONS, RECEIVE, SEND, format_names, split_names
-from roamcast.mss_station.config.updates import describe_overridden, read_outcome
-from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
+from roamcast.mss_station.config.topic_schema import PERMISSIONS, format_names, some_names, split_names
+from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.system.control import Json
 from roamcast.transport.values import choice_argument
 
 LISTS_EXPLAINED: Final = (
@@ -106,10 +105,13 @@ def _add_group_commands(commands: Commands) -> None:
         ("add", "Add hosts to a group.", "The group is created if it does not exist."),
         ("drop", "Remove hosts from a group.", "They lose the permissions that they had only through the group."),
     ):
-        action = partial(change_group, f"groups {name}")
-        parser = add_command(commands, name, action, summary, details, example="/var/lib/s1 crew ann bob")
+        parser = add_command(commands, name, change_group, summary, details, example="/var/lib/s1 crew ann bob")
         parser.add_argument("name", metavar="GROUP", help="Name of the group.")
-        parser.add_argument("hosts", metavar="HOST", nargs="*" if name == "set" else "+", help="Names of hosts.")
+        parser.add_argument("hosts", metavar="HOST", nargs="*", help="Names of hosts.")
+        parser.add_argument(
+            "--file", type=Path, metavar="FILE", help="Further hosts, listed as for `hosts enrol-many`."
+        )
+        parser.set_defaults(verb=name)
 
     parser = add_command(
         commands,
@@ -129,134 +131,128 @@ def _add_group_commands(commands: Commands) -> None:
 
 def list_topics(options: argparse.Namespace) -> str:
     """Return a list of all topics."""
-    _, _, registry = read_configuration(options.dir)
-    activity = _topic_activity(options.dir)
+    admin = Admin(options.dir)
+    activity = admin.topics.activity()
     topics: list[Json] = []
-    for name in registry.topic_registry.names():
-        lists = {permission: registry.topic_registry.permitted(name, permission) for permission in PERMISSIONS}
-        topics.append({"name": name, **lists, **(activity or {}).get(name, {})})
+    for topic in admin.topics.list():
+        topics.append({"name": topic.name, "send": topic.send, "receive": topic.receive})
+        if (use := (activity or {}).get(topic.name)) is not None:
+            topics[-1] |= {"last_value": use.retained_at, "subscribers": use.subscribers}
     if options.json:
         return json.dumps(topics, indent=1)
     headings = ["topic", "may send", "may receive"]
-    rows = [[topic["name"], format_names(topic[SEND]), format_names(topic[RECEIVE])] for topic in topics]
+    rows = [[topic["name"], format_names(topic["send"]), format_names(topic["receive"])] for topic in topics]
     if activity is not None:
         headings += ["retained message (UTC)", "subscribers here"]
-        for topic, row in zip(topics, rows, strict=True):
-            row += [topic.get("last_value") or "", topic.get("subscribers", "")]
-    presence = "on: topics $presence/<host>" if registry.topics().presence else "off (settings/presence)"
+        for shown, row in zip(topics, rows, strict=True):
+            row += [shown.get("last_value") or "", shown.get("subscribers", "")]
+    has_presence = admin.settings.get("presence").value == "on"
+    presence = "on: topics $presence/<host>" if has_presence else "off (settings/presence)"
     lines = [format_table(headings, rows) or "no topics", "", f"presence is {presence}"]
     if activity is None:
         lines.append("the station is stopped: retained messages and subscribers are not shown")
     return "\n".join(lines)
 
 
-def _topic_activity(path: Path) -> Json | None:
-    """Return the retained message time and subscriber count by topic, or None if the station is stopped."""
-    try:
-        answer = ask(path, {"command": "topics"})
-    except NotRunning:
-        return None
-    if not answer["ok"]:
-        raise ControlError(answer["error"])
-    activity: Json = answer["topics"]
-    return activity
-
-
 def list_groups(options: argparse.Namespace) -> str:
     """Return a list of all groups."""
-    _, _, registry = read_configuration(options.dir)
-    groups = registry.topic_registry.groups()
+    groups = Admin(options.dir).groups.list()
     if options.json:
-        return json.dumps(groups, indent=1)
-    rows = [[name, format_names(hosts)] for name, hosts in groups.items()]
-    return format_table(["group", "hosts"], rows) or "no groups"
+        return json.dumps({group.name: group.hosts for group in groups}, indent=1)
+    return format_table(["group", "hosts"], [[group.name, some_names(group.hosts)] for group in groups]) or "no groups"
 
 
 # ---- writing ----
 
 
+@reports_interrupt
 def add_topic(options: argparse.Namespace) -> str:
     """Create a topic."""
-    request: Json = {"command": "topics add", "name": options.name}
-    for permission in PERMISSIONS:
-        text = getattr(options, permission)
-        request[permission] = None if text is None else split_names(text)
-    return _apply(options, request, f"topic {options.name} is created")
+    topics, name = admin_for_change(options.dir).topics, options.name
+    send, receive = (None if text is None else split_names(text) for text in (options.send, options.receive))
+    change = topics.add(name, send=send, receive=receive)
+    topic = topics.get(name)
+    lists = [f"may send on {name}: {format_names(topic.send)}", f"may receive on {name}: {format_names(topic.receive)}"]
+    return _report(options, change, [f"topic {name} is created", *lists, *_overridden(change)])
 
 
+@reports_interrupt
 def grant(options: argparse.Namespace) -> str:
     """Grant a permission."""
-    return _apply(options, {"command": "topics grant", **_permission_fields(options), "only": options.only})
+    topics = admin_for_change(options.dir).topics
+    change = topics.grant(options.name, options.permission, _split_all(options.names), only=options.only)
+    return _report(options, change, _permission_lines(change))
 
 
+@reports_interrupt
 def revoke(options: argparse.Namespace) -> str:
     """Revoke a permission."""
-    return _apply(options, {"command": "topics revoke", **_permission_fields(options)})
+    change = admin_for_change(options.dir).topics.revoke(options.name, options.permission, _split_all(options.names))
+    return _report(options, change, _permission_lines(change))
 
 
+@reports_interrupt
 def remove(options: argparse.Namespace) -> str:
     """Delete a topic."""
-    request = {"command": "topics remove", "name": options.name}
-    return _apply(options, request, f"topic {options.name} is deleted: every subscription to it ends")
+    change = admin_for_change(options.dir).topics.remove(options.name)
+    headline = f"topic {options.name} is deleted: every subscription to it ends"
+    return _report(options, change, [headline, *_overridden(change)])
 
 
-def change_group(command: str, options: argparse.Namespace) -> str:
-    """Set, extend or reduce the hosts of a group, depending on the control request `command`."""
-    name = options.name.removeprefix(topic_schema.GROUP_PREFIX)
-    return _apply(options, {"command": command, "name": name, "hosts": _split_all(options.hosts)})
+@reports_interrupt
+def change_group(options: argparse.Namespace) -> str:
+    """Set, extend or reduce the hosts of a group."""
+    groups = admin_for_change(options.dir).groups
+    hosts = _split_all(options.hosts) + ([] if options.file is None else names_in_file(options.file))
+    if not options.hosts and not hosts and options.verb != "set":
+        raise UsageError("name at least one host, or use --file")
+    change = {"set": groups.set, "add": groups.add, "drop": groups.drop}[options.verb](options.name, hosts)
+    group = groups.get(options.name)
+    replaced = [line for write in change.writes for line in remarks(write)]
+    return _report(options, change, [f"hosts of group {group.name}: {some_names(group.hosts)}", *replaced])
 
 
+@reports_interrupt
 def delete_group(options: argparse.Namespace) -> str:
     """Delete a group."""
+    change = admin_for_change(options.dir).groups.delete(options.name)
     name = options.name.removeprefix(topic_schema.GROUP_PREFIX)
     headline = f"group {name} is deleted: in permission lists it matches no host"
-    return _apply(options, {"command": "groups delete", "name": name}, headline)
-
-
-def _permission_fields(options: argparse.Namespace) -> Json:
-    return {"name": options.name, "right": options.permission, "who": _split_all(options.names)}
+    return _report(options, change, [headline, *_overridden(change)])
 
 
 def _split_all(words: Iterable[str]) -> list[str]:
     return [name for word in words for name in split_names(word)]
 
 
-def _apply(options: argparse.Namespace, request: Json, headline: str = "") -> str:
-    """Carry out a request, and describe the entries that it wrote, replaced and overrode.
+def _overridden(change: Change) -> list[str]:
+    return [describe_overridden(entry) for write in change.writes for entry in write.overridden]
 
-    Without a `headline`, the description shows the new content of each list that was written.
-    """
-    family = request["command"].split()[0]
-    name = request["name"]
-    if_unanswered = f"the change may or may not have been made; check with mss-station {family} list {options.dir}"
-    answer = apply_change(options.dir, request, lambda station: station.updates.topics.perform(request), if_unanswered)
-    outcomes = {key: read_outcome(options.dir, key, Version(*version)) for key, version in answer["versions"].items()}
-    _, _, registry = read_configuration(options.dir)
-    unknown = {key: names for key, names in registry.topic_registry.unknown_names().items() if key in outcomes}
-    if options.json:
-        overridden = {key: list(map(shown, outcome.unseen)) for key, outcome in outcomes.items() if outcome.unseen}
-        report = {"name": name, "written": sorted(outcomes), "unseen": overridden, "lacking": unknown}
-        return json.dumps(report, indent=1)
-    if not outcomes:
-        return "nothing to change"
-    lines = [headline] if headline else []
-    if request["command"] == "topics add":
-        for permission in PERMISSIONS:
-            label = _label(topic_schema.permission_key(name, permission))
-            lines.append(f"{label}: {format_names(registry.topic_registry.permitted(name, permission))}")
-    for key, outcome in outcomes.items():
-        is_list = family == "groups" or key.count("/") > 1
-        if is_list and not headline:
-            lines += [f"{_label(key)}: {shown(outcome.entry)}", *outcome.remarks()]
+
+def _permission_lines(change: Change) -> list[str]:
+    lines = []
+    for write in change.writes:
+        name, permission = topic_schema.split_topic(write.entry.key)
+        if permission:
+            lines += [f"may {permission} on {name}: {write.entry.text}", *remarks(write)]
         else:
-            lines += map(describe_overridden, outcome.unseen)
-    # An unknown name is allowed, but is often a typing error.
-    lines += [f"no such host or group yet: {', '.join(unknown[key])}" for key in outcomes if key in unknown]
-    return "\n".join([*lines, AT_ONCE])
+            lines += map(describe_overridden, write.overridden)
+    return lines
 
 
-def _label(key: str) -> str:
-    if key.startswith(topic_schema.GROUPS):
-        return f"hosts of group {key.removeprefix(topic_schema.GROUPS)}"
-    name, permission = topic_schema.split_topic(key)
-    return f"may {permission} on {name}"
+def _report(options: argparse.Namespace, change: Change, lines: Iterable[str]) -> str:
+    """Return the output for a change: JSON, or `lines` followed by the names that match nothing."""
+    warn(change.warnings)
+    if options.json:
+        unseen = {write.entry.key: [entry.text for entry in write.overridden] for write in change.writes}
+        report = {
+            "name": options.name.removeprefix(topic_schema.GROUP_PREFIX),
+            "written": sorted(change.keys),
+            "unseen": {key: texts for key, texts in unseen.items() if texts},
+            "lacking": change.unknown,
+        }
+        return json.dumps(report, indent=1)
+    if not change.keys:
+        return "nothing to change"
+    unknown = [f"no such host or group yet: {some_names(names)}" for names in change.unknown.values()]
+    return "\n".join([*lines, *unknown, AT_ONCE])

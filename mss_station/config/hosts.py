@@ -1,4 +1,4 @@
-"""The registry of hosts and revocations. Each update takes constant time and returns the resulting changes."""
+"""The registry of hosts and their withdrawn keys. Each update takes constant time and returns the changes."""
 
 from __future__ import annotations
 
@@ -43,11 +43,17 @@ class HostRegistry:
     """Host records by name, and revocations.
 
     If two hosts claim the same number or key, the name that sorts first wins and the other record is shadowed.
+
+    A host whose record has a replaced key cannot attach, but keeps its permissions and messages: the record with its
+    new key is still on the way. The revocation of a host's former key revokes the host, so a revocation wins against a
+    concurrent replacement.
     """
 
     def __init__(self) -> None:
         self.live: dict[str, HostRecord] = {}
-        """Hosts that may attach, by name."""
+        """Hosts that are not revoked, by name."""
+        self.by_number: dict[int, HostRecord] = {}
+        """Hosts that are not revoked, by number."""
         self.out: dict[str, HostRecord] = {}
         """Revoked hosts, by name."""
         self.by_key: dict[str, HostRecord] = {}
@@ -61,11 +67,18 @@ class HostRegistry:
         """The names that claim each host number and key hash."""
         self._revoked: dict[str, set[str]] = {}
         """The names under which each key hash was revoked. A revoked key is invalid under every name."""
+        self._replaced_keys: dict[str, set[str]] = {}
+        """The names under which each key hash was replaced. A replaced key is invalid under every name."""
+        self._former_keys: dict[str, set[str]] = {}
+        """The hashes of each host's replaced keys, by name."""
+        self._spellings: dict[str, set[str]] = {}
+        """The names of all records, by their lower-case form."""
 
     def put(self, name: str, record: HostRecord | None) -> list[HostChange]:
         """Set the record of `name`, or remove it if `record` is None."""
         affected = {name}
         before = self._records.pop(name, None)
+        _index(self._spellings, name.lower(), name, record is not None)
         for claim in () if before is None else _claims(before):
             self._claims[claim].discard(name)
             affected |= self._claims[claim]
@@ -82,11 +95,23 @@ class HostRegistry:
 
     def revoke(self, name: str, digest: str, revoked: bool) -> list[HostChange]:
         """Add or remove the revocation, made for host `name`, of the key whose hash is `digest`."""
-        names = self._revoked.setdefault(digest, set())
-        (names.add if revoked else names.discard)(name)
-        if not names:
-            del self._revoked[digest]
-        return self._reevaluate(self._claims.get(digest, ()))
+        _index(self._revoked, digest, name, revoked)
+        return self._reevaluate({*self._claims.get(digest, ()), *self._replaced_keys.get(digest, ())})
+
+    def replace_key(self, name: str, digest: str, replaced: bool) -> list[HostChange]:
+        """Add or remove the note that host `name` no longer has the key whose hash is `digest`."""
+        _index(self._replaced_keys, digest, name, replaced)
+        _index(self._former_keys, name, digest, replaced)
+        return self._reevaluate({name, *self._claims.get(digest, ())})
+
+    def is_withdrawn(self, key: str) -> bool:
+        """Return whether the public key was revoked or replaced."""
+        digest = key_hash(key)
+        return digest in self._revoked or digest in self._replaced_keys
+
+    def similar(self, name: str) -> list[str]:
+        """Return the names of current and revoked hosts that differ from `name` only in case."""
+        return sorted(self._spellings.get(name.lower(), set()) - {name})
 
     def rivals(self, record: HostRecord) -> list[HostRecord]:
         """Return the live and revoked hosts of other names that have the number or the key of `record`."""
@@ -103,8 +128,11 @@ class HostRegistry:
         record = self._records.get(name)
         before = self.live.pop(name, None)
         was_revoked = self.out.pop(name, None)
-        if before is not None and self.by_key.get(before.key) == before:
+        could_attach = before is not None and self.by_key.get(before.key) == before
+        if before is not None and could_attach:
             del self.by_key[before.key]
+        if before is not None and self.by_number.get(before.number) == before:
+            del self.by_number[before.number]
         rival = None if record is None else self._rival(record)
         reported = self.shadowed.pop(name, None)
         if record is None or rival is not None:
@@ -115,8 +143,13 @@ class HostRegistry:
                 changes += [Fault(text)] if text != reported else []
             return changes
         changes = self._replaced(before, record)
-        if key_hash(record.key) not in self._revoked:
-            self.live[name] = self.by_key[record.key] = record
+        digest = key_hash(record.key)
+        if self._revoked.keys().isdisjoint((digest, *self._former_keys.get(name, ()))):
+            self.live[name] = self.by_number[record.number] = record
+            if digest not in self._replaced_keys:
+                self.by_key[record.key] = record
+            elif could_attach and record == before:
+                changes.append(HostShut(record))
             return [*changes, *([HostKnown(record)] if record != before else [])]
         self.out[name] = record
         if record != was_revoked:
@@ -133,6 +166,14 @@ class HostRegistry:
             return []
         replaced = before.number != record.number and before.number not in self._claims
         return [HostRevoked(before) if replaced else HostShut(before)]
+
+
+def _index(index: dict[str, set[str]], key: str, value: str, is_present: bool) -> None:
+    """Add `value` to the set `index[key]`, or remove it. The index keeps no empty sets."""
+    values = index.setdefault(key, set())
+    (values.add if is_present else values.discard)(value)
+    if not values:
+        del index[key]
 
 
 def _claims(record: HostRecord) -> tuple[int, str]:

@@ -10,7 +10,7 @@ Each update returns `Change` objects, on which the running station acts.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
@@ -20,9 +20,20 @@ from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.topics import Topics
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.clusters import ClusterRegistry
-from roamcast.mss_station.config.hosts import Fault, HostChange, HostRegistry
+from roamcast.mss_station.config.groups import HostSet
+from roamcast.mss_station.config.host_lists import senders_of
+from roamcast.mss_station.config.hosts import Fault, HostChange, HostKnown, HostRegistry
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
-from roamcast.mss_station.config.settings import ORDERED_PAIRS, SETTINGS, Plain, contradictions, core_settings, defaults
+from roamcast.mss_station.config.settings import (
+    ORDERED_PAIRS,
+    SETTINGS,
+    Kind,
+    Plain,
+    contradictions,
+    core_settings,
+    defaults,
+    host_lists,
+)
 from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.files import StationInfo
@@ -180,6 +191,7 @@ class ConfigRegistry:
             schema.STATIONS: self._apply_station,
             schema.HOSTS: self._apply_host,
             schema.REVOKED: self._apply_revocation,
+            schema.REPLACED: self._apply_revocation,
             schema.SETTINGS: self._apply_setting,
             topic_schema.TOPICS: self._apply_topic,
             topic_schema.GROUPS: self._apply_group,
@@ -221,12 +233,14 @@ class ConfigRegistry:
     def _apply_revocation(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
         named = self._read(key, b"", lambda key, _: schema.revocation(key), changes)
-        return changes if named is None else changes + self._with_topics(self._hosts.revoke(*named, value is not None))
+        update = self._hosts.revoke if key.startswith(schema.REVOKED) else self._hosts.replace_key
+        return changes if named is None else changes + self._with_topics(update(*named, value is not None))
 
-    def _with_topics(self, changes: Iterable[HostChange]) -> list[Change]:
+    def _with_topics(self, changes: Sequence[HostChange]) -> list[Change]:
         """Return the host changes, followed by TopicsChanged if a permission or group names one of the hosts."""
         names = {change.card.name for change in changes if not isinstance(change, Fault)}
-        listed = [name for name in names if self.topic_registry.host_changed(name)]
+        old = {change.card.name for change in changes if not isinstance(change, Fault | HostKnown)}
+        listed = [name for name in names if self.topic_registry.host_changed(name, is_new=name not in old)]
         return [*changes, *(self._topics_changed() if listed else ())]
 
     def hosts(self) -> list[HostRecord]:
@@ -252,6 +266,22 @@ class ConfigRegistry:
     def is_revoked(self, name: str) -> bool:
         """Return whether the host with this name is revoked."""
         return name in self._hosts.out
+
+    def revoked_host(self, name: str) -> HostRecord | None:
+        """Return the revoked host with this name, or None."""
+        return self._hosts.out.get(name)
+
+    def is_withdrawn(self, key: str) -> bool:
+        """Return whether a host's public key was revoked or replaced."""
+        return self._hosts.is_withdrawn(key)
+
+    def similar_hosts(self, name: str) -> list[str]:
+        """Return the names of current and revoked hosts that differ from `name` only in case."""
+        return self._hosts.similar(name)
+
+    def host_set(self, names: Iterable[str]) -> Container[int]:
+        """Return the numbers of the hosts that host names, @groups or '*' stand for, now and after later changes."""
+        return HostSet(names, self._hosts, self.topic_registry.host_groups)
 
     def rivals(self, record: HostRecord) -> list[HostRecord]:
         """Return the hosts of other names, including revoked ones, that have the number or the key of `record`."""
@@ -383,7 +413,7 @@ class ConfigRegistry:
         if before != self._values.get(name):
             self._settings = core_settings(self._values)
             changes.append(SettingsChanged(self._settings, name))
-            changes += self._topics_changed() if name == "presence" else ()
+            changes += self._topics_changed() if name == "presence" or SETTINGS[name].kind is Kind.HOSTS else ()
             if name == "clusters":
                 self.clusters.write(str(self._values.get(name, "")))
                 changes.append(LayoutChanged())
@@ -425,7 +455,12 @@ class ConfigRegistry:
 
     def _apply_group(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
-        self._apply_list(key, value, changes)
+        if key.count("/") == 1:
+            self._apply_list(key, value, changes)
+        else:
+            member = self._read(key, b"", lambda key, _: topic_schema.split_member(key), changes)
+            if member is not None:
+                self.topic_registry.put_member(*member, value is not None)
         return changes + self._topics_changed()
 
     def _apply_list(self, key: str, value: bytes | None, changes: list[Change]) -> None:
@@ -443,8 +478,13 @@ class ConfigRegistry:
         """Return the current topics and their permissions."""
         if self._topics_outdated:
             self._topics_outdated = False
+            lists = host_lists(self._values)
+            senders = senders_of(lambda name: None if lists[name] == ("*",) else self.host_set(lists[name]))
             self._topics = Topics(
-                self.topic_registry.topics(), presence=self.value("presence") == "on", before=self._topics
+                self.topic_registry.topics(),
+                presence=self.value("presence") == "on",
+                senders=senders,
+                before=self._topics,
             )
         return self._topics
 
@@ -459,4 +499,8 @@ class ConfigRegistry:
 
     def early_faults(self) -> list[str]:
         """Return the provisional faults: those that may disappear when more entries arrive."""
-        return [*self.topic_registry.faults(), *self.clusters.faults]
+        faults = [*self.topic_registry.faults(), *self.clusters.faults]
+        for name, names in host_lists(self._values).items():
+            if unknown := list(filter(self.topic_registry.is_unknown, names)):
+                faults.append(f"settings/{name} names {topic_schema.some_names(unknown)}: no such host or group yet")
+        return faults

@@ -3,8 +3,9 @@
     stations/<id>                 slot, generation, hosts, stations, keys, signing, state, heir, released, host-key
     hosts/<name>                  number, key, slot
     revoked/<name>/<key hash>     empty; the key itself is the revocation, and is never deleted
+    replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid; never deleted
     settings/<name>               value (see settings.py)
-    topics/<t>[/...], groups/<g>  see topic_schema.py
+    topics/..., groups/...        see topic_schema.py
     logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash
 
 A key with any other prefix may belong to another release: it is stored and relayed, but cannot be written by hand.
@@ -32,6 +33,7 @@ from roamcast.transport.wire.config_value import decode_map, encode_map
 STATIONS: Final = "stations/"
 HOSTS: Final = "hosts/"
 REVOKED: Final = "revoked/"
+REPLACED: Final = "replaced/"
 SETTINGS: Final = "settings/"
 FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
@@ -133,16 +135,22 @@ def revocation_key(name: str, key: str) -> str:
     return f"{REVOKED}{name}/{key_hash(key)}"
 
 
+def replacement_key(name: str, key: str) -> str:
+    """Return the key which records that host `name` no longer has the CURVE key `key`."""
+    return f"{REPLACED}{name}/{key_hash(key)}"
+
+
 def key_hash(key: str) -> str:
     """Return the hash that identifies a CURVE public key (Z85) in a revocation."""
     return hashlib.blake2b(key.encode()).hexdigest()[:16]
 
 
 def revocation(key: str) -> tuple[str, str]:
-    """Split the key of a revocation into host name and key hash. Raises SchemaError."""
-    name, _, digest = key.removeprefix(REVOKED).partition("/")
+    """Split the key of a revocation or a replacement into host name and key hash. Raises SchemaError."""
+    prefix = REPLACED if key.startswith(REPLACED) else REVOKED
+    name, _, digest = key.removeprefix(prefix).partition("/")
     if not NAME.fullmatch(name) or not HASH.fullmatch(digest):
-        raise SchemaError(f"{key!r} must be {REVOKED}<name>/<16 hexadecimal digits>")
+        raise SchemaError(f"{key!r} must be {prefix}<name>/<16 hexadecimal digits>")
     return name, digest
 
 
@@ -274,7 +282,7 @@ def setting_value(value: Plain) -> bytes:
 
 
 def revocation_value() -> bytes:
-    """Return the value of a revocation."""
+    """Return the value of a revocation or a replacement."""
     return encode_map({})
 
 

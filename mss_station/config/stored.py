@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from roamcast.middleware.model.config_records import LanImage
+from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.store import read_lan
+from roamcast.mss_station.store import read_entries, read_lan
 from roamcast.mss_station.system.files import StationConfig, read_station
 
 
@@ -19,3 +21,20 @@ def read_configuration(path: Path) -> tuple[StationConfig, LanImage, ConfigRegis
     config = read_station(path)
     image = read_lan(path)
     return config, image, ConfigRegistry(config.info, image.entries)
+
+
+def read_part(path: Path, keys: Iterable[str]) -> ConfigRegistry:
+    """Return a registry of only some entries, at a cost that does not depend on the others.
+
+    A key that ends with a slash selects all keys below it.
+    """
+    return ConfigRegistry(read_station(path).info, read_entries(path, keys))
+
+
+def host_keys(names: Iterable[str]) -> list[str]:
+    """Return the keys that `read_part` needs in order to know these hosts."""
+    return [
+        key
+        for name in names
+        for key in (schema.host_key(name), f"{schema.REVOKED}{name}/", f"{schema.REPLACED}{name}/")
+    ]

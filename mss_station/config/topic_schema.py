@@ -3,6 +3,10 @@
     topics/<t>                    number; lists: the permissions that have a list
     topics/<t>/send, /receive     who: host names, '@' and a group name, or '*' for every host
     groups/<g>                    who: host names
+    groups/<g>/<host>             empty: one further member
+
+A group consists of the hosts in its list and those with a member entry. Member entries let a group grow beyond the size
+of one value, and concurrent additions at several stations do not overwrite each other.
 
 Topic names contain no '/', so the text after a second slash is a permission. Every host has a permission that has no
 list, unless the topic's `lists` names it. The entries of one change are replicated separately, so the list has then
@@ -11,7 +15,7 @@ either not arrived yet or been deleted ahead of the topic, and no host has the p
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -20,6 +24,7 @@ from roamcast.mss_station.config.schema import read_map
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.identity.toml_files import NAME, NAME_WANTED
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX, UINT32_MAX
+from roamcast.transport.text_files import TextError, parse_json
 from roamcast.transport.wire.config_value import encode_map
 
 TOPICS: Final = "topics/"
@@ -31,6 +36,7 @@ EVERYBODY: Final = "*"
 GROUP_PREFIX: Final = "@"
 LIST_BYTES_MAX: Final = LAN_VALUE_BYTES_MAX - 64
 """Size limit of a list, counting 2 bytes of encoding overhead per name."""
+NAMES_SHOWN: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +66,19 @@ def permission_key(name: str, permission: str) -> str:
 def group_key(name: str) -> str:
     """Return the key of a host group."""
     return GROUPS + name
+
+
+def member_key(group: str, host: str) -> str:
+    """Return the key of a group's member entry. With an empty `host`, the result is the prefix of all of them."""
+    return f"{GROUPS}{group}/{host}"
+
+
+def split_member(key: str) -> tuple[str, str]:
+    """Split the key of a member entry into group and host. Raises SchemaError."""
+    group, _, host = key.removeprefix(GROUPS).partition("/")
+    check_group(group)
+    check_members(group, [host])
+    return group, host
 
 
 def split_topic(key: str) -> tuple[str, str]:
@@ -126,23 +145,57 @@ def read_names(key: str, value: bytes) -> tuple[str, ...]:
     return check_names(key, members)
 
 
+def check_members(group: str, hosts: Iterable[str]) -> tuple[str, ...]:
+    """Validate a group's name and any number of hosts, and return those sorted and unique. Raises SchemaError."""
+    check_group(group)
+    names = tuple(sorted(set(hosts)))
+    for name in names:
+        if not NAME.fullmatch(name):
+            raise SchemaError(f"{group_key(group)}: {name!r} is not a host name")
+    return names
+
+
+def list_bytes(names: Iterable[str]) -> int:
+    """Return the size of a list, for comparison with `LIST_BYTES_MAX`."""
+    return sum(len(name) + 2 for name in names)
+
+
 def check_names(key: str, members: Iterable[str]) -> tuple[str, ...]:
     """Validate names for the list `key`, and return them sorted and without duplicates. Raises SchemaError."""
     names = set(members)
-    for name in names:
-        host = name.removeprefix(GROUP_PREFIX) if key.startswith(TOPICS) else name
-        if not NAME.fullmatch(host) and not (name == EVERYBODY and key.startswith(TOPICS)):
-            wanted = f"a host name, {GROUP_PREFIX}GROUP or {EVERYBODY!r}" if key.startswith(TOPICS) else "a host name"
-            raise SchemaError(f"{key}: {name!r} is not {wanted}")
-    size = sum(len(name) + 2 for name in names)
-    if size > LIST_BYTES_MAX:
-        raise SchemaError(f"{key}: {len(names)} names are too many for one list ({size} of {LIST_BYTES_MAX} bytes)")
+    if key.startswith(GROUPS):
+        check_members(key.removeprefix(GROUPS), names)
+    elif wrong := [name for name in names - {EVERYBODY} if not NAME.fullmatch(name.removeprefix(GROUP_PREFIX))]:
+        raise SchemaError(f"{key}: {min(wrong)!r} is not a host name, {GROUP_PREFIX}GROUP or {EVERYBODY!r}")
+    if (size := list_bytes(names)) > LIST_BYTES_MAX:
+        raise SchemaError(
+            f"{key}: {len(names)} names are too many for one list ({size} of {LIST_BYTES_MAX} bytes); put them into "
+            "a group with `mss-station groups add`, which takes any number"
+        )
     return (EVERYBODY,) if EVERYBODY in names else tuple(sorted(names))
 
 
 def names_value(members: Iterable[str]) -> bytes:
     """Encode a permission list or a group."""
     return encode_map({"who": list(members)})
+
+
+def member_value() -> bytes:
+    """Return the value of a member entry."""
+    return encode_map({})
+
+
+def parse_names(key: str, text: str) -> list[str]:
+    """Parse the names for the list `key`, which are separated by commas or written as a JSON list."""
+    if not text.lstrip().startswith("["):
+        return split_names(text)
+    try:
+        found = parse_json(text)
+    except TextError as error:
+        raise SchemaError(f"{key}: this is not a JSON list: it {error}") from None
+    if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
+        raise SchemaError(f"{key}: the list must contain only names")
+    return [str(name) for name in found]
 
 
 def split_names(text: str) -> list[str]:
@@ -153,6 +206,12 @@ def split_names(text: str) -> list[str]:
 def format_names(members: Iterable[str] | None) -> str:
     """Format a list of names. None, which means that there is no list, is shown as '*'."""
     return EVERYBODY if members is None else ", ".join(members) or "nobody"
+
+
+def some_names(names: Sequence[str]) -> str:
+    """Format the first `NAMES_SHOWN` names, and the number of the others."""
+    omitted = len(names) - NAMES_SHOWN
+    return format_names(names[:NAMES_SHOWN]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def value_in(entry: Entry | None) -> bytes | None:

@@ -1,4 +1,4 @@
-"""Validated changes to topics, permissions and host groups, at a running or stopped station."""
+"""Validated changes to topics and their permissions, at a running or stopped station."""
 
 from __future__ import annotations
 
@@ -13,28 +13,24 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_schema import (
     EVERYBODY,
     GROUP_PREFIX,
-    GROUPS,
     PERMISSIONS,
     TOPICS,
     TopicRecord,
-    check_group,
     check_names,
     check_topic,
-    group_key,
     names_value,
+    parse_names,
     permission_key,
     read_names,
     read_topic,
-    split_names,
     split_topic,
     topic_key,
     topic_value,
     value_in,
 )
-from roamcast.mss_station.errors import SchemaError
+from roamcast.mss_station.errors import NotFound, SchemaError
 from roamcast.mss_station.store import read_past
 from roamcast.transport.limits import UINT32_MAX
-from roamcast.transport.text_files import TextError, parse_json
 
 TOPICS_MAX: Final = 10_000
 """The most topics in a group. Any change to a topic or a listed host makes every station scan all topics."""
@@ -56,7 +52,7 @@ def past_topics(path: Path) -> dict[int, str]:
 
 
 class TopicUpdates:
-    """The changes that an operator can make to topics and groups.
+    """The changes that an operator can make to topics.
 
     A method that raises SchemaError or LanRefused has changed nothing. This also holds for a change of several entries:
     LanRefused does not depend on the entry, so either the first write is refused or none is.
@@ -87,15 +83,7 @@ class TopicUpdates:
             ),
             "topics revoke": lambda request: self.revoke(request["name"], request["right"], request["who"]),
             "topics remove": lambda request: self.remove(request["name"]),
-            "groups set": lambda request: self.set_group(request["name"], request["hosts"]),
-            "groups add": lambda request: self.add_to_group(request["name"], request["hosts"]),
-            "groups drop": lambda request: self.drop_from_group(request["name"], request["hosts"]),
-            "groups delete": lambda request: self.delete_group(request["name"]),
         }
-
-    def perform(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Carry out a control request and return its answer."""
-        return {"versions": {key: list(version) for key, version in self.commands[request["command"]](request).items()}}
 
     # ---- topics ----
 
@@ -168,9 +156,8 @@ class TopicUpdates:
         return self._put_list(record, permission, {*current} - {*requested})
 
     def _group_with(self, host: str, members: Iterable[str]) -> str | None:
-        groups = self._topics.groups()
-        names = [name.removeprefix(GROUP_PREFIX) for name in members if name.startswith(GROUP_PREFIX)]
-        return next((name for name in names if host in groups.get(name, ())), None)
+        groups = self._topics.host_groups.groups_of(host)
+        return min((name for name in groups if GROUP_PREFIX + name in members), default=None)
 
     def remove(self, name: str) -> NewVersions:
         """Delete a topic and its permission lists."""
@@ -178,7 +165,7 @@ class TopicUpdates:
         keys = [topic_key(name), *(permission_key(name, permission) for permission in PERMISSIONS)]
         existing = [key for key in keys if self._value(key) is not None]
         if not existing:
-            raise _no_topic(name)
+            raise no_topic(name)
         return {key: self._put(key, None) for key in existing}
 
     def _put_list(self, record: TopicRecord, permission: str, members: Iterable[str]) -> NewVersions:
@@ -194,56 +181,24 @@ class TopicUpdates:
             written[key] = self._put(key, value)
         return written
 
-    # ---- groups ----
-
-    def set_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
-        """Replace the hosts of a group, creating it if necessary."""
-        check_group(name)
-        key = group_key(name)
-        value = names_value(check_names(key, hosts))
-        return {} if value == self._value(key) else {key: self._put(key, value)}
-
-    def add_to_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
-        """Add hosts to a group, creating it if necessary."""
-        check_group(name)
-        current = self._value(group_key(name))
-        return self.set_group(name, [*(() if current is None else read_names(group_key(name), current)), *hosts])
-
-    def drop_from_group(self, name: str, hosts: Iterable[str]) -> NewVersions:
-        """Remove hosts from a group."""
-        current = self._group(name)
-        removed = check_names(group_key(name), hosts)
-        return self.set_group(name, [host for host in current if host not in removed])
-
-    def delete_group(self, name: str) -> NewVersions:
-        """Delete a group. In lists that name it, it then matches no host."""
-        self._group(name)
-        return {group_key(name): self._put(group_key(name), None)}
-
     # ---- `config set` and `config delete` ----
 
     def set(self, key: str, text: str) -> Version:
-        """Parse `text` and write it as the value of a topic, permission list or group."""
-        if key.startswith(GROUPS):
-            check_group(key.removeprefix(GROUPS))
-            return self._put(key, names_value(check_names(key, _names(key, text))))
+        """Parse `text` and write it as the value of a topic or a permission list."""
         name, permission = split_topic(key)
         record = self._record(name)
         if not permission:
             return self._put(key, config_text.read_topic_map(key, text, self._value(key)))
-        written = self._put_list(record, permission, _names(key, text))
+        written = self._put_list(record, permission, parse_names(key, text))
         return written.get(key) or self._put(key, self._value(key))
 
     def delete(self, key: str) -> Version:
-        """Delete the entry of a topic, permission list or group."""
-        if self._value(key) is None:
-            raise SchemaError(f"there is no entry {key!r}: nothing to delete")
-        if key.startswith(TOPICS):
-            name, permission = split_topic(key)
-            if permission:
-                self._forget_list(name, permission)
-            elif any(self._value(permission_key(name, other)) is not None for other in PERMISSIONS):
-                raise SchemaError(f"{key} has permission lists; use `mss-station topics remove DIR {name}`")
+        """Delete the entry of a topic or a permission list."""
+        name, permission = split_topic(key)
+        if permission:
+            self._forget_list(name, permission)
+        elif any(self._value(permission_key(name, other)) is not None for other in PERMISSIONS):
+            raise SchemaError(f"{key} has permission lists; use `mss-station topics remove DIR {name}`")
         return self._put(key, None)
 
     def _forget_list(self, name: str, permission: str) -> None:
@@ -262,7 +217,7 @@ class TopicUpdates:
         check_topic(name)
         value = self._value(topic_key(name))
         if value is None:
-            raise _no_topic(name)
+            raise no_topic(name)
         return read_topic(topic_key(name), value)
 
     def _permitted(self, name: str, permission: str) -> tuple[str, ...] | None:
@@ -275,26 +230,7 @@ class TopicUpdates:
         members = read_names(permission_key(name, permission), value)
         return None if EVERYBODY in members else members
 
-    def _group(self, name: str) -> tuple[str, ...]:
-        check_group(name)
-        value = self._value(group_key(name))
-        if value is None:
-            raise SchemaError(f"there is no group {name!r}; `mss-station groups list` shows all")
-        return read_names(group_key(name), value)
 
-
-def _no_topic(name: str) -> SchemaError:
-    return SchemaError(f"there is no topic {name!r}; `mss-station topics add` creates one")
-
-
-def _names(key: str, text: str) -> list[str]:
-    """Parse names that are separated by commas or written as a JSON list."""
-    if not text.lstrip().startswith("["):
-        return split_names(text)
-    try:
-        found = parse_json(text)
-    except TextError as error:
-        raise SchemaError(f"{key}: this is not a JSON list: it {error}") from None
-    if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
-        raise SchemaError(f"{key}: the list must contain only names")
-    return [str(name) for name in found]
+def no_topic(name: str) -> SchemaError:
+    """Return the error for a topic that does not exist."""
+    return NotFound(f"there is no topic {name!r}; `mss-station topics add` creates one")

@@ -6,10 +6,11 @@ an update affects, and recomputes the marked parts when the topics are requested
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass
 
 from roamcast.middleware.model.topics import Hosts, Topic
+from roamcast.mss_station.config.groups import GroupRegistry
 from roamcast.mss_station.config.hosts import HostRegistry
 from roamcast.mss_station.config.topic_schema import (
     EVERYBODY,
@@ -18,10 +19,10 @@ from roamcast.mss_station.config.topic_schema import (
     PERMISSIONS,
     RECEIVE,
     SEND,
-    TOPICS,
     TopicRecord,
     group_key,
     permission_key,
+    some_names,
     topic_key,
     topic_of,
 )
@@ -31,7 +32,7 @@ from roamcast.mss_station.config.topic_schema import (
 class AnyOf:
     """The union of a list and its groups. The sets are not merged, because thousands of lists may share a group."""
 
-    parts: tuple[frozenset[int], ...]
+    parts: tuple[Set[int], ...]
 
     def __contains__(self, host: object) -> bool:
         return any(host in part for part in self.parts)
@@ -51,11 +52,13 @@ class TopicRegistry:
 
     def __init__(self, hosts: HostRegistry) -> None:
         self._hosts = hosts
+        self.host_groups = GroupRegistry(hosts)
+        """The groups, for queries. Updates go through this class."""
         self._records: dict[str, TopicRecord] = {}
         self._claims: dict[int, set[str]] = {}
         """The names of the topics that claim each number."""
         self._lists: dict[str, tuple[str, ...]] = {}
-        """The names in each list, by key."""
+        """The names in each permission list, by key."""
         self._named: dict[str, set[str]] = {}
         """The keys of the lists that contain each host name or @group."""
         self._members: dict[str, frozenset[int]] = {}
@@ -86,6 +89,9 @@ class TopicRegistry:
 
     def put_list(self, key: str, members: tuple[str, ...] | None) -> None:
         """Set the names of a permission list or a group, or remove the list if `members` is None."""
+        if key.startswith(GROUPS):
+            self._invalidate_groups(self.host_groups.put_list(key.removeprefix(GROUPS), members))
+            return
         for name in self._lists.pop(key, ()):
             self._named[name].discard(key)
             if not self._named[name]:
@@ -96,20 +102,25 @@ class TopicRegistry:
                 self._named.setdefault(name, set()).add(key)
         self._invalidate(key)
 
-    def host_changed(self, name: str) -> bool:
-        """Note that a host was added, replaced or removed. Return whether any list names it."""
+    def put_member(self, group: str, host: str, is_present: bool) -> None:
+        """Add or remove a member entry of a group."""
+        self._invalidate_groups(self.host_groups.put_member(group, host, is_present))
+
+    def host_changed(self, name: str, *, is_new: bool) -> bool:
+        """Note that a host was added (`is_new`), replaced or removed. Return whether any list or group names it."""
         keys = self._named.get(name, ())
         for key in keys:
             self._invalidate(key)
-        return bool(keys)
+        self._invalidate_groups(self.host_groups.host_changed(name, is_new=is_new))
+        return bool(keys or self.host_groups.groups_of(name))
 
     def _invalidate(self, key: str) -> None:
         self._changed_lists.add(key)
-        if key.startswith(TOPICS):
-            self._changed_topics.add(topic_of(key))
-        else:
-            naming = self._named.get(GROUP_PREFIX + key.removeprefix(GROUPS), ())
-            self._changed_topics |= {topic_of(other) for other in naming}
+        self._changed_topics.add(topic_of(key))
+
+    def _invalidate_groups(self, names: Iterable[str]) -> None:
+        for name in names:
+            self._changed_topics.update(map(topic_of, self._named.get(GROUP_PREFIX + name, ())))
 
     # ---- queries ----
 
@@ -136,29 +147,27 @@ class TopicRegistry:
 
     def groups(self) -> dict[str, tuple[str, ...]]:
         """Return the hosts of each group, by group name."""
-        found = {key.removeprefix(GROUPS): members for key, members in self._lists.items() if key.startswith(GROUPS)}
-        return dict(sorted(found.items()))
+        return {name: self.host_groups.members(name) for name in self.host_groups.names()}
 
     def unknown_names(self) -> dict[str, tuple[str, ...]]:
         """Return, by list key, the names that match no group and no current or revoked host."""
-        found = {
-            key: tuple(name for name in members if self._is_unknown(name))
-            for key, members in sorted(self._lists.items())
-        }
+        lists = self._lists | {group_key(name): members for name, members in self.groups().items()}
+        found = {key: tuple(filter(self.is_unknown, members)) for key, members in sorted(lists.items())}
         return {key: names for key, names in found.items() if names}
 
-    def _is_unknown(self, name: str) -> bool:
+    def is_unknown(self, name: str) -> bool:
+        """Return whether a name in a list matches no group and no current or revoked host."""
         if name[:1] == GROUP_PREFIX:
-            return group_key(name[1:]) not in self._lists
+            return name[1:] not in self.host_groups
         return name != EVERYBODY and name not in self._hosts.live and name not in self._hosts.out
 
     def faults(self) -> Iterator[str]:
         """Yield one message for each problem. This scans all topics, lists and groups."""
         self._refresh()
         for key, names in self.unknown_names().items():
-            yield f"{key} names {', '.join(names)}: no such host or group yet"
+            yield f"{key} names {some_names(names)}: no such host or group yet"
         for key in self._lists:
-            if key.startswith(TOPICS) and topic_of(key) not in self._records:
+            if topic_of(key) not in self._records:
                 yield f"{key} exists without its topic"
         for name in self._records.keys() - self._resolved.keys():
             rival = min(self._claims[self._records[name].number])
@@ -189,7 +198,7 @@ class TopicRegistry:
         members = self.permitted(topic, permission)
         if members is None:
             return None
-        groups = [group_key(name[1:]) for name in members if name[:1] == GROUP_PREFIX]
-        sets = [self._members.get(key, frozenset()) for key in (permission_key(topic, permission), *groups)]
-        parts = tuple(part for part in sets if part)
+        groups = [self.host_groups.numbers(name[1:]) for name in members if name[:1] == GROUP_PREFIX]
+        listed = self._members.get(permission_key(topic, permission)) or None
+        parts = tuple(part for part in (listed, *groups) if part is not None)  # an empty group may still grow
         return AnyOf(parts) if len(parts) > 1 else parts[0] if parts else NOBODY

@@ -88,7 +88,8 @@ def _is_safe_to_show(missing: Path) -> bool:
     return folder is not None and len(str(missing.relative_to(folder))) < _SHORTER_THAN_A_KEY
 
 
-def _credential_of(table: Table) -> Credential:
+def read_stations(table: Table) -> tuple[StationAddress, ...]:
+    """Return the stations of a credential. Raises KeyFileError."""
     stations = tuple(
         StationAddress(
             station.name("id"), station.integer("slot", 0, SLOT_MAX), station.endpoint("endpoint"), station.key("key")
@@ -97,6 +98,11 @@ def _credential_of(table: Table) -> Credential:
     )
     if len({station.slot for station in stations}) != len(stations) or not stations:
         raise table.wrong("stations", "a non-empty list in which no slot occurs twice")
+    return stations
+
+
+def _credential_of(table: Table) -> Credential:
+    stations = read_stations(table)
     return Credential(
         table.name("group"), table.name("name"), read_keys(table), table.integer("last", 0, SLOT_MAX), stations
     )

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.mss_station.admin import client
-from roamcast.mss_station.cli import hosts, main
+from roamcast.mss_station.admin import client, hosts
+from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system import control
@@ -97,10 +97,9 @@ def test_an_earlier_request_that_completes_late_counts_as_success(
     out = tmp_path / "ann.toml"
     with silence(station, monkeypatch):
         enrol("ann", out)
-    before = read_configuration(station)
+    before = hosts.read_part(station, ["hosts/"])
     assert enrol("ann", out)[0] == 0
-    reads = iter([before, read_configuration(station)])
-    monkeypatch.setattr(hosts, "read_configuration", lambda path: next(reads))
+    monkeypatch.setattr(hosts, "read_part", lambda path, keys: before)
     assert enrol("ann", out)[0] == 0
 
 

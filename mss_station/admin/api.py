@@ -1,0 +1,83 @@
+"""`Admin`, the Python interface to everything that `mss-station` does with hosts, groups, topics and settings."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from roamcast.mss_station.admin.client import check_answer
+from roamcast.mss_station.admin.configuration import Config
+from roamcast.mss_station.admin.groups import Groups
+from roamcast.mss_station.admin.hosts import Hosts
+from roamcast.mss_station.admin.settings import Settings
+from roamcast.mss_station.admin.topics import Topics
+from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.system.control import NotRunning, ask
+from roamcast.mss_station.system.files import STATION_FILE
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The state of a station at one moment."""
+
+    running: bool
+    accepts_messages: bool = False
+    """Whether the station takes messages from hosts."""
+    reason: str | None = None
+    """The reason why it takes none."""
+    details: dict[str, Any] = field(default_factory=dict, repr=False)
+    """The sections that `mss-station status --json` prints; empty if the station is stopped."""
+
+
+class Admin:
+    """Administer the group of a station on this machine. The station may be running or stopped.
+
+    A change is durable at this station when the call returns, and reaches the others in the background. An `Admin`
+    holds no connection and no cache, so it need not be closed and threads may share it. The process needs the
+    permissions of the station's user.
+
+    Example:
+        ```python
+        admin = Admin("north")
+        admin.hosts.enrol("ann", out="ann.toml", groups=["crew"])
+        admin.topics.add("orders", receive=["@crew"])
+        admin.settings.set("away-max", "14d")
+        ```
+
+    Args:
+        path: The station directory, created by `mss-station init` or `mss-station join`.
+
+    Raises:
+        UsageError: `path` is not a station directory.
+    """
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        self.path: Path = Path(path)
+        """The station directory."""
+        if not (self.path / STATION_FILE).exists():
+            raise UsageError(f"{self.path} is not a station directory: it has no {STATION_FILE}")
+        self.hosts: Hosts = Hosts(self.path)
+        """Enrolment, keys and revocation."""
+        self.groups: Groups = Groups(self.path)
+        """Groups of hosts."""
+        self.topics: Topics = Topics(self.path)
+        """Topics and their permissions."""
+        self.settings: Settings = Settings(self.path)
+        """The group's settings."""
+        self.config: Config = Config(self.path)
+        """The underlying configuration entries and their history."""
+
+    def status(self) -> Status:
+        """Return the state of the station.
+
+        Raises:
+            ControlError: The station runs but does not answer.
+        """
+        try:
+            details = check_answer(ask(self.path, {"command": "status"}))["status"]
+        except NotRunning:
+            return Status(running=False, reason="the station is stopped")
+        is_open = details["uplinks"] == "open"
+        return Status(True, is_open, None if is_open else details["uplinks"], details)

@@ -1,0 +1,44 @@
+"""The control requests that change the configuration. A running and a stopped station carry them out alike."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import asdict
+from functools import partial
+
+from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.admin.enrolment import Enroller
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.topic_updates import NewVersions
+from roamcast.mss_station.config.updates import Updates
+from roamcast.mss_station.system.control import Json
+
+Handler = Callable[[Json], Json]
+"""Carries out a request and returns its answer. The caller makes the change durable before it answers."""
+
+
+def change_commands(
+    slot: int, registry: ConfigRegistry, updates: Updates, core: Callable[[], StationCore]
+) -> dict[str, Handler]:
+    """Return the handler of each request. The arguments are those of `Enroller`."""
+
+    def revoke(request: Json) -> Json:
+        updates.hosts.revoke(map(str, request["names"] if "names" in request else [request["name"]]))
+        return {}
+
+    def rekey(request: Json) -> Json:
+        return {"host": asdict(updates.hosts.rekey(str(request["name"]), str(request["key"])))}
+
+    lists = updates.topics.commands | updates.groups.commands
+    return {
+        **Enroller(slot, registry, updates, core).commands,
+        "hosts revoke": revoke,
+        "hosts rekey": rekey,
+        "config set": lambda request: {"version": list(updates.set(str(request["key"]), str(request["text"])))},
+        "config delete": lambda request: {"version": list(updates.delete(str(request["key"])))},
+        **{command: partial(_with_versions, change) for command, change in lists.items()},
+    }
+
+
+def _with_versions(change: Callable[[Json], NewVersions], request: Json) -> Json:
+    return {"versions": {key: list(version) for key, version in change(request).items()}}

@@ -1,0 +1,105 @@
+"""The station's side of an enrolment: the host's number, configuration entry, custody record and groups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import asdict
+
+from roamcast.middleware.errors import Error
+from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.config.host_updates import already_enrolled
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import HostRecord
+from roamcast.mss_station.config.topic_schema import check_group
+from roamcast.mss_station.config.updates import Updates
+from roamcast.mss_station.errors import SchemaError
+from roamcast.mss_station.system.control import Json
+
+
+class Enroller:
+    """The handler of the enrolment requests, at a running or stopped station.
+
+    Args:
+        slot: This station's slot.
+        core: Returns the core, or raises Error if it cannot take a host now.
+    """
+
+    def __init__(self, slot: int, registry: ConfigRegistry, updates: Updates, core: Callable[[], StationCore]) -> None:
+        self._slot = slot
+        self._registry = registry
+        self._updates = updates
+        self._core = core
+        self._counted: StationCore | None = None
+        """The core whose host numbers `_highest` includes."""
+        self._highest = slot << 32
+        self.commands: dict[str, Callable[[Json], Json]] = {
+            "hosts check": self._check,
+            "hosts enrol": self._enrol_one,
+            "hosts enrol-many": lambda request: {"hosts": self._enrol(request["hosts"])},
+        }
+
+    def _check(self, request: Json) -> Json:
+        """Return, by name, why hosts cannot be enrolled. Nothing changes."""
+        number = self._next_number(self._core())
+        problems = {}
+        for row in request["hosts"]:
+            try:
+                self._record(row, number)
+            except SchemaError as error:
+                problems[row["name"]] = str(error)
+        return {"problems": problems}
+
+    def _enrol_one(self, request: Json) -> Json:
+        if self._registry.named(name := str(request["name"])) is not None:
+            raise already_enrolled(name)
+        return self._enrol([request])[0]
+
+    def _enrol(self, rows: Sequence[Json]) -> list[Json]:
+        """Enrol all hosts or none. A host that is already enrolled with the same key only gets its groups."""
+        core = self._core()
+        _check_serving(core)
+        number = self._next_number(core)
+        checked = []
+        members: dict[str, list[str]] = {}
+        for row in rows:
+            record, is_new = self._record(row, number)
+            checked.append((record, is_new))
+            number += is_new
+            for group in row.get("groups", ()):
+                check_group(group)
+                members.setdefault(group, []).append(record.name)
+        if len({record.name for record, _ in checked} | {record.key for record, _ in checked}) < 2 * len(checked):
+            raise SchemaError("two hosts of the request have the same name or key")
+        for group, names in members.items():
+            self._updates.groups.add(group, names)
+        for record, is_new in checked:
+            if is_new:
+                self._updates.hosts.publish(record)
+                core.enrol(record.number, record.name)
+                self._highest = record.number
+        similar = self._registry.similar_hosts
+        return [{"host": asdict(record), "new": is_new, "similar": similar(record.name)} for record, is_new in checked]
+
+    def _record(self, row: Json, number: int) -> tuple[HostRecord, bool]:
+        """Return the host's record, and whether it is new and so has `number`. Raises SchemaError."""
+        name, key = str(row["name"]), str(row["key"])
+        if (enrolled := self._updates.hosts.enrolled(name, key)) is not None:
+            return enrolled, False
+        record = HostRecord(name, number, key, self._slot)
+        self._updates.hosts.check_new(record)
+        return record, True
+
+    def _next_number(self, core: StationCore) -> int:
+        """Return a number above all that this station has assigned. Only the first call for a core reads all hosts."""
+        if core is not self._counted:
+            self._counted = core
+            own = (number for number in core.host_numbers() if number >> 32 == self._slot)
+            self._highest = max(own, default=self._slot << 32)
+        return max(self._highest, self._registry.highest_host_number(self._slot)) + 1
+
+
+def _check_serving(core: StationCore) -> None:
+    view = core.view
+    if view.retiring or not view.serving:
+        reason = "it is being retired" if view.retiring else "not every station has confirmed it as a member yet"
+        raise Error(f"no host can be enrolled at this station: {reason}; enrol it at another one")

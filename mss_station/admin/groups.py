@@ -1,0 +1,132 @@
+"""`Admin.groups`: named sets of hosts, for use in permission lists."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from roamcast.mss_station.admin.client import batches, session
+from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, read_write
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.group_updates import no_group
+from roamcast.mss_station.config.groups import GroupRegistry
+from roamcast.mss_station.config.stored import read_part
+from roamcast.mss_station.config.topic_schema import (
+    GROUP_PREFIX,
+    GROUPS,
+    LIST_BYTES_MAX,
+    check_group,
+    check_members,
+    group_key,
+    list_bytes,
+    member_key,
+    value_in,
+)
+from roamcast.mss_station.store import read_entries
+from roamcast.mss_station.system.control import Json
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """A group of hosts."""
+
+    name: str
+    hosts: tuple[str, ...]
+    """The sorted names of its members, which need not be enrolled yet."""
+
+
+class Groups:
+    """The groups of hosts. A group's name may be given with or without its `@`.
+
+    A group can hold any number of hosts. A change of many members is made in steps: after an error, repeat the call.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def list(self) -> tuple[Group, ...]:
+        """Return all groups, sorted by name."""
+        groups = read_part(self._path, [GROUPS]).topic_registry.groups()
+        return tuple(Group(name, hosts) for name, hosts in groups.items())
+
+    def get(self, name: str) -> Group:
+        """Return a group. Raises `NotFound`."""
+        name = _bare(name)
+        groups = self._read(name)
+        if name not in groups:
+            raise no_group(name)
+        return Group(name, groups.members(name))
+
+    def set(self, name: str, hosts: Iterable[str]) -> Change:
+        """Make `hosts` the only members of a group, and create it if necessary."""
+        name = _bare(name)
+        names = check_members(name, as_names(hosts))
+        if list_bytes(names) <= LIST_BYTES_MAX:
+            requests = [*drop_requests(self._path, name, keep=names), _request("set", name, names)]
+        else:
+            present = {*self._read(name).members(name)}
+            requests = _batched("drop", name, sorted(present - {*names}))
+            requests += _batched("add", name, sorted({*names} - present))
+        return self._change(name, requests, names)
+
+    def add(self, name: str, hosts: Iterable[str]) -> Change:
+        """Add hosts to a group, and create it if necessary. Concurrent additions at other stations are kept."""
+        name = _bare(name)
+        names = check_members(name, as_names(hosts))
+        return self._change(name, _batched("add", name, names) or [_request("add", name, ())], names)
+
+    def drop(self, name: str, hosts: Iterable[str]) -> Change:
+        """Remove hosts from a group. They lose the permissions that they had only through it. Raises `NotFound`."""
+        name = _bare(name)
+        names = check_members(name, as_names(hosts))
+        return self._change(name, _batched("drop", name, names) or [_request("drop", name, ())], ())
+
+    def delete(self, name: str) -> Change:
+        """Delete a group. In permission lists that name it, it then matches no host. Raises `NotFound`."""
+        name = _bare(name)
+        return self._change(name, [*drop_requests(self._path, name), {"command": "groups delete", "name": name}], ())
+
+    def _read(self, name: str) -> GroupRegistry:
+        return read_part(self._path, [group_key(name), member_key(name, "")]).topic_registry.host_groups
+
+    def _change(self, name: str, requests: Iterable[Json], added: Sequence[str]) -> Change:
+        path, key = self._path, group_key(name)
+        is_new = value_in(read_entries(path, [key]).get(key)) is None
+        versions: Json = {}
+        if_unanswered = f"the change may or may not have been made; check with mss-station groups list {path}"
+        with session(path, if_unanswered) as station:
+            for request in requests:
+                versions |= station.request(request)["versions"]
+        if not versions:
+            return Change()
+        unknown = unknown_names(path, added)
+        others = read_part(path, [GROUPS]).topic_registry.host_groups.names() if is_new else ()
+        writes = (read_write(path, key, versions[key]),) if key in versions else ()
+        return Change((key,), writes, {key: unknown} if unknown else {}, case_warnings("group", name, others))
+
+
+def drop_requests(path: Path, name: str, keep: Iterable[str] = ()) -> list[Json]:
+    """Return the requests that delete a group's member entries in short ticks, except those of the hosts `keep`."""
+    added = read_part(path, [member_key(name, "")]).topic_registry.host_groups.added(name)
+    return _batched("drop", name, sorted({*added} - {*keep}))
+
+
+def unknown_names(path: Path, names: Sequence[str]) -> tuple[str, ...]:
+    """Return the names of a list that match no group and no current or revoked host."""
+    keys = [group_key(name[1:]) if name.startswith(GROUP_PREFIX) else schema.host_key(name) for name in names]
+    return tuple(filter(read_part(path, keys).topic_registry.is_unknown, names))
+
+
+def _bare(name: str) -> str:
+    name = name.removeprefix(GROUP_PREFIX)
+    check_group(name)
+    return name
+
+
+def _request(verb: str, name: str, hosts: Sequence[str]) -> Json:
+    return {"command": f"groups {verb}", "name": name, "hosts": hosts}
+
+
+def _batched(verb: str, name: str, hosts: Sequence[str]) -> list[Json]:
+    return [_request(verb, name, batch) for batch in batches(hosts)]

@@ -1,0 +1,138 @@
+"""Read a list of hosts: one name per line, or a table as a spreadsheet saves it."""
+
+from __future__ import annotations
+
+import csv
+import io
+import os
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from roamcast.mss_station.admin.batch import NewHost
+from roamcast.mss_station.errors import InvalidHosts, UsageError
+from roamcast.transport.text_files import TextError, decode_text
+from roamcast.transport.values import tidy
+
+SEPARATORS: Final = ",;\t|"
+NAME: Final = "name"
+PUBLIC_KEY: Final = "public_key"
+GROUPS: Final = "groups"
+COLUMNS: Final = {"name": NAME, "publickey": PUBLIC_KEY, "groups": GROUPS, "group": GROUPS}
+"""The columns by heading, in lower case and without spaces, '_' and '-'."""
+DOUBTFUL: Final = re.compile(r"key|pub.*key.*|groups?\W.*")
+"""Headings that may mean one of the columns. Ignoring them could enrol hosts with wrong keys or permissions."""
+SCIENTIFIC: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
+WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
+
+Row = tuple[int, list[str]]
+"""A line number and its cells."""
+
+
+def read_host_list(source: str | os.PathLike[str] | bytes) -> list[NewHost]:
+    """Read the hosts for `enrol_many` from a file, or from its content as bytes.
+
+    The file has one name per line, or is a CSV table with a column `name` and optional columns `public_key` and
+    `groups`. Its separator may be a comma, a semicolon, a tab or a bar. Other columns, rows above the headings, empty
+    rows and lines that start with `#` are ignored.
+
+    Raises:
+        UsageError: The file cannot be read, or lists no host.
+        InvalidHosts: Some rows do not fit the table.
+    """
+    label = "the list" if isinstance(source, bytes) else str(source)
+    try:
+        content = source if isinstance(source, bytes) else Path(source).read_bytes()
+        if content.startswith(WORKBOOKS):
+            raise TextError("is a workbook: save it as CSV")
+        hosts = _parse(decode_text(content, fallback="cp1252"))
+    except OSError as error:
+        raise UsageError(f"{label} cannot be read: {error.strerror}") from error
+    except TextError as error:
+        raise UsageError(f"{label} {error}") from None
+    if not hosts:
+        raise UsageError(f"{label} names no host")
+    return hosts
+
+
+def _parse(text: str) -> list[NewHost]:
+    tables = [list(_rows(text, separator)) for separator in SEPARATORS]
+    headed = [rows[index:] for rows in tables if (index := _heading_index(rows)) is not None]
+    if headed:
+        heading, *rows = max(headed, key=lambda rows: (len(_known(rows[0][1])), len(rows[0][1]), -_misfits(rows)))
+        return _hosts(_columns(heading), len(heading[1]), [row for row in rows if _headings(row) != _headings(heading)])
+    rows = max(tables, key=lambda rows: sum(len(cells) for _, cells in rows))
+    if wide := next((line for line, cells in rows if any(cells[1:])), None):
+        raise TextError(
+            f"has several columns (line {wide}), but none is headed `name`: add a row of headings (name, and "
+            "optionally public_key and groups), or list one name per line"
+        )
+    return _hosts({NAME: 0}, 1, rows)
+
+
+def _rows(text: str, separator: str) -> Iterator[Row]:
+    """Yield the rows that are neither empty nor comments."""
+    reader = csv.reader(io.StringIO(text), delimiter=separator, skipinitialspace=True)
+    line = 1
+    try:
+        for row in reader:
+            cells = [tidy(cell) for cell in row]
+            if any(cells) and not _is_comment(cells[0]):
+                yield line, cells
+            line = reader.line_num + 1
+    except csv.Error:
+        raise TextError(f"has a cell that does not end (line {line}): check its quotation marks") from None
+
+
+def _is_comment(cell: str) -> bool:
+    """Return whether a first cell starts a comment. A public key can start with '#', and a heading can be just that."""
+    return cell.startswith("#") and len(cell) > 1 and not re.fullmatch(r"\S{40}|#[A-Z/0]+[!?]?", cell)
+
+
+def _headings(row: Row) -> list[str]:
+    return [re.sub(r"[ _-]", "", cell.lower()) for cell in row[1]]
+
+
+def _known(cells: list[str]) -> list[str]:
+    return [COLUMNS[heading] for heading in _headings((0, cells)) if heading in COLUMNS]
+
+
+def _heading_index(rows: Sequence[Row]) -> int | None:
+    return next((index for index, (_, cells) in enumerate(rows) if NAME in _known(cells)), None)
+
+
+def _misfits(rows: Sequence[Row]) -> int:
+    return sum(len(cells) != len(rows[0][1]) for _, cells in rows)
+
+
+def _columns(heading: Row) -> dict[str, int]:
+    line, cells = heading
+    columns: dict[str, int] = {}
+    for index, word in enumerate(_headings(heading)):
+        if word in COLUMNS and columns.setdefault(COLUMNS[word], index) != index:
+            raise TextError(f"has two columns for {COLUMNS[word]} (line {line}): remove or rename one")
+    for cell, word in zip(cells, _headings(heading), strict=True):
+        meant = GROUPS if word.startswith("group") else PUBLIC_KEY
+        if word not in COLUMNS and DOUBTFUL.fullmatch(word) and meant not in columns:
+            raise TextError(f"has a column {cell!r} (line {line}): name it {meant} if it is that, or else remove it")
+    return columns
+
+
+def _hosts(columns: dict[str, int], width: int, rows: Sequence[Row]) -> list[NewHost]:
+    hosts, problems = [], []
+    for line, cells in rows:
+        values = {column: cells[index] for column, index in columns.items() if index < len(cells)}
+        name = values.get(NAME, "")
+        if any(cells[width:]):
+            problems.append(f"line {line}: it has more cells than there are headings; quote a cell with separators")
+        elif not name:
+            problems.append(f"line {line}: the name is missing")
+        elif SCIENTIFIC.fullmatch(name):
+            problems.append(f"line {line}: the spreadsheet has rounded a number to {name}; format the column as text")
+        else:
+            groups = tuple(re.findall(r"[^\s,;|]+", values.get(GROUPS, "")))
+            hosts.append(NewHost(name, values.get(PUBLIC_KEY) or None, groups, line))
+    if problems:
+        raise InvalidHosts(problems)
+    return hosts

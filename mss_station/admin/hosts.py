@@ -1,0 +1,242 @@
+"""`Admin.hosts`: enrol hosts, replace their keys, and revoke them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost
+from roamcast.mss_station.admin.client import BATCH, batches, session
+from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
+from roamcast.mss_station.admin.entries import as_names, case_warnings
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import HostRecord
+from roamcast.mss_station.config.stored import host_keys, read_part
+from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
+from roamcast.mss_station.errors import OutcomeUnknown, SchemaError
+from roamcast.mss_station.system.control import Json
+
+PathLike = str | os.PathLike[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """An enrolled or revoked host."""
+
+    name: str
+    number: int
+    """The host's permanent number in the group."""
+    public_key: str
+    """Its CURVE public key, in Z85."""
+    slot: int
+    """The slot of the station that enrolled it."""
+    revoked: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Enrolment:
+    """A host and its new credential. The `repr` omits the credential."""
+
+    host: Host
+    credential: str = field(repr=False)
+    """The text of the credential, which `Agent` accepts. It lacks the secret key if the host made its own key."""
+    warnings: tuple[str, ...] = ()
+    """Remarks on existing hosts whose names differ only in case."""
+
+
+@dataclass(frozen=True, slots=True)
+class Refreshed:
+    """A credential file whose stations have been replaced."""
+
+    name: str
+    """The host's name."""
+    stations: tuple[str, ...]
+    """The ids of the stations that the file lists now."""
+
+
+class Hosts:
+    """The hosts of the group."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def list(self) -> tuple[Host, ...]:
+        """Return all hosts, including revoked ones, sorted by number."""
+        registry = read_part(self._path, [schema.HOSTS, schema.REVOKED, schema.REPLACED])
+        hosts = [*map(_host, registry.hosts()), *(_host(record, revoked=True) for record in registry.revoked())]
+        return tuple(sorted(hosts, key=lambda host: host.number))
+
+    def get(self, name: str) -> Host:
+        """Return an enrolled or revoked host. Raises `NotFound`."""
+        registry = self._read([name])
+        if (record := registry.named(name) or registry.revoked_host(name)) is None:
+            raise no_host(name)
+        return _host(record, revoked=registry.is_revoked(name))
+
+    def enrol(
+        self, name: str, *, out: PathLike | None = None, public_key: str | None = None, groups: Iterable[str] = ()
+    ) -> Enrolment:
+        """Add a host to the group.
+
+        With `out` or `public_key`, the call can be repeated after any error. With neither, the secret key exists only
+        in the result; if that is lost, `rekey` issues another.
+
+        Args:
+            name: Up to 64 letters, digits, `.`, `_` or `-`.
+            out: A file for the credential, which is written before the host is enrolled. An existing file is never
+                overwritten, and is reused if the same call wrote it.
+            public_key: The key of a pair that the device generated (`roamcast.mh_agent.generate_keys`).
+            groups: Groups to add the host to. They are created if necessary.
+
+        Raises:
+            UsageError: The name or the key is invalid or taken.
+            KeyFileError: `out` cannot be written, or holds something else.
+        """
+        check_host(name, public_key)
+        issuer = Issuer(self._path)
+        path = None if out is None else Path(out)
+        registry = self._read([name])
+        if registry.is_revoked(name):
+            raise was_revoked(name)
+        record = registry.named(name)
+        is_repeated = path is not None and path.exists()
+        if path is not None and is_repeated:
+            issued = issuer.reuse(path, name, public_key, issuer.own.slot if record is None else record.slot)
+            if record is None:
+                issuer.check_reachable(path, issued)
+            elif record.key != issued.public:
+                raise SchemaError(f"host {name!r} is already enrolled with a different key than the one in {path}")
+        elif record is not None and (path is not None or record.key != public_key):
+            raise already_enrolled(name)
+        else:
+            issued = issuer.issue(name, public_key, issuer.own.slot if record is None else record.slot)
+        row = {"name": name, "key": issued.public, "groups": [g.removeprefix(GROUP_PREFIX) for g in as_names(groups)]}
+        request = {"command": "hosts enrol-many", "hosts": [row]}
+        (answer,) = self._register(issued, path, is_repeated, request, "be enrolled")["hosts"]
+        warnings = case_warnings("host", name, answer["similar"])
+        return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), warnings)
+
+    def enrol_many(
+        self,
+        hosts: Iterable[str | NewHost],
+        out: PathLike,
+        *,
+        skip_enrolled: bool = False,
+        progress: Callable[[int, int], None] | None = None,
+    ) -> BatchResult:
+        """Enrol any number of hosts, and write `NAME.toml` for each into the folder `out`.
+
+        All hosts are checked before anything changes. A credential is on disk before its host is enrolled, so after an
+        interruption the same call continues. A running station keeps serving its hosts meanwhile.
+
+        Args:
+            hosts: Names, or `NewHost` objects such as `read_host_list` returns.
+            out: The folder, which is created if necessary.
+            skip_enrolled: Leave out the hosts that are revoked, or enrolled with a key that `out` does not have. By
+                default they are errors.
+            progress: Called with the number of hosts done and the total.
+
+        Raises:
+            InvalidHosts: Some hosts cannot be enrolled. Nothing has changed.
+            KeyFileError: The folder cannot be written.
+        """
+        rows = [hosts] if isinstance(hosts, str) else hosts
+        new = [NewHost(host) if isinstance(host, str) else host for host in rows]
+        return BatchEnrolment(self._path, Path(out), skip_enrolled).run(new, progress or (lambda done, total: None))
+
+    def rekey(self, name: str, *, out: PathLike | None = None, public_key: str | None = None) -> Enrolment:
+        """Give a host a new key, for example because its device is lost.
+
+        Each station disconnects the old device when it receives the change, and never accepts its key again. The host
+        keeps its name, groups, permissions, subscriptions and waiting messages.
+
+        Args:
+            name: The host's name.
+            out: A file for the new credential, as for `enrol`.
+            public_key: The key of a pair that the new device generated.
+
+        Raises:
+            NotFound: There is no such host.
+            UsageError: The host is revoked, or the key is invalid or has been used before.
+            KeyFileError: `out` cannot be written, or exists.
+        """
+        check_host(name, public_key)
+        host = self.get(name)
+        if host.revoked:
+            raise was_revoked(name)
+        issuer = Issuer(self._path)
+        path = None if out is None else Path(out)
+        is_repeated = path is not None and path.exists()
+        if path is not None and is_repeated:
+            issued = issuer.reuse(path, name, public_key, host.slot)
+            issuer.check_reachable(path, issued)
+        else:
+            issued = issuer.issue(name, public_key, host.slot)
+        if issued.public == host.public_key:  # success would leave the lost device connected
+            source = f"{path} already exists and has" if is_repeated else "this is"
+            raise SchemaError(
+                f"{source} the current key of host {name!r}, so nothing has changed; if an interrupted rekey has "
+                "installed that key, it is complete; otherwise use a new file or key"
+            )
+        request = {"command": "hosts rekey", "name": name, "key": issued.public}
+        answer = self._register(issued, path, is_repeated, request, "have its new key")
+        return Enrolment(_host(HostRecord(**answer["host"])), issued.text())
+
+    def revoke(self, names: str | Iterable[str]) -> None:
+        """Revoke one or many hosts permanently, and discard their waiting messages. The names cannot be used again.
+
+        Raises:
+            NotFound: One of the hosts does not exist. Nothing has changed.
+        """
+        wanted = as_names(names)
+        if len(wanted) > BATCH:  # the station checks only one request at a time
+            registry = self._read(wanted)
+            for name in wanted:
+                if registry.named(name) is None and not registry.is_revoked(name):
+                    raise no_host(name)
+        subject = f"host {wanted[0]}" if len(wanted) == 1 else "the hosts"
+        with session(self._path, f"{subject} may or may not be revoked; run the same command again") as station:
+            for batch in batches(wanted):
+                station.request({"command": "hosts revoke", "names": batch})
+
+    def refresh(self, file: PathLike) -> Refreshed:
+        """Write the current stations into a credential file. The host keeps its key.
+
+        Raises:
+            KeyFileError: The file cannot be read or written, or is not the credential of a current host.
+        """
+        issued = refresh_credential(self._path, Path(file))
+        return Refreshed(issued.name, tuple(station.id for station in issued.stations))
+
+    def _read(self, names: Iterable[str]) -> ConfigRegistry:
+        return read_part(self._path, host_keys(names))
+
+    def _register(self, issued: Issued, path: Path | None, is_repeated: bool, request: Json, outcome: str) -> Json:
+        """Write the credential, then send the request that makes its key valid.
+
+        In this order a crash cannot lose the key. A new file is removed if the station refuses.
+        """
+        if path is not None and not is_repeated:
+            issued.write(path)
+        remedy = "if so, `mss-station hosts rekey` issues another credential"
+        if path is not None:
+            remedy = f"its key is in {path}: run the same command again"
+        try:
+            with session(self._path, f"host {issued.name} may or may not {outcome}; {remedy}") as station:
+                answer = station.request(request)
+        except OutcomeUnknown:
+            raise
+        except Error:
+            if path is not None and not is_repeated:
+                path.unlink(missing_ok=True)
+            raise
+        return answer
+
+
+def _host(record: HostRecord, *, revoked: bool = False) -> Host:
+    return Host(record.name, record.number, record.key, record.slot, revoked)

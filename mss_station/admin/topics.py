@@ -1,0 +1,104 @@
+"""`Admin.topics`: topics and their permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Literal
+
+from roamcast.mss_station.admin.client import check_answer, session
+from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, read_write
+from roamcast.mss_station.admin.groups import unknown_names
+from roamcast.mss_station.config.stored import read_part
+from roamcast.mss_station.config.topic_schema import RECEIVE, SEND, TOPICS, check_topic, permission_key, topic_key
+from roamcast.mss_station.config.topic_updates import no_topic
+from roamcast.mss_station.config.topics import TopicRegistry
+from roamcast.mss_station.system.control import Json, NotRunning, ask
+
+Permission = Literal["send", "receive"]
+
+
+@dataclass(frozen=True, slots=True)
+class Topic:
+    """A topic and its permissions."""
+
+    name: str
+    send: tuple[str, ...] | None
+    """The hosts and `@groups` that may publish; None if every host may."""
+    receive: tuple[str, ...] | None
+    """The hosts and `@groups` that may subscribe; None if every host may."""
+
+
+@dataclass(frozen=True, slots=True)
+class TopicActivity:
+    """The use of a topic, as a running station sees it."""
+
+    retained_at: str | None
+    """The UTC time of the retained message, as `YYYY-MM-DD HH:MM:SS`; None if there is none."""
+    subscribers: int
+    """The number of subscribers that are attached to this station."""
+
+
+class Topics:
+    """The topics. A permission list contains host names, `@group` names, or `*` for every host."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def list(self) -> tuple[Topic, ...]:
+        """Return all topics, sorted by name."""
+        topics = read_part(self._path, [TOPICS]).topic_registry
+        return tuple(_topic(topics, name) for name in topics.names())
+
+    def get(self, name: str) -> Topic:
+        """Return a topic. Raises `NotFound`."""
+        check_topic(name)
+        topics = read_part(self._path, [topic_key(name), permission_key(name, "")]).topic_registry
+        if topics.record(name) is None:
+            raise no_topic(name)
+        return _topic(topics, name)
+
+    def activity(self) -> dict[str, TopicActivity] | None:
+        """Return the use of each topic by name, or None if the station is stopped."""
+        try:
+            topics = check_answer(ask(self._path, {"command": "topics"}))["topics"]
+        except NotRunning:
+            return None
+        return {name: TopicActivity(use["last_value"], use["subscribers"]) for name, use in topics.items()}
+
+    def add(self, name: str, *, send: Iterable[str] | None = None, receive: Iterable[str] | None = None) -> Change:
+        """Create a topic. Without a list, every host has the permission; with an empty one, none has."""
+        lists = {key: None if names is None else as_names(names) for key, names in ((SEND, send), (RECEIVE, receive))}
+        change = self._change({"command": "topics add", "name": name, **lists})
+        return replace(change, warnings=case_warnings("topic", name, (topic.name for topic in self.list())))
+
+    def grant(self, name: str, permission: Permission, who: Iterable[str], *, only: bool = False) -> Change:
+        """Add names to a permission list, or with `only` replace the list.
+
+        While every host has the permission, a grant without `only` would change nothing and is refused.
+        """
+        request = {"command": "topics grant", "name": name, "right": permission, "who": as_names(who), "only": only}
+        return self._change(request)
+
+    def revoke(self, name: str, permission: Permission, who: Iterable[str]) -> Change:
+        """Remove names from a permission list. The subscriptions that it no longer allows end."""
+        return self._change({"command": "topics revoke", "name": name, "right": permission, "who": as_names(who)})
+
+    def remove(self, name: str) -> Change:
+        """Delete a topic with its permissions, subscriptions and retained message. Raises `NotFound`."""
+        return self._change({"command": "topics remove", "name": name})
+
+    def _change(self, request: Json) -> Change:
+        path = self._path
+        if_unanswered = f"the change may or may not have been made; check with mss-station topics list {path}"
+        with session(path, if_unanswered) as station:
+            versions = station.request(request)["versions"]
+        writes = tuple(read_write(path, key, version) for key, version in versions.items())
+        lists = {write.entry.key: write.entry.value for write in writes if isinstance(write.entry.value, list)}
+        unknown = {key: found for key, names in sorted(lists.items()) if (found := unknown_names(path, names))}
+        return Change(tuple(versions), writes, unknown)
+
+
+def _topic(topics: TopicRegistry, name: str) -> Topic:
+    return Topic(name, topics.permitted(name, SEND), topics.permitted(name, RECEIVE))

@@ -1,0 +1,133 @@
+"""The registry of host groups. Adding a member takes constant time, whatever the size of its group."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from roamcast.mss_station.config.hosts import HostRegistry
+from roamcast.mss_station.config.topic_schema import EVERYBODY, GROUP_PREFIX
+
+
+@dataclass(slots=True)
+class _Group:
+    listed: frozenset[str] | None = None
+    """The names in the group's list; None if it has none."""
+    added: set[str] = field(default_factory=set)
+    """The names that have a member entry."""
+    numbers: set[int] | None = None
+    """The host numbers of all members; None if they must be resolved again."""
+
+    def __contains__(self, host: str) -> bool:
+        return host in self.added or host in (self.listed or ())
+
+    def names(self) -> set[str]:
+        return self.added.union(self.listed or ())
+
+
+class GroupRegistry:
+    """Groups by name. A group exists if it has a list or a member entry.
+
+    The set that `numbers` has returned for a group grows with the group. After any other change, `numbers` returns a
+    new set, and the update that caused it returns the group's name.
+
+    Args:
+        hosts: The registry that resolves host names. Call `host_changed` after changing it.
+    """
+
+    def __init__(self, hosts: HostRegistry) -> None:
+        self._hosts = hosts
+        self._groups: dict[str, _Group] = {}
+        self._groups_of: dict[str, set[str]] = {}
+        """The groups of each host name."""
+
+    # ---- updates ----
+
+    def put_list(self, name: str, members: Iterable[str] | None) -> list[str]:
+        """Set the list of a group, or remove it if `members` is None."""
+        group = self._groups.setdefault(name, _Group())
+        before, group.listed = group.listed, None if members is None else frozenset(members)
+        return self._update(name, group, frozenset(before or ()) ^ frozenset(group.listed or ()))
+
+    def put_member(self, name: str, host: str, is_present: bool) -> list[str]:
+        """Add or remove the member entry of `host` in the group `name`."""
+        group = self._groups.setdefault(name, _Group())
+        (group.added.add if is_present else group.added.discard)(host)
+        return self._update(name, group, (host,))
+
+    def _update(self, name: str, group: _Group, hosts: Iterable[str]) -> list[str]:
+        for host in hosts:
+            groups = self._groups_of.setdefault(host, set())
+            if host in group:
+                groups.add(name)
+                self._add_number(group, host)
+            else:
+                groups.discard(name)
+                group.numbers = None
+            if not groups:
+                del self._groups_of[host]
+        if group.listed is None and not group.added:
+            del self._groups[name]
+            group.numbers = None
+        return [name] if group.numbers is None else []
+
+    def _add_number(self, group: _Group, host: str) -> None:
+        if group.numbers is not None and (record := self._hosts.live.get(host)) is not None:
+            group.numbers.add(record.number)
+
+    def host_changed(self, host: str, *, is_new: bool) -> list[str]:
+        """Note that a host was added (`is_new`), replaced or removed."""
+        names = sorted(self._groups_of.get(host, ()))
+        for name in names:
+            if is_new:
+                self._add_number(self._groups[name], host)
+            else:
+                self._groups[name].numbers = None
+        return [name for name in names if self._groups[name].numbers is None]
+
+    # ---- queries ----
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._groups
+
+    def names(self) -> list[str]:
+        """Return the sorted names of all groups."""
+        return sorted(self._groups)
+
+    def members(self, name: str) -> tuple[str, ...]:
+        """Return the sorted host names of a group; none if it does not exist."""
+        return tuple(sorted(self._groups[name].names())) if name in self._groups else ()
+
+    def added(self, name: str) -> list[str]:
+        """Return the sorted names that have a member entry in the group."""
+        return sorted(self._groups[name].added) if name in self._groups else []
+
+    def groups_of(self, host: str) -> frozenset[str]:
+        """Return the names of the groups that contain the host name."""
+        return frozenset(self._groups_of.get(host, ()))
+
+    def numbers(self, name: str) -> set[int] | None:
+        """Return the numbers of a group's enrolled hosts, or None if there is no such group."""
+        group = self._groups.get(name)
+        if group is not None and group.numbers is None:
+            live = self._hosts.live
+            group.numbers = {live[host].number for host in group.names() if host in live}
+        return None if group is None else group.numbers
+
+
+class HostSet:
+    """The host numbers that a list of host names, @groups or '*' stands for. It follows changes of hosts and groups."""
+
+    def __init__(self, names: Iterable[str], hosts: HostRegistry, groups: GroupRegistry) -> None:
+        self._names = frozenset(names)
+        self._group_names = frozenset(name[1:] for name in self._names if name.startswith(GROUP_PREFIX))
+        self._hosts = hosts
+        self._groups = groups
+
+    def __contains__(self, number: object) -> bool:
+        record = self._hosts.by_number.get(number) if isinstance(number, int) else None
+        if record is None:
+            return False
+        if record.name in self._names or EVERYBODY in self._names:
+            return True
+        return not self._group_names.isdisjoint(self._groups.groups_of(record.name))
