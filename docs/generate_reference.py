@@ -15,7 +15,7 @@ from pathlib import Path
 from roamcast.analytics import cli as audit_cli
 from roamcast.mh_agent import cli as agent_cli
 from roamcast.middleware.simulator import cli as simulator_cli
-from roamcast.mss_station import cli as station_cli
+from roamcast.mss_station.cli import commands as station_cli
 from roamcast.mss_station.config.settings import AT_ONCE, ORDERED_PAIRS, SETTINGS
 from roamcast.mss_station.system.files import STATION_TOML_KEYS
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 import threading
+from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,13 +23,16 @@ from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
 from roamcast.mss_station.config.schema import log_key
-from roamcast.mss_station.errors import StoreError, StoreWentBack
+from roamcast.mss_station.errors import StoreError, StoreWentBack, UsageError
 from roamcast.mss_station.log.heads import HeadPublisher, read_heads
 from roamcast.mss_station.log.uploader import Uploader
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.api import Mailbox, MailLoss, StationMessage
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.mail.service import MailService
+from roamcast.mss_station.monitoring.health import Health, assess
+from roamcast.mss_station.monitoring.sampler import Sampler
+from roamcast.mss_station.monitoring.snapshot import Snapshot, StationIdentity
 from roamcast.mss_station.net.dialer import Dialer, PeerSockets
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.listeners import Listeners, open_listeners
@@ -53,8 +57,10 @@ from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ControlServer
 from roamcast.mss_station.system.datadir import DirectoryLock, PeersSeen, network_filesystem
 from roamcast.mss_station.system.failpoints import KillPoint
+from roamcast.mss_station.system.files import HTTP_WANTED, http_endpoint
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
+from roamcast.mss_station.system.version import package_version
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 
@@ -112,13 +118,32 @@ class Station:
         kill_point: A hook for Roamcast's own crash tests; applications leave it empty. It has the form
             `"<name>:<count>"` and kills the process at that point (`mss_station/system/failpoints.py`).
         log_level: Let the group setting `log-level`, if present, set the level of the `roamcast` logger.
+        http: The address at which `run` serves metrics, health checks and the live page, such as `"127.0.0.1:9464"`.
+            By default the key `http` of station.toml decides.
+        on_health: A function that the station's thread calls with the station's health, about once a second. It must
+            not block.
 
     Raises:
+        UsageError: `http` is not an address.
         KeyFileError: A file in the directory is missing or invalid.
         StoreError: Another process is using the directory.
     """
 
-    def __init__(self, path: str | Path, *, alone: bool = False, kill_point: str = "", log_level: bool = False) -> None:
+    def __init__(
+        self,
+        path: str | Path,
+        *,
+        alone: bool = False,
+        kill_point: str = "",
+        log_level: bool = False,
+        http: str | None = None,
+        on_health: Callable[[Health], object] | None = None,
+    ) -> None:
+        self._http = None if http is None else http_endpoint(http)
+        if http is not None and self._http is None:
+            raise UsageError(f"the HTTP address {http!r} must be {HTTP_WANTED}")
+        self._on_health = on_health
+        self._observers: list[Callable[[Snapshot], object]] = []
         self.ready = threading.Event()
         """An event that is set once hosts and peers can connect."""
         self._path = Path(path)
@@ -236,6 +261,7 @@ class Station:
         """Build the station bottom-up. `stack` closes the parts in reverse order."""
         self._warn_about_directory()
         own = self._local.config.info
+        self._open_observers(stack)  # first, so that probes are answered while a large store opens
         state = self._load_state(stack)
         loop = stack.enter_context(closing(EventLoop(self._clock)))
         mail = MailService(
@@ -251,8 +277,20 @@ class Station:
         engine = self._build_engine(state, loop, network, mail)
         commands = self._start_services(stack, state, network, engine, mail)
         stack.enter_context(closing(ControlServer(self._path, loop, commands.handle)))
-        _log.info("running: station %s, slot %d, start %d", own.id, own.slot, state.starts)
+        fields = {"station": own.id, "slot": own.slot, "start": state.starts}
+        _log.info("running: station %s, slot %d, start %d", *fields.values(), extra={"fields": fields})
         return engine
+
+    def _open_observers(self, stack: ExitStack) -> None:
+        """Set up the receivers of snapshots: the HTTP port and `on_health`, if they are wanted."""
+        self._observers = []
+        if (on_health := self._on_health) is not None:
+            self._observers.append(lambda snapshot: on_health(assess(snapshot, snapshot.taken_at)))
+        if (endpoint := self._http or self._local.config.http) is not None:
+            # Other commands should not pay for importing the HTTP server and prometheus_client.
+            from roamcast.mss_station.monitoring.routes import serving
+
+            self._observers.append(stack.enter_context(serving(endpoint, self._clock.now)).publish)
 
     def _warn_about_directory(self) -> None:
         if (kind := network_filesystem(self._path)) is not None:
@@ -440,9 +478,25 @@ class Station:
         stack.callback(rotation.close)
         loop.every_second(lambda: rotation.poll(loop.clock.now()))
 
+        sampler = Sampler(
+            path=self._path,
+            identity=StationIdentity(own.id, own.slot, own.group, package_version(), state.starts),
+            engine=engine,
+            registry=registry,
+            store=state.store,
+            listeners=listeners,
+            mail=mail,
+            clusters=clusters,
+            log=log,
+            uploader=uploader,
+            metrics=metrics,
+            observers=self._observers,
+        )
+        stack.callback(sampler.close)
         status = StatusReport(
             own=own,
-            starts=state.starts,
+            sampler=sampler,
+            registry=registry,
             engine=engine,
             store=state.store,
             listeners=listeners,

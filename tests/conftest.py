@@ -22,6 +22,8 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # A shell makes background jobs ignore SIGINT, and the processes that tests start would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+os.environ.pop("NOTIFY_SOCKET", None)  # stations of tests must not notify the machine's service manager
+
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
 RUN_SEED = os.environ.get("ROAMCAST_SEED") or "0"
 

@@ -70,6 +70,10 @@ class CoreStatus:
         """The number of hosts whose attachment waits, usually for their former station."""
         return len(self.admission.attempts)
 
+    def home_of(self, number: int) -> int:
+        """Return the slot of the station that is known to have the host's latest session, or else has enrolled it."""
+        return self.station.registry.state(number).home
+
     def host_numbers(self) -> list[int]:
         """Return the numbers of the hosts that have a state, a custody record or an attachment, in ascending order."""
         host_ids = (*self.station.records, *self.admission.attempts)
@@ -99,11 +103,6 @@ class CoreStatus:
                 for (number, _), at in attempts
             ],
         }
-
-
-def core_status(station: StationState, **parts: Any) -> dict[str, Any]:
-    """Return the complete status of the core that has these parts."""
-    return CoreStatus(station, **parts).complete()
 
 
 def _record(station: StationState, downlink: Downlink, record: Record) -> dict[str, Any]:

@@ -1,16 +1,18 @@
-"""The answers to the control requests `status` and `topics`: plain data, without keys or message bodies."""
+"""The answers to the control requests `status`, `health` and `topics`: plain data, without keys or message bodies."""
 
 from __future__ import annotations
 
 import os
+from collections import deque
 from collections.abc import Callable, Mapping
-from typing import Any
 
-from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.text import utc_text
 from roamcast.mss_station.config.topics import TopicRegistry
-from roamcast.mss_station.errors import StoreError
+from roamcast.mss_station.errors import StoreNotCommitted, UsageError
+from roamcast.mss_station.monitoring.host_scan import HostScan
+from roamcast.mss_station.monitoring.sampler import Sampler, link_states, or_none
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import Store
@@ -20,10 +22,12 @@ from roamcast.mss_station.system.metrics import Metrics
 
 
 class StatusReport:
-    """The collector of everything that `mss-station status` shows.
+    """The collector of everything that `mss-station status` and `mss-station health` show.
+
+    A `status` request covers all hosts, unless it has `summary` (the totals and the hosts with problems), `host` (the
+    name of one host) or `group_only` (no hosts).
 
     Args:
-        starts: The station's start count.
         group: Returns the section `group`.
         sections: Functions that return the other services' sections, by status key.
     """
@@ -32,7 +36,8 @@ class StatusReport:
         self,
         *,
         own: StationInfo,
-        starts: int,
+        sampler: Sampler,
+        registry: ConfigRegistry,
         engine: Engine,
         store: Store,
         listeners: Listeners,
@@ -41,19 +46,58 @@ class StatusReport:
         sections: Mapping[str, Callable[[], object]],
     ) -> None:
         self._own = own
-        self._starts = starts
+        self._sampler = sampler
+        self._registry = registry
         self._engine = engine
         self._store = store
         self._listeners = listeners
         self._metrics = metrics
         self._group = group
         self._sections = sections
-        self.commands: dict[str, Callable[[Client, Json], None]] = {"status": self._report}
+        self._scans: deque[tuple[Client, HostScan]] = deque()
+        """The unanswered requests. Each iteration of the loop advances the first by one slice."""
+        self.commands: dict[str, Callable[[Client, Json], None]] = {
+            "status": self._report,
+            "health": self._report_health,
+        }
         """The control requests that this class answers."""
+        engine.loop.after_poll(self._continue_scan)
+        engine.loop.add_deadline(lambda: 0 if self._scans else None)
+
+    def _report_health(self, client: Client, request: Json) -> None:
+        client.answer({"ok": True, "health": self._sampler.health().to_json()})
 
     def _report(self, client: Client, request: Json) -> None:
-        status = self.collect_group() if request.get("group_only") else self.collect()
-        client.answer({"ok": True, "status": status})
+        if request.get("group_only"):
+            client.answer({"ok": True, "status": self.collect_group()})
+        elif request.get("host") is not None:
+            client.answer({"ok": True, "status": {**self._collect_host(str(request["host"])), **self._collect()}})
+        else:
+            numbers, needs_tokens = self._engine.core.inspect().host_numbers(), self._engine.settings.failover
+            scan = HostScan(numbers, is_summary=bool(request.get("summary")), needs_tokens=needs_tokens)
+            self._scans.append((client, scan))
+
+    def _continue_scan(self) -> None:
+        if not self._scans:
+            return
+        client, scan = self._scans.popleft()
+        try:
+            is_complete = scan.step(self._engine.core.inspect())
+        except StoreNotCommitted as error:
+            client.answer({"ok": False, "error": str(error), "wrong_use": False})
+            return
+        if is_complete:
+            status = scan.encode(self._collect(), self._registry.host_count())
+            client.answer_encoded(f'{{"ok": true, "status": {status}}}')
+        else:
+            self._scans.appendleft((client, scan))
+
+    def _collect_host(self, name: str) -> Json:
+        if (host := self._registry.named(name)) is None:
+            state = "was revoked" if self._registry.is_revoked(name) else "is not enrolled"
+            raise UsageError(f"host {name!r} {state}; `mss-station hosts list` shows the hosts")
+        core = self._engine.core.inspect()
+        return {"host": {"name": name, "home": core.home_of(host.number)}, **core.hosts([host.number])}
 
     def collect_group(self) -> Json:
         """Return the sections about stations, whose size does not depend on the number of hosts."""
@@ -64,7 +108,8 @@ class StatusReport:
                 "id": own.id,
                 "slot": own.slot,
                 "group": own.group,
-                "starts": self._starts,
+                "starts": self._sampler.identity.starts,
+                "version": self._sampler.identity.version,
                 "process": os.getpid(),
                 "hosts": own.hosts,
                 "stations": own.stations,
@@ -74,14 +119,16 @@ class StatusReport:
             "group": self._group(),
         }
 
-    def collect(self) -> Json:
-        """Return the whole status."""
+    def _collect(self) -> Json:
+        """Return the status without its lists of hosts."""
         engine, handshakes = self._engine, self._listeners.handshakes
         return {
             **self.collect_group(),
-            **engine.core.status(),
+            **engine.core.inspect().totals(),
+            "health": self._sampler.health().to_json(),
+            "limited_senders": engine.core.limited_senders(),
             "topics": engine.core.topic_totals(),
-            "configuration": {**engine.replicator.status(), "found": _or_none(self._store.found_count)},
+            "configuration": {**engine.replicator.status(), "found": or_none(self._store.found_count)},
             "store": self._store_status(),
             "refused_keys": dict(self._listeners.zap.refused),
             "connections_ended": {domain: monitor.ended for domain, monitor in handshakes.items()},
@@ -92,15 +139,10 @@ class StatusReport:
         }
 
     def _links(self, published_to: frozenset[int], published_from: frozenset[int]) -> list[Json]:
-        peers = self._engine.peers
-        links: list[Json] = peers.links.status(self._engine.clock.now())
+        links = link_states(self._engine)
         for link in links:
-            slot = link["slot"]
-            round_trip = peers.round_trips.get(slot)
-            link["reason"] = peers.reasons.get(slot, "")
-            link["round_trip_s"] = None if round_trip is None else round_trip / SECOND
-            link["published_to"] = slot in published_to
-            link["published_from"] = slot in published_from
+            link["published_to"] = link["slot"] in published_to
+            link["published_from"] = link["slot"] in published_from
         return links
 
     def _store_status(self) -> Json:
@@ -110,11 +152,11 @@ class StatusReport:
             "reason": committer.reason,
             "since": committer.since,
             "commit_p99_ms": self._metrics.commit_p99_ms(),
-            "log_bytes": _or_none(store.log_bytes),
-            "wal_bytes": _or_none(store.wal_bytes),
-            "unused_bytes": _or_none(store.unused_bytes),
-            "free_bytes": _or_none(store.free_space),
-            "reserve_held": _or_none(store.has_reserve),
+            "log_bytes": or_none(store.log_bytes),
+            "wal_bytes": or_none(store.wal_bytes),
+            "unused_bytes": or_none(store.unused_bytes),
+            "free_bytes": or_none(store.free_space),
+            "reserve_held": or_none(store.has_reserve),
         }
 
 
@@ -129,11 +171,3 @@ def topic_status(topics: TopicRegistry, core: StationCore) -> Json:
                 "subscribers": core.subscriber_count(record.number),
             }
     return status
-
-
-def _or_none(read: Callable[[], Any]) -> Any:
-    """Return the result of `read`, or None if the disk or the store fails."""
-    try:
-        return read()
-    except (OSError, StoreError):
-        return None

@@ -21,10 +21,10 @@ class ExitCode(IntEnum):
 
     OK = 0
     PROBLEM_FOUND = 1
-    """`logs verify` found a problem."""
+    """`logs verify` found a problem, or `health` found that the running station accepts no messages."""
     USAGE = 2
     FAILED = 3
-    """The command could not do its work, or `status` found the station stopped."""
+    """The command could not do its work, or `status` or `health` found the station stopped."""
     OUTCOME_UNKNOWN = 4
     """`message` got no answer, so the station may or may not have accepted the message."""
 
@@ -61,6 +61,17 @@ def format_table(headings: Sequence[str], rows: Sequence[Sequence[object]], limi
 def format_time(wall: int) -> str:
     """Format UTC microseconds for a table; 0 means "no time" and gives an empty cell."""
     return utc_text(wall) if wall else ""
+
+
+def format_bytes(count: int | None) -> str:
+    """Format a size in whole binary units, or "?" for an unknown one."""
+    if count is None:
+        return "?"
+    for unit in ("B", "KiB", "MiB"):
+        if count < 1_024:
+            return f"{count} {unit}"
+        count //= 1_024
+    return f"{count} GiB"
 
 
 def counted(count: int, noun: str, plural: str = "") -> str:

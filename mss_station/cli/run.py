@@ -8,17 +8,31 @@ import itertools
 import logging
 import os
 import signal
-import sys
+import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from queue import SimpleQueue
 from typing import Final
 
 from roamcast.middleware.errors import Error, InvariantError, LocalProtocolError, RemoteProtocolError
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
-from roamcast.mss_station.errors import DirectoryInUse, RetirementDone, UsageError
+from roamcast.mss_station.cli.process_log import start_logging
+from roamcast.mss_station.errors import DirectoryInUse, RetirementDone, StoreNotCommitted, UsageError
+from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.failpoints import VARIABLE
-from roamcast.transport.errors import DecodeError
+from roamcast.mss_station.system.files import HTTP_WANTED, LOG_FORMATS, http_endpoint, read_log_format
+from roamcast.mss_station.system.version import package_version
+from roamcast.transport.command_errors import redact
+from roamcast.transport.errors import CannotBind, DecodeError
+from roamcast.transport.values import choice_argument
+
+LOG_LEVELS: Final = ("debug", "info", "warning", "error")
+
+TRY_AGAIN: Final = 75
+"""The exit code that `--service` gives to a failure that a restart may cure: EX_TEMPFAIL of sysexits.h."""
 
 LOCK_WAIT_S: Final = 2.0
 """Time to wait for the directory's lock: long enough for a command that works on the stopped station to finish."""
@@ -41,8 +55,9 @@ def add_parsers(commands: Commands) -> None:
         "The station logs to standard error. It exits with code 0 on SIGTERM or SIGINT and when its retirement is "
         "complete, and with code 3 if it cannot start or continue. With settings/failover on, the signal first sends "
         "the hosts to other stations and waits up to 2 s for a peer to store this station's messages; a second signal "
-        "ends that wait.",
-        example="/var/lib/s1",
+        "ends that wait. SIGHUP is logged and has no other effect.\n\n"
+        "Under systemd the station reports its start, its health and its progress for the watchdog.",
+        example="/var/lib/s1 --http 127.0.0.1:9464",
         directory="Directory of the station, created by `init` or `join`.",
         json=None,
     )
@@ -54,37 +69,98 @@ def add_parsers(commands: Commands) -> None:
     )
     parser.add_argument(
         "--log-level",
-        choices=("debug", "info", "warning", "error"),
+        type=choice_argument(LOG_LEVELS),
+        choices=LOG_LEVELS,
         help="Lowest level to log. Overrides the group's setting log-level (default info).",
     )
+    parser.add_argument(
+        "--log-format",
+        type=choice_argument(LOG_FORMATS),
+        choices=LOG_FORMATS,
+        help="Log lines of text, or one JSON object per line. Overrides log-format in station.toml (default text).",
+    )
+    parser.add_argument(
+        "--http",
+        type=_http_argument,
+        metavar="ADDRESS:PORT",
+        help="Serve /metrics, /healthz, /readyz and a live page here, without authentication. Overrides http in "
+        "station.toml (default off).",
+    )
+    parser.add_argument(
+        "--service",
+        action="store_true",
+        help=f"Exit with code {TRY_AGAIN} instead of 3 after a failure that a restart may cure: an address that cannot "
+        "be bound, a directory or store that is locked, full or unwritable, or an internal error.",
+    )
+
+
+def _http_argument(text: str) -> str:
+    if (endpoint := http_endpoint(text)) is None:
+        raise argparse.ArgumentTypeError(f"{text!r} must be {HTTP_WANTED}")
+    return endpoint
 
 
 def run(options: argparse.Namespace) -> int:
     """Run the station until SIGTERM, SIGINT, the end of its retirement, or a fatal error."""
-    level = (options.log_level or "info").upper()
-    logging.basicConfig(level=level, format="%(asctime)s %(levelname)s %(message)s", stream=sys.stderr)
+    start_logging(options.log_level or "info", options.log_format or read_log_format(options.dir))
+    fields = {"version": package_version(), "process": os.getpid()}
+    _log.info("starting: mss-station %s, process %d", *fields.values(), extra={"fields": fields})
     gc.set_threshold(GC_THRESHOLD)
     try:
-        station = _open(options)
-    except ValueError as error:
-        raise UsageError(str(error)) from error
-    with station:
-        signals = itertools.count()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda *_: station.stop(flush=next(signals) == 0))
-        try:
-            station.run()
-        except RetirementDone as done:
-            _log.info("stopped: %s", done)
-            return ExitCode.OK
-        except Error as error:
-            _log.critical("stopped: %s", error, exc_info=needs_traceback(error))
-            return ExitCode.FAILED
-        except Exception:
-            _log.critical("stopped by an internal error", exc_info=True)
-            return ExitCode.FAILED
+        with _surviving_hangups():
+            _serve(options, Notifier(os.environ))
+    except RetirementDone as done:
+        _log.info("stopped: %s", done)
+        return ExitCode.OK
+    except ModuleNotFoundError:
+        raise  # `main` names the extra
+    except Exception as error:
+        if isinstance(error, Error):
+            _log.critical("stopped: %s", redact(str(error)), exc_info=needs_traceback(error))
+        else:
+            _log.critical("stopped by an internal error", exc_info=True, extra={"event": "stopped"})
+        return TRY_AGAIN if options.service and may_be_transient(error) else ExitCode.FAILED
     _log.info("stopped")
     return ExitCode.OK
+
+
+def _serve(options: argparse.Namespace, notifier: Notifier) -> None:
+    with _open(options, notifier) as station:
+        signals = itertools.count()
+
+        def stop(*_: object) -> None:
+            notifier.stopping()
+            station.stop(flush=next(signals) == 0)
+
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, stop)
+        station.run()
+
+
+@contextmanager
+def _surviving_hangups() -> Iterator[None]:
+    """Log SIGHUP instead of dying. A thread writes the line, because the handler may interrupt another write."""
+    hangups: SimpleQueue[bool] = SimpleQueue()
+
+    def log_each() -> None:
+        while hangups.get():
+            _log.warning("sighup_ignored: restart the station to apply station.toml; SIGTERM stops it")
+
+    signal.signal(signal.SIGHUP, lambda *_: hangups.put(True))
+    thread = threading.Thread(target=log_each, name="roamcast-sighup", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        hangups.put(False)
+        thread.join()
+
+
+def may_be_transient(error: Exception) -> bool:
+    """Return whether a restart may cure a fatal error. A damaged, rolled-back or retired station needs an operator."""
+    if isinstance(error, CannotBind | DirectoryInUse | StoreNotCommitted) or not isinstance(error, Error):
+        return True
+    return needs_traceback(error)
 
 
 def needs_traceback(error: Error) -> bool:
@@ -98,7 +174,7 @@ def needs_traceback(error: Error) -> bool:
     return type(error) is Error or isinstance(error, InvariantError | LocalProtocolError | RemoteProtocolError)
 
 
-def _open(options: argparse.Namespace) -> Station:
+def _open(options: argparse.Namespace, notifier: Notifier) -> Station:
     """Open the station as soon as its directory is unlocked. Raises DirectoryInUse after LOCK_WAIT_S."""
     deadline = time.monotonic() + LOCK_WAIT_S
     while True:
@@ -108,7 +184,11 @@ def _open(options: argparse.Namespace) -> Station:
                 alone=options.alone,
                 kill_point=os.environ.get(VARIABLE, ""),
                 log_level=options.log_level is None,
+                http=options.http,
+                on_health=notifier.report if notifier.is_wanted else None,
             )
+        except ValueError as error:
+            raise UsageError(str(error)) from error
         except DirectoryInUse:
             if time.monotonic() >= deadline:
                 raise

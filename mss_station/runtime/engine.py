@@ -120,6 +120,7 @@ class Engine:
         """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
         self._budget = ItemBudget()
         self._on_first_tick: list[Callback] = []
+        self._on_commit: list[Callable[[Sequence[StoreWrite]], None]] = []
         self._on_reload: list[Callable[[DurableState], None]] = []
 
         self._tick_open = False
@@ -134,7 +135,7 @@ class Engine:
         """Whether the current core has received the configuration."""
         self._reload_requested = False
         self._backpressure: str | None = None
-        """The `_backpressure_reason` as last passed to the core."""
+        """The `backpressure_reason` as last passed to the core."""
         self._housekeep_at = 0
         self._stop_requested = False
         self._stop_at: int | None = None
@@ -186,6 +187,11 @@ class Engine:
     def has_sent_hosts_away(self) -> bool:
         """Whether a stop with `flush` has begun, so that the frames queued in the sockets should still leave."""
         return self._stop_at is not None
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether a stop with `flush` has been requested."""
+        return self._stop_requested
 
     def _next_batch(self) -> Batch | None:
         """Read input and close the tick. Return None once stopped. A tick that cannot read the backlog is discarded."""
@@ -265,6 +271,10 @@ class Engine:
     def on_first_tick(self, callback: Callback) -> None:
         """Call `callback` in the first tick of each core: after the start and after every reload."""
         self._on_first_tick.append(callback)
+
+    def on_commit(self, callback: Callable[[Sequence[StoreWrite]], None]) -> None:
+        """Call `callback` with the writes of each tick that has any, once they are durable."""
+        self._on_commit.append(callback)
 
     def on_reload(self, callback: Callable[[DurableState], None]) -> None:
         """Call `callback` with the contents of the store whenever the core is rebuilt from them."""
@@ -402,7 +412,7 @@ class Engine:
         prime_core(self._registry, core)
         for callback in self._on_first_tick:
             callback()
-        self._backpressure = self._backpressure_reason()
+        self._backpressure = self.backpressure_reason()
         core.set_uplinks(self._backpressure)
         if self.is_linked:
             core.set_linked()
@@ -440,6 +450,9 @@ class Engine:
         log_writes = self._log.stage(batch.effects, has_writes, self._current.core.host_name)
         committed = not has_writes or self.committer.commit([*batch.writes, *log_writes], self.clock.now())
         self._log.end_tick(committed, has_writes)
+        if committed and has_writes:
+            for callback in self._on_commit:
+                callback(batch.writes)
         return committed
 
     def _send(self, batch: Batch) -> bool:
@@ -520,11 +533,16 @@ class Engine:
             self._waiting_hosts.release()
 
     def _update_backpressure(self) -> None:
-        if (reason := self._backpressure_reason()) != self._backpressure:
+        if (reason := self.backpressure_reason()) != self._backpressure:
             self.open_tick()
             self._backpressure = reason
             self.core.set_uplinks(reason)
 
-    def _backpressure_reason(self) -> str | None:
+    @property
+    def is_disk_low(self) -> bool:
+        """Whether the disk has too little room for messages from hosts."""
+        return self._disk.reason is not None
+
+    def backpressure_reason(self) -> str | None:
         """Return why messages from hosts cannot be stored, or None if they can."""
         return self.committer.reason or self._log.stall_reason or self._disk.reason

@@ -39,7 +39,7 @@ from roamcast.transport.identity.toml_files import (
     read_table,
 )
 from roamcast.transport.limits import INT64_MAX, PORT_MAX, SLOT_MAX
-from roamcast.transport.values import read_count, read_duration
+from roamcast.transport.values import read_choice, read_count, read_duration, read_switch
 
 STATION_FILE: Final = "station.toml"
 CURVE_FILE: Final = "curve.key"
@@ -49,6 +49,10 @@ DURABILITY: Final = re.compile(r"power|process")
 DESTINATION: Final = re.compile(r"/.{0,1023}|[a-z][a-z0-9+.-]{1,31}://.{1,1000}")
 UPLOAD_EVERY: Final = 900 * SECOND
 UPLOAD_EVERY_MIN: Final = 10 * SECOND
+LOG_FORMATS: Final = ("text", "json")
+HTTP_WANTED: Final = (
+    f"ADDRESS:PORT with a port from 1 to {PORT_MAX}, such as 127.0.0.1:9464, [::1]:9464, or *:9464 for all addresses"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +89,14 @@ STATION_TOML_KEYS: Final = (
         "the group's setting",
         "Microseconds between ticks per attached host, 0 to 1,000,000. 0 gives the lowest latency.",
     ),
+    TomlKey(
+        "http",
+        "address",
+        "off",
+        "Address of the HTTP port for metrics, health checks and the live page, such as `127.0.0.1:9464`. A port alone "
+        "means 127.0.0.1.",
+    ),
+    TomlKey("log-format", "string", '"text"', 'Format of the process log of `mss-station run`: "text" or "json".'),
     TomlKey(
         "routes",
         "table",
@@ -158,6 +170,8 @@ class StationConfig:
     """None if the running station does not upload its delivery log."""
     publish_port: int | None = None
     """Port for PUB/SUB on the addresses of `bind_stations`, or None for any free port."""
+    http: str | None = None
+    """Endpoint to listen on for monitoring, or None."""
 
 
 # ---- writing ----
@@ -206,6 +220,15 @@ def typed_endpoint(what: str, typed: str, *, bind: bool = False) -> str:
         return normalise(typed, bind=bind)
     except BadEndpoint as error:
         raise KeyFileError(f"{what} {typed!r} must be {error}") from None
+
+
+def http_endpoint(typed: str) -> str | None:
+    """Return the normal form of an address to serve HTTP at, or None if it is malformed."""
+    address = re.sub(r"(?i)^http://", "", typed.strip())
+    try:
+        return normalise(f"127.0.0.1:{address}" if address.isdigit() else address, bind=True)
+    except BadEndpoint:
+        return None
 
 
 def check_station(*, id: str, group: str, hosts: str, stations: str) -> None:
@@ -378,7 +401,23 @@ def read_station(directory: Path) -> StationConfig:
         _routes(table),
         _log_upload(table),
         table.integer("publish-port", 1, PORT_MAX) if "publish-port" in table.values else None,
+        _http(table),
     )
+
+
+def read_log_format(directory: Path) -> str:
+    """Read only the key `log-format` of station.toml. Raises KeyFileError."""
+    table = read_table(directory / STATION_FILE)
+    if (log_format := read_choice(str(table.values.get("log-format", "text")), LOG_FORMATS)) is None:
+        raise table.wrong("log-format", "'text' or 'json'")
+    return log_format
+
+
+def _http(table: Table) -> str | None:
+    typed = str(table.values.get("http", "off"))
+    if (endpoint := http_endpoint(typed)) is None and read_switch(typed) is not False:
+        raise table.wrong("http", HTTP_WANTED)
+    return endpoint
 
 
 def _routes(table: Table) -> dict[str, str]:

@@ -6,8 +6,10 @@ import hashlib
 import logging
 import secrets
 import time
+from bisect import bisect_left
 from collections import deque
-from typing import Final
+from collections.abc import Mapping
+from typing import Final, NamedTuple
 
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.transport.plain_text import printable
@@ -22,8 +24,17 @@ NAMES_MAX: Final = 512
 FIELD_CHARS_MAX: Final = 200
 LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "alarm": logging.ERROR}
 COMMITS_KEPT: Final = 1_024
+COMMIT_BOUNDS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
+"""The inclusive upper bounds of the histogram's buckets. A last bucket has the longer commits."""
 
 _log = logging.getLogger("roamcast.station")
+
+
+class Histogram(NamedTuple):
+    """The number of commits in each bucket, and their total duration."""
+
+    counts: tuple[int, ...]
+    total_s: float
 
 
 class Metrics:
@@ -32,6 +43,8 @@ class Metrics:
     def __init__(self) -> None:
         self.counters: dict[str, int] = {}
         self._commits: deque[float] = deque(maxlen=COMMITS_KEPT)
+        self._commit_counts = [0] * (len(COMMIT_BOUNDS_S) + 1)
+        self._commit_total_s = 0.0
         self._salt = secrets.token_bytes(16)
         self._lines: dict[str, tuple[float, int]] = {}
         """By event: the time of its last line, and the number of lines suppressed since."""
@@ -46,6 +59,12 @@ class Metrics:
         """Count a commit that took `seconds`."""
         self.count("commits")
         self._commits.append(seconds)
+        self._commit_counts[bisect_left(COMMIT_BOUNDS_S, seconds)] += 1
+        self._commit_total_s += seconds
+
+    def commit_histogram(self) -> Histogram:
+        """Return the durations of all commits since the start."""
+        return Histogram(tuple(self._commit_counts), self._commit_total_s)
 
     def commit_p99_ms(self) -> float | None:
         """Return the 99th percentile of recent commit durations in milliseconds, or None before the first commit."""
@@ -58,7 +77,8 @@ class Metrics:
         """Count a rejected frame by its code, and log it with a rate limit per code."""
         self.count(f"reject.{effect.code}")
         source = self._label(effect.source) if isinstance(effect.source, bytes) else f"slot {effect.source}"
-        self.line(logging.WARNING, "rejected", f"{effect.code}: {effect.text} (from {source})", effect.code)
+        text = f"{effect.code}: {effect.text} (from {source})"
+        self.line(logging.WARNING, "rejected", text, effect.code, {"code": effect.code, "source": source})
 
     def _label(self, channel: bytes) -> str:
         """Return a log label for a channel. It hides the routing id, which a hostile client could reuse."""
@@ -68,10 +88,15 @@ class Metrics:
         """Count a notice by its event, and log it with a rate limit on identical notices."""
         self.count(f"notice.{effect.event}")
         fields = " ".join(f"{key}={value}"[:FIELD_CHARS_MAX] for key, value in effect.fields.items())
-        self.line(LEVELS[effect.level], effect.event, fields, fields)
+        self.line(LEVELS[effect.level], effect.event, fields, fields, effect.fields)
 
-    def line(self, level: int, event: str, text: str, key: object = None) -> None:
-        """Log "`event`: `text`", at most once per `LINE_INTERVAL_S` for each pair of `event` and `key`."""
+    def line(
+        self, level: int, event: str, text: str, key: object = None, fields: Mapping[str, object] | None = None
+    ) -> None:
+        """Log "`event`: `text`", at most once per `LINE_INTERVAL_S` for each pair of `event` and `key`.
+
+        `fields` are the values in `text` by name. They become the attribute `fields` of the log record.
+        """
         now = time.monotonic()
         name = event if key is None else f"{event}:{key}"
         since, suppressed = self._lines.get(name, (now - LINE_INTERVAL_S, 0))
@@ -82,4 +107,5 @@ class Metrics:
             self._lines.clear()
         self._lines[name] = (now, 0)
         more = f" ({suppressed} more since the last line)" if suppressed else ""
-        _log.log(level, "%s: %s%s", event, printable(text), more)
+        named = {**(fields or {}), **({"suppressed": suppressed} if suppressed else {})}
+        _log.log(level, "%s: %s%s", event, printable(text), more, extra={"fields": named})

@@ -23,6 +23,7 @@ from typing import IO, Any
 from examples.demo import worker
 from roamcast.mh_agent import cli as agent_cli
 from roamcast.mss_station import cli as station_cli
+from roamcast.mss_station.cli import commands as station_commands
 
 MAINS = {"mss-station": station_cli.main, "mh-agent": agent_cli.main, "worker.py": worker.main}
 
@@ -95,8 +96,8 @@ def run_forked(
 
 def wait_for_directory_indefinitely() -> None:
     """Make ``mss-station run`` wait for a locked directory for longer than any test, in place of a few seconds."""
-    assert station_cli.run.LOCK_WAIT_S >= 2
-    station_cli.run.LOCK_WAIT_S = 600
+    assert station_commands.run.LOCK_WAIT_S >= 2
+    station_commands.run.LOCK_WAIT_S = 600
 
 
 def wait_for_refusal_indefinitely() -> None:

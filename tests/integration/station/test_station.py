@@ -279,11 +279,11 @@ def test_unknown_requests_are_refused(make_group: MakeGroup) -> None:
     assert ask(group.path("s1"), {"command": "status"})["ok"]
 
 
-def test_a_second_station_on_a_directory_is_refused(make_group: MakeGroup, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_second_station_on_a_directory_is_refused(make_group: MakeGroup, caplog: pytest.LogCaptureFixture) -> None:
     group = make_group(1)
     group.start("s1")
     assert main(["run", str(group.path("s1"))]) == 3
-    assert "in use" in capsys.readouterr().err
+    assert "is in use by process" in caplog.text
 
 
 @pytest.mark.parametrize(

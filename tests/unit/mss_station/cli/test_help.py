@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from roamcast.mss_station.cli import parser
+from roamcast.mss_station.cli.commands import parser
 
 TOP = parser()
 

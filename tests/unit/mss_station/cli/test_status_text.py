@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.mss_station.cli.status import _collection_holder, _expired_lines, _hosts_table
+from roamcast.mss_station.cli.status_hosts import _table, host_lines
+from roamcast.mss_station.cli.status_text import _collection_holder
 
 
 @pytest.mark.parametrize(
@@ -21,7 +22,7 @@ def test_the_host_table_has_no_negative_position_and_no_empty_attached_cell(posi
         "spool_bytes": 10,
         "away_since": 0,
     }
-    row = " ".join(_hosts_table([record]).splitlines()[-1].split())
+    row = " ".join(_table([record]).splitlines()[-1].split())
     assert row.startswith(f"ann open no {shown} 40")
 
 
@@ -32,6 +33,8 @@ def test_the_party_that_garbage_collection_waits_for(slot: int, text: str) -> No
 
 
 def test_many_expired_hosts_take_one_short_line() -> None:
-    (line,) = _expired_lines([f"h{number}" for number in range(10_000)])
+    totals = {"enrolled": 10_000, "attached": 0, "absent": 0, "with_backlog": 0, "expired": 10_000}
+    status = {"host_totals": totals, "failover": {"enabled": False}, "pending": [], "limited_senders": []}
+    _, line = host_lines({**status, "expired_hosts": [f"h{number}" for number in range(20)]})
     assert line.endswith(", h8, h9 and 9990 more (see --json)")
-    assert not list(_expired_lines([]))
+    assert len(list(host_lines({**status, "expired_hosts": []}))) == 1

@@ -16,7 +16,7 @@ from roamcast.middleware.model.station_frames import Beyond, Claims
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.station.topology import Topology
-from roamcast.mss_station.cli.status import cluster_lines
+from roamcast.mss_station.cli.status_text import cluster_lines
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import StationRecord

@@ -21,6 +21,7 @@ from roamcast.mss_station.system.files import (
     StationConfig,
     create_station,
     dump_toml,
+    read_log_format,
     read_signing_key,
     read_station,
     write_credential,
@@ -147,13 +148,24 @@ def test_optional_keys_of_station_toml(tmp_path: Path) -> None:
     config = create(tmp_path)
     with (tmp_path / "station.toml").open("a") as file:
         file.write('bind-hosts = "tcp://0.0.0.0:1"\nbind-stations = "tcp://*:2"\npublish-port = 7003\n')
+        file.write('http = "http://[::1]:9464/"\nlog-format = "JSON"\n')
         file.write('durability = "process"\nspacing-us = 0\n\n[routes]\ndale = "tcp://127.0.0.1:7999"\n')
         file.write('[log]\nupload = "s3://logs/all"\nupload-every = "30min"\n')
     routes = {"dale": "tcp://127.0.0.1:7999"}
     upload = LogUpload("s3://logs/all", 1_800_000_000)
     assert read_station(tmp_path) == StationConfig(
-        config.info, config.keys, "tcp://0.0.0.0:1", "tcp://*:2", "process", 0, routes, upload, 7_003
+        config.info,
+        config.keys,
+        "tcp://0.0.0.0:1",
+        "tcp://*:2",
+        "process",
+        0,
+        routes,
+        upload,
+        7_003,
+        "tcp://[::1]:9464",
     )
+    assert read_log_format(tmp_path) == "json"
     values = tomllib.loads((tmp_path / "station.toml").read_text())
     used = {*values, *(f"log.{key}" for key in values["log"])} - {"log"}
     assert used == {key.name for key in STATION_TOML_KEYS}, "the documented keys are those that the parser reads"
@@ -169,6 +181,7 @@ def test_optional_keys_of_station_toml(tmp_path: Path) -> None:
         ("slot = 3", 'slot = 3\nroutes = { dale = "10.0.0.4" }', "routes: dale must be of the form tcp://"),
         ("slot = 3", 'slot = 3\nroutes = { "a/b" = "tcp://a:1" }', "routes: 'a/b' must be the id of a station"),
         ("slot = 3", 'slot = 3\ndurability = "none"', "durability must be 'power' or 'process'"),
+        ("slot = 3", "slot = 3\nhttp = true", "http must be ADDRESS:PORT with a port from 1 to 65535, such as"),
         ("slot = 3", "slot = 3\nlog = 1", "log must be a table"),
         ("slot = 3", "slot = 3\npublish-port = 0", "publish-port must be an integer from 1 to 65535"),
         ("slot = 3", 'slot = 3\nlog = { upload = "here" }', "log: upload must be the absolute path of a folder, or a"),

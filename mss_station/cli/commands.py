@@ -1,0 +1,87 @@
+"""The `mss-station` command: its argument parser, and the dispatch to a subcommand.
+
+Each group of subcommands has a module here with an `add_parsers` function. A subcommand's action takes the parsed
+arguments and returns text to print, an exit code, or both as a `Result`. `execute` turns errors into exit codes.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.cli import config, hosts, logs, mail, output, plan, run, setup, stations, status, topics
+from roamcast.mss_station.cli.output import ExitCode, Result
+from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.system.version import package_version
+from roamcast.transport.command_errors import RedactingParser, redact
+from roamcast.transport.errors import KeyFileError
+
+
+def execute(arguments: Sequence[str]) -> int:
+    """Run the command line `arguments`, which lacks the program name, and return its exit code."""
+    options = parser().parse_args(hosts.join_key_option(arguments))
+    try:
+        _check_utf8(options)
+        outcome: str | int | Result = options.action(options)
+        if isinstance(outcome, int):
+            return int(outcome)
+        text, code = outcome if isinstance(outcome, Result) else (outcome, ExitCode.OK)
+        output.write(text)
+        output.flush()
+        return int(code)
+    except BrokenPipeError:  # the reader of standard output has exited
+        return int(ExitCode.FAILED)
+    except (KeyFileError, UsageError) as error:
+        return _fail(_explain(options, str(error)), ExitCode.FAILED if options.action is run.run else ExitCode.USAGE)
+    except Error as error:
+        return _fail(_explain(options, str(error)), ExitCode.FAILED)
+    except OSError as error:
+        prefix = f"{error.filename}: " if error.filename else ""
+        return _fail(_explain(options, f"{prefix}{error.strerror or error}"), ExitCode.FAILED)
+
+
+def parser() -> argparse.ArgumentParser:
+    """Return the parser of all subcommands."""
+    top = RedactingParser(
+        prog="mss-station",
+        description="Create, run and administer a Roamcast station.",
+        epilog="Exit codes: 0 success; 1 `logs verify` or `health` found a problem; 2 usage error; 3 the command "
+        "failed, or `status` or `health` found the station stopped; 4 the outcome of `message` is unknown.",
+    )
+    version = f"mss-station {package_version()}"
+    top.add_argument("--version", action="version", version=version, help="Print the version.")
+    commands = top.add_subparsers(title="commands", metavar="COMMAND", required=True)
+    for module in (setup, run, status, hosts, stations, mail, topics, config, logs, plan):
+        module.add_parsers(commands)
+    return top
+
+
+def _explain(options: argparse.Namespace, message: str) -> str:
+    """Return the message for a failed command. If DIR does not exist, name that instead of its consequence."""
+    directory = getattr(options, "dir", None)
+    if directory is None or options.action in setup.CREATE_DIRECTORY:
+        return message
+    try:
+        directory.stat()
+    except FileNotFoundError:
+        return f"{directory} is not a station directory: it does not exist"
+    except OSError:
+        pass
+    return message
+
+
+def _fail(message: str, code: ExitCode) -> int:
+    print(redact(f"mss-station: {message}"), file=sys.stderr)
+    return int(code)
+
+
+def _check_utf8(options: argparse.Namespace) -> None:
+    """Raise UsageError for a text argument that is not valid UTF-8. Paths may contain any bytes."""
+    for value in vars(options).values():
+        if isinstance(value, str):
+            try:
+                value.encode()
+            except UnicodeEncodeError:
+                raise UsageError(f"{value!r} is not valid UTF-8") from None

@@ -1,0 +1,1 @@
+"""Health, metrics and the live page. See "Monitoring" in docs/internals/station-runtime.md."""

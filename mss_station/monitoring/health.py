@@ -1,0 +1,159 @@
+"""The verdict on a station: whether it accepts messages, and its other problems.
+
+`assess` is the only place that decides readiness. `mss-station health`, /readyz, the metrics, the page and the status
+line for systemd all show its result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from pathlib import Path
+from typing import Final
+
+from roamcast.middleware.errors import Error
+from roamcast.middleware.model.settings import SECOND
+from roamcast.mss_station.monitoring.snapshot import Snapshot
+from roamcast.mss_station.system.control import Conversation, Json, NotRunning
+from roamcast.transport.plain_text import printable
+
+STUCK_AFTER: Final = 10 * SECOND
+"""The age of the latest snapshot at which the event loop counts as stuck. The loop takes one every second."""
+ANSWER_TIMEOUT_S: Final = 10.0
+
+
+class Reason(StrEnum):
+    """The reasons for which a station accepts no messages."""
+
+    STOPPED = "stopped"
+    STARTING = "starting"
+    STUCK = "stuck"
+    STOPPING = "stopping"
+    STORE_FAILED = "store_failed"
+    JOINING = "joining"
+    RETIRING = "retiring"
+    AWAITING_PEER = "awaiting_peer"
+    LOG_STALLED = "log_stalled"
+    DISK_LOW = "disk_low"
+    BACKPRESSURE = "backpressure"
+    UNCONFIRMED = "unconfirmed"
+    NO_SECOND_COPY = "no_second_copy"
+
+
+class ProblemKind(StrEnum):
+    """The kinds of problem with which a station still accepts messages."""
+
+    PEER_DOWN = "peer_down"
+    CONFIG_STALE = "config_stale"
+    LOG_FAILED = "log_failed"
+    UPLOAD_FAILED = "upload_failed"
+    LIVE_REFUSED = "live_refused"
+    CLUSTERS_PARTED = "clusters_parted"
+    SENDERS_LIMITED = "senders_limited"
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """A problem that does not stop messages."""
+
+    kind: ProblemKind
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """Whether a station accepts messages from hosts."""
+
+    reason: Reason | None
+    """The reason why it accepts none, or None if it is ready."""
+    text: str
+    """The cause and its remedy, for people."""
+    problems: tuple[Problem, ...] = ()
+
+    @property
+    def ready(self) -> bool:
+        """Whether the station accepts messages."""
+        return self.reason is None
+
+    def __str__(self) -> str:
+        return "ready" if self.reason is None else printable(f"not ready ({self.reason}): {self.text}")
+
+    def to_json(self) -> Json:
+        """Return the object that `mss-station health --json` prints."""
+        return {"ready": self.ready, **asdict(self)}
+
+
+def assess(snapshot: Snapshot | None, now: int) -> Health:
+    """Judge a station by its latest snapshot, which is None while it starts. `now` is monotonic microseconds."""
+    if snapshot is None:
+        return Health(Reason.STARTING, "the station is opening its store")
+    if (age := now - snapshot.taken_at) >= STUCK_AFTER:
+        return Health(Reason.STUCK, f"the station's loop has not run for {age // SECOND} s; check its disk and CPU")
+    reason, text = next(_obstacles(snapshot), (None, "the station accepts messages"))
+    return Health(reason, text, tuple(_problems(snapshot)))
+
+
+def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
+    """Yield the reasons that apply, causes before their consequences."""
+    intake = snapshot.intake
+    if intake.is_stopping:
+        yield Reason.STOPPING, "the station is stopping"
+    if intake.store_failure is not None:
+        yield Reason.STORE_FAILED, intake.store_failure
+    if intake.is_joining:
+        yield Reason.JOINING, "the station is still copying the group's messages from its sponsor"
+    if intake.is_retiring:
+        yield Reason.RETIRING, "the station is being retired, and sends its hosts to other stations"
+    if intake.awaits_peer:
+        yield Reason.AWAITING_PEER, "no peer station has answered since the start; start a peer, or use `run --alone`"
+    if intake.backpressure is not None:
+        cause = Reason.DISK_LOW if intake.is_disk_low else Reason.BACKPRESSURE
+        yield Reason.LOG_STALLED if intake.is_log_stalled else cause, intake.backpressure
+    if not intake.is_confirmed:
+        yield Reason.UNCONFIRMED, "not every station has confirmed this station as a member; start those that are down"
+    needs_peer = intake.copies > 1 and snapshot.peers
+    if intake.is_isolated or (needs_peer and not any(peer.is_up for peer in snapshot.peers)):
+        yield Reason.NO_SECOND_COPY, "no peer stores a second copy of messages; start a peer, or restore the network"
+
+
+def _problems(snapshot: Snapshot) -> Iterator[Problem]:
+    faults = snapshot.faults
+    for peer in snapshot.peers:
+        if not peer.is_up:
+            yield Problem(ProblemKind.PEER_DOWN, f"no link to {peer.id}: {peer.problem}")
+    if faults.is_config_stale:
+        yield Problem(ProblemKind.CONFIG_STALE, "the configuration is stale: changes wait for an up-to-date peer")
+    if faults.log:
+        yield Problem(ProblemKind.LOG_FAILED, f"the delivery log cannot be written: {faults.log}")
+    if faults.upload:
+        yield Problem(ProblemKind.UPLOAD_FAILED, f"the delivery log cannot be uploaded: {faults.upload}")
+    if faults.live:
+        yield Problem(ProblemKind.LIVE_REFUSED, f"live messages are refused: {faults.live}")
+    for pair in faults.parted_clusters:
+        yield Problem(ProblemKind.CLUSTERS_PARTED, f"the clusters {' and '.join(pair)} have no gateway left")
+    if count := faults.limited_senders:
+        senders = "a sender" if count == 1 else f"{count} senders"
+        yield Problem(ProblemKind.SENDERS_LIMITED, f"a quota limits {senders}; `mss-station status` has the names")
+
+
+def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:
+    """Return the health of the station in `directory`. One that does not answer within `timeout_s` is stuck.
+
+    Raises:
+        Error: The control socket cannot be used, or the running station is of a release without this request.
+    """
+    try:
+        with closing(Conversation(directory)) as conversation:
+            conversation.send({"command": "health"})
+            answer = conversation.receive(timeout_s)
+    except NotRunning as error:
+        return Health(Reason.STOPPED, f"{error}; start it with: mss-station run {directory}")
+    if answer is None:
+        return Health(Reason.STUCK, f"the station has not answered for {timeout_s:g} s; check its disk and CPU")
+    if not answer["ok"]:
+        raise Error(f"{answer['error']}; restart it to run the installed release")
+    health = answer["health"]
+    problems = tuple(Problem(ProblemKind(each["kind"]), each["text"]) for each in health["problems"])
+    return Health(None if health["ready"] else Reason(health["reason"]), health["text"], problems)

@@ -1,0 +1,222 @@
+"""The taking of snapshots. This is the only part of monitoring that runs in the station's thread."""
+
+from __future__ import annotations
+
+import shutil
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, TypeVar
+
+from roamcast.middleware.model.rows import TOPIC_KINDS, Kind
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.writes import PutRow
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import ACTIVE
+from roamcast.mss_station.errors import StoreError
+from roamcast.mss_station.log.uploader import Uploader
+from roamcast.mss_station.log.writer import DeliveryLog
+from roamcast.mss_station.mail.service import MailService
+from roamcast.mss_station.monitoring.health import Health, assess
+from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationIdentity, Storage
+from roamcast.mss_station.net.listeners import Listeners
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.services.clusters import ClusterMonitor
+from roamcast.mss_station.store import Store, StoreWrite
+from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.metrics import Metrics
+
+MESSAGE_KINDS: Final = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
+"""The log entries that carry a host's message."""
+
+T = TypeVar("T")
+
+
+class Sampler:
+    """The source of snapshots of the station in the directory `path`. It also counts the committed messages.
+
+    Args:
+        observers: Functions that the station's thread calls with a new snapshot every second.
+    """
+
+    def __init__(
+        self,
+        *,
+        path: Path,
+        identity: StationIdentity,
+        engine: Engine,
+        registry: ConfigRegistry,
+        store: Store,
+        listeners: Listeners,
+        mail: MailService,
+        clusters: ClusterMonitor,
+        log: DeliveryLog,
+        uploader: Uploader | None,
+        metrics: Metrics,
+        observers: Sequence[Callable[[Snapshot], object]],
+    ) -> None:
+        self.identity = identity
+        self._path = path
+        self._engine = engine
+        self._registry = registry
+        self._store = store
+        self._listeners = listeners
+        self._mail = mail
+        self._clusters = clusters
+        self._log = log
+        self._uploader = uploader
+        self._metrics = metrics
+        self._observers = observers
+        self._published: Snapshot | None = None
+        engine.on_commit(self._count_messages)
+        if observers:
+            engine.loop.every_second(self._publish)
+
+    def _publish(self) -> None:
+        self._published = self.take()
+        for observer in self._observers:
+            observer(self._published)
+
+    def close(self) -> None:
+        """Tell the observers that the station is stopping. This does not read the core, which may have failed."""
+        if self._published is not None:
+            last = replace(self._published, taken_at=self._engine.clock.now(), intake=Intake(is_stopping=True))
+            for observer in self._observers:
+                observer(last)
+
+    def _count_messages(self, writes: Sequence[StoreWrite]) -> None:
+        own = self.identity.slot
+        accepted = replicated = refused = size = 0
+        for write in writes:
+            if type(write) is PutRow:
+                row = write.row
+                if row.slot != own:
+                    replicated += row.kind in MESSAGE_KINDS
+                elif row.kind in MESSAGE_KINDS:
+                    accepted += 1
+                    size += row.size
+                elif row.kind is Kind.REFUSED:
+                    refused += 1
+        if accepted:
+            self._metrics.count("messages_accepted", accepted)
+            self._metrics.count("accepted_bytes", size)
+        if replicated:
+            self._metrics.count("messages_replicated", replicated)
+        if refused:
+            self._metrics.count("messages_refused", refused)
+
+    def health(self) -> Health:
+        """Return the station's health at this moment."""
+        snapshot = self.take()
+        return assess(snapshot, snapshot.taken_at)
+
+    def take(self) -> Snapshot:
+        """Return a snapshot. This neither opens a tick nor queries the database."""
+        engine, handshakes = self._engine, self._listeners.handshakes
+        core = engine.core.inspect()
+        totals, mail = core.totals(), self._mail.status()
+        counters = Counter(self._metrics.counters)
+        counters.update({f"live_{outcome}": count for outcome, count in totals["live"].items()})
+        return Snapshot(
+            taken_at=engine.clock.now(),
+            station=self.identity,
+            intake=self._intake(),
+            faults=self._faults(totals),
+            peers=self._peers(totals, mail),
+            hosts=Hosts(self._registry.host_count(), len(engine.core.attached_channels), core.attaching),
+            storage=self._storage(totals, mail),
+            counters=tuple(counters.items()),
+            connections_ended=tuple((port, each.ended) for port, each in handshakes.items()),
+            handshakes_failed=tuple((port, sum(each.failed.values())) for port, each in handshakes.items()),
+            keys_refused=tuple({**dict.fromkeys(handshakes, 0), **self._listeners.zap.refused}.items()),
+            commits=self._metrics.commit_histogram(),
+        )
+
+    def _intake(self) -> Intake:
+        engine, core = self._engine, self._engine.core
+        return Intake(
+            is_stopping=engine.is_stopping,
+            store_failure=engine.committer.reason,
+            is_joining=core.is_joining,
+            is_retiring=bool(core.view.retiring),
+            awaits_peer=not engine.is_linked,
+            is_log_stalled=self._log.stall_reason is not None,
+            is_disk_low=engine.is_disk_low,
+            backpressure=engine.backpressure_reason() or core.backpressure_reason(),
+            is_confirmed=core.view.serving,
+            is_isolated=core.is_isolated,
+            copies=core.copies,
+        )
+
+    def _faults(self, totals: Json) -> Faults:
+        clusters = self._clusters.status()
+        return Faults(
+            is_config_stale=self._engine.replicator.is_stale,
+            log=self._log.problem,
+            upload=None if self._uploader is None else self._uploader.problem,
+            live=totals["live_refused"],
+            parted_clusters=() if clusters is None else tuple(map(tuple, clusters["parted"])),
+            limited_senders=len(self._engine.core.limited_senders()),
+        )
+
+    def _peers(self, totals: Json, mail: Json) -> tuple[Peer, ...]:
+        is_heard = {peer["slot"]: peer["live"] for peer in totals["peers"]}
+        streams = {stream["origin"]: stream for stream in totals["streams"]}
+        pending = {queue["slot"]: queue["mails"] for queue in mail["waiting"]}
+        peers = []
+        for link in link_states(self._engine):
+            slot, record = link["slot"], self._registry.record(link["id"])
+            stream = streams.get(slot, {"known": 0, "stored": 0, "waiting": 0})
+            is_up = link["linked"] and (is_heard.get(slot, False) or self._engine.core.is_joining)
+            peer = Peer(
+                id=link["id"],
+                slot=slot,
+                state=ACTIVE if record is None else record.state,
+                is_up=is_up,
+                problem="" if is_up else link["refusal"] or link["reason"] or "no answer",
+                silent_s=link["heard_s"],
+                round_trip_s=link["round_trip_s"],
+                clock_offset_s=link["skew_s"],
+                starts=link["starts"],
+                missing=max(0, stream["known"] - stream["stored"]),
+                waiting=stream["waiting"],
+                mail_pending=pending.get(slot, 0),
+            )
+            peers.append(peer)
+        return tuple(peers)
+
+    def _storage(self, totals: Json, mail: Json) -> Storage:
+        own = [stream for stream in totals["streams"] if stream["origin"] == self.identity.slot]
+        disk = or_none(lambda: shutil.disk_usage(self._path))
+        return Storage(
+            log_entries=totals["rows"],
+            log_bytes=totals["row_bytes"],
+            unreplicated=sum(max(0, stream["stored"] - stream["stable"]) for stream in own),
+            backlog_entries=totals["backlog"]["entries"],
+            backlog_bytes=totals["backlog"]["bytes"],
+            mail_unread=mail["inbox"]["mails"],
+            database_bytes=or_none(self._store.log_bytes),
+            wal_bytes=or_none(self._store.wal_bytes),
+            disk_free_bytes=None if disk is None else disk.free,
+            disk_bytes=None if disk is None else disk.total,
+        )
+
+
+def link_states(engine: Engine) -> list[Json]:
+    """Return the state of the link to each peer, with the reason for its last failure and its round trip."""
+    peers = engine.peers
+    links: list[Json] = peers.links.status(engine.clock.now())
+    for link in links:
+        round_trip = peers.round_trips.get(link["slot"])
+        link["reason"] = peers.reasons.get(link["slot"], "")
+        link["round_trip_s"] = None if round_trip is None else round_trip / SECOND
+    return links
+
+
+def or_none(read: Callable[[], T]) -> T | None:
+    """Return the result of `read`, or None if the disk or the store fails."""
+    try:
+        return read()
+    except (OSError, StoreError):
+        return None

@@ -1,0 +1,221 @@
+"""A read-only HTTP server whose clients can take only a bounded share of the process's threads, memory and time.
+
+Each connection has a thread, carries one request and ends within two timeouts. A connection beyond the limit replaces
+the oldest one, so stalled clients cannot lock out a health probe. The threads share Python's interpreter lock with the
+station's loop, which is why the size of requests and the rate of connections are limited too.
+"""
+
+from __future__ import annotations
+
+import errno
+import io
+import logging
+import selectors
+import socket
+import socketserver
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+from typing import Any, Final, NamedTuple
+
+from roamcast.mss_station.system.loop import Wakeup
+from roamcast.transport.errors import CannotBind
+from roamcast.transport.identity.endpoints import host_of
+from roamcast.transport.plain_text import printable
+from roamcast.transport.sockets.listener import NOT_LOCAL
+
+CONNECTIONS_MAX: Final = 16
+TIMEOUT_S: Final = 5.0
+"""The time that a client has for sending its whole request, and again for receiving the whole response."""
+REQUEST_BYTES_MAX: Final = 16 << 10
+ACCEPT_PAUSE_S: Final = 0.01
+"""The minimum time between two new connections."""
+
+HEADERS: Final = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; "
+        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+    ),
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+    "Allow": "GET, HEAD",
+}
+
+_log = logging.getLogger("roamcast.station")
+
+
+class Response(NamedTuple):
+    """The answer to a request."""
+
+    status: HTTPStatus
+    content_type: str
+    body: bytes
+
+
+def text_response(status: HTTPStatus, line: str) -> Response:
+    """Return a response of one line of text."""
+    return Response(status, "text/plain; charset=utf-8", f"{line}\n".encode())
+
+
+class HttpServer(socketserver.BaseServer):
+    """A server that runs from its construction until `close`.
+
+    Args:
+        endpoint: The address to listen on, as `tcp://HOST:PORT`.
+        get: Returns the resource at a path. It is called from several threads.
+
+    Raises:
+        CannotBind: The address cannot be bound.
+    """
+
+    def __init__(self, endpoint: str, get: Callable[[str], Response]) -> None:
+        super().__init__(endpoint, _Handler)
+        self.get = get
+        self._listeners = _listen(endpoint)
+        self._wakeup = Wakeup()
+        self._closing = threading.Event()
+        self._lock = threading.Lock()
+        self._connections: dict[socket.socket, threading.Thread] = {}
+        """The open connections, oldest first."""
+        self._acceptor = threading.Thread(target=self._accept, name="roamcast-http", daemon=True)
+        self._acceptor.start()
+
+    def close(self) -> None:
+        """End all connections and threads, and free the port."""
+        self._closing.set()
+        self._wakeup.set()
+        self._acceptor.join()
+        for listener in self._listeners:
+            listener.close()
+        self._wakeup.close()
+        self._evict(keep=0)
+
+    def _accept(self) -> None:
+        with selectors.PollSelector() as selector:  # it needs no descriptor of its own
+            selector.register(self._wakeup.descriptor, selectors.EVENT_READ)
+            for listener in self._listeners:
+                selector.register(listener, selectors.EVENT_READ)
+            while not self._closing.wait(ACCEPT_PAUSE_S):
+                for key, _ in selector.select():
+                    if isinstance(key.fileobj, socket.socket):
+                        with suppress(OSError):  # the client is gone, or no descriptor is free
+                            self._start(*key.fileobj.accept())
+
+    def _start(self, connection: socket.socket, address: Any) -> None:
+        self._evict(keep=CONNECTIONS_MAX - 1)
+        thread = threading.Thread(target=self._serve, args=(connection, address), name="roamcast-http", daemon=True)
+        with self._lock:
+            try:
+                thread.start()
+            except RuntimeError:  # the process may not start more threads
+                connection.close()
+            else:
+                self._connections[connection] = thread
+
+    def _evict(self, keep: int) -> None:
+        """End the oldest connections until `keep` are left, and wait for their threads."""
+        with self._lock:
+            oldest = list(self._connections.items())[: max(0, len(self._connections) - keep)]
+            for connection, _ in oldest:
+                with suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
+        for _, thread in oldest:
+            thread.join()
+
+    def _serve(self, connection: socket.socket, address: Any) -> None:
+        try:
+            _Handler(connection, address, self)
+        except OSError:  # the client is too slow, has gone or was evicted
+            pass
+        except Exception:
+            _log.exception("http_failed: a request ended in an internal error")
+        finally:
+            with self._lock:
+                del self._connections[connection]
+                connection.close()
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """One request. With the default protocol version, HTTP/1.0, the connection ends after it."""
+
+    server: HttpServer
+    disable_nagle_algorithm = True
+
+    def handle(self) -> None:
+        with closing(self.rfile):
+            head = self._receive_head()
+        self.rfile = io.BytesIO(head)
+        self.connection.settimeout(TIMEOUT_S)
+        self.handle_one_request()
+
+    def _receive_head(self) -> bytes:
+        """Return the request up to its empty line, or nothing if it is incomplete or too long."""
+        deadline = time.monotonic() + TIMEOUT_S
+        head = b""
+        while b"\r\n\r\n" not in head and b"\n\n" not in head:
+            if len(head) >= REQUEST_BYTES_MAX or (left := deadline - time.monotonic()) <= 0:
+                return b""
+            self.connection.settimeout(left)
+            if not (data := self.connection.recv(REQUEST_BYTES_MAX - len(head))):
+                return b""
+            head += data
+        return head
+
+    def do_GET(self) -> None:
+        self._respond(self.server.get(self.path.partition("?")[0]))
+
+    do_HEAD = do_GET
+
+    def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
+        """Answer a request that cannot be served, without quoting it."""
+        if code == HTTPStatus.NOT_IMPLEMENTED:
+            self._respond(text_response(HTTPStatus.METHOD_NOT_ALLOWED, "this port is read-only"))
+        else:
+            self._respond(text_response(HTTPStatus(code), HTTPStatus(code).phrase))
+
+    def _respond(self, response: Response) -> None:
+        self.send_response_only(response.status)
+        for name, value in {"Content-Type": response.content_type, **HEADERS}.items():
+            self.send_header(name, value)
+        self.send_header("Content-Length", str(len(response.body)))
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(response.body)
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """Log no requests."""
+
+
+def _listen(endpoint: str) -> list[socket.socket]:
+    """Return a listening socket for each address of `endpoint` that this machine has. Raises CannotBind."""
+    host, port = host_of(endpoint), int(endpoint.rpartition(":")[2])
+    if host == "*":
+        host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
+    failure = OSError(errno.EADDRNOTAVAIL, "no address")
+    listeners: list[socket.socket] = []
+    try:
+        with ExitStack() as on_error:
+            for family, *_, address in dict.fromkeys(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)):
+                is_dual = address[0] == "::" and socket.has_dualstack_ipv6()
+                try:
+                    listener = socket.create_server(address, family=family, dualstack_ipv6=is_dual)
+                except OSError as error:
+                    if error.errno not in NOT_LOCAL:
+                        raise
+                    failure = error
+                else:
+                    listener.setblocking(False)
+                    listeners.append(on_error.enter_context(listener))
+            if not listeners:
+                raise failure
+            on_error.pop_all()
+    except OSError as error:
+        cause = (error.strerror or "").partition(" (while")[0]
+        remedy = "Stop the program that listens there, or choose" if error.errno == errno.EADDRINUSE else "Choose"
+        text = f"{endpoint.removeprefix('tcp://')} for HTTP: {cause}. {remedy} another address"
+        raise CannotBind(printable(f"{text} with --http or the key http in station.toml")) from error
+    return listeners

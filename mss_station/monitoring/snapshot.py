@@ -1,0 +1,126 @@
+"""`Snapshot`: immutable facts about a running station, which other threads may read.
+
+The size of a snapshot, and the cost of taking one, depend on the number of stations but not on hosts or messages.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from roamcast.mss_station.system.metrics import Histogram
+
+Counts = tuple[tuple[str, int], ...]
+"""Pairs of a name and its count."""
+
+
+@dataclass(frozen=True, slots=True)
+class StationIdentity:
+    """The station and its process."""
+
+    id: str
+    slot: int
+    group: str
+    version: str
+    starts: int
+
+
+@dataclass(frozen=True, slots=True)
+class Intake:
+    """The conditions that decide whether the station accepts messages from hosts. The defaults are the healthy ones."""
+
+    is_stopping: bool = False
+    store_failure: str | None = None
+    is_joining: bool = False
+    is_retiring: bool = False
+    awaits_peer: bool = False
+    """Whether the check for a rolled-back store still needs a peer's answer."""
+    is_log_stalled: bool = False
+    is_disk_low: bool = False
+    backpressure: str | None = None
+    """The reason that waiting hosts are given."""
+    is_confirmed: bool = True
+    """Whether every station has confirmed this one as a member."""
+    is_isolated: bool = False
+    copies: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Peer:
+    """Another station of the group, as this one sees it. Durations are in seconds, and None until measured."""
+
+    id: str
+    slot: int
+    state: str
+    """`active` or `retiring`."""
+    is_up: bool
+    """Whether the link is established and the peer has been heard recently."""
+    problem: str
+    silent_s: float | None
+    round_trip_s: float | None
+    clock_offset_s: float
+    starts: int
+    missing: int
+    """The peer's log entries that are known to exist but are not stored here."""
+    waiting: int
+    """The peer's log entries that wait here for a causal predecessor."""
+    mail_pending: int
+    """Station mail that the peer has not acknowledged."""
+
+
+@dataclass(frozen=True, slots=True)
+class Hosts:
+    """Numbers of hosts."""
+
+    enrolled: int
+    attached: int
+    attaching: int
+
+
+@dataclass(frozen=True, slots=True)
+class Storage:
+    """The stored messages and the disk. The size of a file or volume is None if it cannot be read."""
+
+    log_entries: int
+    log_bytes: int
+    unreplicated: int
+    """This station's log entries that some peer has not stored."""
+    backlog_entries: int
+    backlog_bytes: int
+    mail_unread: int
+    database_bytes: int | None
+    wal_bytes: int | None
+    disk_free_bytes: int | None
+    disk_bytes: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Faults:
+    """Faults that do not stop messages. The defaults are the healthy values."""
+
+    is_config_stale: bool = False
+    log: str | None = None
+    upload: str | None = None
+    live: str | None = None
+    parted_clusters: tuple[tuple[str, ...], ...] = ()
+    limited_senders: int = 0
+    """The senders that a quota has slowed or refused in the last minute, counted up to 100."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """The state of a station at the monotonic time `taken_at`, in microseconds."""
+
+    taken_at: int
+    station: StationIdentity
+    intake: Intake
+    faults: Faults
+    peers: tuple[Peer, ...]
+    hosts: Hosts
+    storage: Storage
+    counters: Counts
+    """`Metrics.counters`, and the core's counts of live messages under `live_OUTCOME`."""
+    connections_ended: Counts
+    handshakes_failed: Counts
+    keys_refused: Counts
+    """This and the two previous fields count by port."""
+    commits: Histogram
