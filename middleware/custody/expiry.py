@@ -7,9 +7,10 @@ returns, it continues from the end of the log after a reported gap.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from roamcast.middleware.custody.laps import Laps
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
@@ -33,6 +34,7 @@ class Expiry:
         self.station = station
         self._sessions = sessions
         self.takeovers = Takeovers(station)
+        self.laps = Laps()
         self._known: Vector | None = None
         """The entries that existed at the last sweep, if all peers were live then."""
         self._view = station.view
@@ -43,8 +45,11 @@ class Expiry:
 
     # ---- expiry ----
 
-    def sweep(self) -> Iterator[int]:
-        """Expire the hosts that have exceeded a limit, and delete obsolete records. Yield the cost of each step."""
+    def sweep(self, grown: Iterable[int]) -> Iterator[int]:
+        """Expire the hosts that have exceeded a limit, and delete obsolete records. Yield the cost of each step.
+
+        In a large fleet, a sweep checks a share of the hosts, and the hosts `grown`, whose own backlog has grown.
+        """
         station = self.station
         fifo = station.fifo
         all_live = all(fifo.is_live(peer, station.now) for peer in fifo.peers)
@@ -53,11 +58,12 @@ class Expiry:
         previous_at, self._swept_at = self._swept_at, station.now
         self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
-        for host in list(station.registry.states):
+        for host in self.laps.visit(station.registry.states, grown):
             state = station.registry.states[host]
             cause = self._cause(state, is_informed and not self._was_frozen_since(previous_at))
             if cause is not None and station.may_write:
                 self.expire(state, cause)
+                self.laps.found_work()
             yield HOST_COST if cause is None else EXPIRY_COST
 
     def _was_frozen_since(self, time: int) -> bool:
@@ -159,6 +165,7 @@ class Expiry:
 
     def end_membership(self, number: int, reason: Refused) -> None:
         """Delete all records of a host that has left or was revoked, and send `reason` to its sessions."""
+        self.station.registry.changed[number] = None
         for record in self.station.records_of(number):
             self._sessions.end(record, reason, "the host's membership ended")
             self.station.drop(record)

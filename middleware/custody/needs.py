@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import islice, zip_longest
+from collections.abc import Collection, Generator, Iterable, Iterator
+from itertools import islice
 
+from roamcast.middleware.custody.floors import FloorCache, lowest
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
-from roamcast.middleware.model.host_state import HostState, Stage
+from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, Row, Vector, entry
 from roamcast.middleware.state.station import StationState
 
 HOSTS_PER_STEP = 1_000
+CACHED_FROM = 256
+"""The floors of a smaller audience are all read in each collection."""
 
 
 class Needs:
@@ -30,22 +33,30 @@ class Needs:
         self._released: set[MessageId] = set()
         """The entries that `check_aliases` has found to be unneeded."""
 
-    def compute(self) -> Iterator[int]:
-        """Compute the limits of broadcasts and topics, yielding the number of hosts visited in each step."""
+    def compute(self, cache: FloorCache) -> Iterator[int]:
+        """Compute the limits of broadcasts and topics, yielding the cost of each step."""
         station = self._station
         registry = station.registry
-        self._limits[EVERYBODY] = self._settled
-        for states in self._steps(registry.states):
-            self._limits[EVERYBODY] = _lowest(self._limits[EVERYBODY], states)
-            self._any_topic = _lowest(self._any_topic, [s for s in states if s.stage is Stage.PROVISIONAL])
-            yield len(states)
-        for topic in list(registry.subscribers):
-            if station.table.has_topic_messages(topic) or topic in station.queues.queues:
-                self._limits[topic] = self._any_topic
-                for states in self._steps(registry.subscribers.get(topic, ())):
-                    self._limits[topic] = _lowest(self._limits[topic], states)
-                    yield len(states)
+        self._limits[EVERYBODY] = yield from self._limit(cache, EVERYBODY, registry.states, self._settled)
+        self._any_topic = yield from self._limit(cache, NOBODY, registry.provisional, self._settled)
+        for topic in dict.fromkeys([*station.table.topics_with_messages(), *station.queues.topics]):
+            if topic in registry.subscribers:
+                hosts = registry.subscribers[topic]
+                self._limits[topic] = yield from self._limit(cache, topic, hosts, self._any_topic)
             yield 1
+
+    def _limit(
+        self, cache: FloorCache, audience: int, hosts: Collection[int], limit: Vector
+    ) -> Generator[int, None, Vector]:
+        """Return the minimum of `limit` and the floors of `hosts`. Yield the cost of each step."""
+        if len(hosts) > CACHED_FROM:
+            return lowest([limit, *(yield from cache.minima(audience, hosts, self._floors))])
+        floors = self._floors(hosts)
+        yield len(floors)
+        return lowest([limit, *floors])
+
+    def _floors(self, hosts: Iterable[int]) -> list[Vector]:
+        return [state.floor for state in map(self._active_state, hosts) if state is not None]
 
     def _steps(self, hosts: Iterable[int]) -> Iterator[list[HostState]]:
         remaining = iter(list(hosts))
@@ -92,10 +103,3 @@ class Needs:
             if not is_covered:
                 return
         self._released.add(row.id)
-
-
-def _lowest(limit: Vector, states: list[HostState]) -> Vector:
-    """Return the componentwise minimum of `limit` and the floors."""
-    if not states:
-        return limit
-    return tuple(map(min, zip_longest(limit, *(state.floor for state in states), fillvalue=0)))

@@ -10,21 +10,24 @@ A *collection* runs every `collect_interval` (5 s) or `collect_rows` (10,000) en
 5. Expire the hosts that have exceeded a limit.
 
 A collection is a generator that yields the cost of each step. A tick runs steps until it has used `TICK_BUDGET`, so no
-tick grows with the number of hosts or the size of the backlog.
+tick grows with the number of hosts or the size of the backlog. Nor does a whole collection visit every host: step 2
+reads the hosts that have changed (`custody.floors`), and steps 4 and 5 also a share of the others (`custody.laps`).
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 
 from roamcast.middleware.custody.expiry import Expiry
+from roamcast.middleware.custody.floors import FloorCache
+from roamcast.middleware.custody.laps import Laps
 from roamcast.middleware.custody.needs import Needs
 from roamcast.middleware.custody.progress import Progress
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
-from roamcast.middleware.model.backlog import NOBODY, audience_of
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of
 from roamcast.middleware.model.rows import STATION_KINDS, HostId, Row, Vector
 from roamcast.middleware.model.writes import DropDuplicates, DropRows, Write
 from roamcast.middleware.state.station import StationState
@@ -54,6 +57,10 @@ class Retention:
         self._watermark = watermark
         self._expiry = expiry
         self._bodies = bodies
+        self._floors = FloorCache()
+        self._laps = Laps()
+        self._grown: dict[int, None] = {}
+        """The hosts whose own queues the current collection has extended."""
         self._steps: Iterator[int] | None = None
         """The remaining steps of the collection that is under way."""
         self._collected_at = 0
@@ -75,7 +82,13 @@ class Retention:
         settings = station.settings
         if self._steps is not None or table.last_position - self._collected_to >= settings.collect_rows:
             return station.now
-        if table.rows_total or station.touched or self._is_wanted:
+        if (
+            table.rows_total
+            or station.touched
+            or self._is_wanted
+            or self._laps.is_under_way
+            or self._expiry.laps.is_under_way
+        ):
             return self._collected_at + settings.collect_interval
         has_hosts = bool(station.registry.states or station.records)  # they still expire as time passes
         return self._collected_at + IDLE_ROUNDS * settings.collect_interval if has_hosts else None
@@ -106,16 +119,19 @@ class Retention:
         settled = self._watermark.settle()
         # A backlog that a station still lacks can be trimmed without any new entry.
         self._is_wanted = settled != station.vector()
-        if table.rows_total or station.queues.entries or station.duplicates:
+        if table.rows_total or station.queues.entries or station.duplicates or self._laps.is_under_way:
             needs = Needs(station, settled)
-            yield from needs.compute()
+            changed, station.registry.changed = station.registry.changed, {}
+            self._floors.begin(changed)
+            yield from needs.compute(self._floors)
             while self._evict(needs):
                 yield TICK_BUDGET
-            yield from self._trim(needs)
+            yield from self._trim(needs, changed)
             yield from self._forget_duplicates()
             if station.lost_bodies:
                 self._bodies.prune_lost()
-        yield from self._expiry.sweep()
+        grown, self._grown = self._grown, {}
+        yield from self._expiry.sweep(grown)
 
     # ---- the message table ----
 
@@ -143,6 +159,8 @@ class Retention:
             cost += ENTRY_COST
             if is_needed:
                 archived.append((position, audience, tuple(cut), row))
+                if audience < NOBODY:
+                    self._grown[-audience] = None
                 cost += ARCHIVE_COST + row.held // BYTES_PER_COST
             if row.kind not in STATION_KINDS:
                 senders[row.host, row.incarnation] = None
@@ -174,16 +192,18 @@ class Retention:
 
     # ---- the backlog ----
 
-    def _trim(self, needs: Needs) -> Iterator[int]:
-        """Delete the entries at the head of each queue that are not needed."""
+    def _trim(self, needs: Needs, changed: Iterable[int]) -> Iterator[int]:
+        """Delete unneeded entries at the heads of the shared queues, those of `changed` hosts, and a share of all."""
         queues = self.station.queues.queues
-        for audience in list(queues):
+        urgent = [EVERYBODY, NOBODY, *self.station.queues.topics, *(-host for host in changed)]
+        for audience in self._laps.visit(queues, urgent):
             while audience in queues:
                 first = queues[audience].head.row
                 if needs.is_needed(first, audience):
                     yield from needs.check_aliases(first, audience)
                 if needs.is_needed(first, audience):
                     break
+                self._laps.found_work()
                 yield self._trim_head(needs, audience)
             yield 1
 

@@ -298,6 +298,10 @@ class MessageTable:
         """Return the number of messages on any topic after position `after`."""
         return len(self._to_topics) - bisect_right(self._to_topics, after)
 
+    def topics_with_messages(self) -> list[int]:
+        """Return the topics on which the log contains messages."""
+        return list(self._to_topic)
+
     def has_topic_messages(self, topic: int) -> bool:
         """Return whether the log contains messages on `topic`."""
         return topic in self._to_topic

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from roamcast.middleware.model.backlog import Backlog, BacklogEntry, PutBacklog, TrimBacklog
+from roamcast.middleware.model.backlog import EVERYBODY, Backlog, BacklogEntry, PutBacklog, TrimBacklog
 from roamcast.middleware.model.rows import Row, Vector, entry
 from roamcast.middleware.model.senders import SenderBytes
 from roamcast.middleware.model.writes import DropSnapshot, Write
@@ -46,6 +46,8 @@ class Queues:
             for first, last in backlog.ends()
         }
         """The queues that have entries, by audience."""
+        self.topics = dict.fromkeys(audience for audience in self.queues if audience > EVERYBODY)
+        """The topics among these audiences."""
         self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
         self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
         self._uncommitted: list[Write] = []
@@ -95,6 +97,8 @@ class Queues:
             added = BacklogEntry(position, replace(row, position=position), audience, cut, rank, offset)
             if queue is None:
                 queue = self.queues[audience] = Queue(_header(added), position, 0, 0)
+                if audience > EVERYBODY:
+                    self.topics[audience] = None
             queue.last_position = position
             queue.end_rank = rank + 1
             queue.end_offset = offset + row.size
@@ -117,6 +121,7 @@ class Queues:
         self.bytes -= offset - queue.head.offset
         if head is None:
             del self.queues[audience]
+            self.topics.pop(audience, None)
             return self.noted(TrimBacklog(audience, queue.last_position))
         queue.head = _header(head)
         return self.noted(TrimBacklog(audience, head.position - 1))
@@ -124,6 +129,7 @@ class Queues:
     def clear(self) -> Write:
         """Delete the whole backlog, with the rest of an unfinished snapshot. Only a joining station does that."""
         self.queues.clear()
+        self.topics.clear()
         self.entries = self.bytes = 0
         self._uncommitted.clear()
         if self._senders is not None:

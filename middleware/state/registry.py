@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from roamcast.middleware.model.host_state import HostState
+from roamcast.middleware.model.host_state import HostState, Stage
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import STATION_KINDS, HostId
 from roamcast.middleware.model.writes import DurableState, PutHostState, Write
@@ -27,8 +27,12 @@ class Registry:
         """The state of each host whose enrolment has been delivered, by host number."""
         self.subscribers: dict[int, set[int]] = {}
         """By topic, the hosts that are subscribed at their floor or have a SUB beyond it."""
+        self.provisional: set[int] = set()
+        """The hosts whose subscriptions are unknown."""
         self.changed_at: dict[int, int] = {}
         """The log position of each host's last change, or the end of the log at the start. Snapshots follow it."""
+        self.changed: dict[int, None] = {}
+        """The hosts whose state or membership has changed since a collection last took them."""
         self.delivered: dict[HostId, int] = {}
         """The highest sequence number delivered, by incarnation. An entry at or below it is a duplicate."""
         self.entered: dict[HostId, int] = {}
@@ -54,6 +58,11 @@ class Registry:
         host = state.number
         old = self.states.get(host)
         self.states[host] = state
+        self.changed[host] = None
+        if state.stage is Stage.PROVISIONAL:
+            self.provisional.add(host)
+        else:
+            self.provisional.discard(host)
         self.changed_at[host] = self._table.last_position
         if old is None or old.numbers is not state.numbers:
             for incarnation, number in state.numbers:
