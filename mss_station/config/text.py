@@ -157,15 +157,3 @@ def utc_text(wall: int) -> str:
         return datetime.fromtimestamp(wall / SECOND, UTC).strftime("%Y-%m-%d %H:%M:%S")
     except (OverflowError, ValueError, OSError):
         return f"{wall} us after 1970"
-
-
-def describe(entry: Entry) -> dict[str, Any]:
-    """Return an entry with its author and version as JSON data."""
-    return {
-        "key": entry.key,
-        "value": plain(entry),
-        "deleted": entry.value is None,
-        "by": entry.version.node,
-        "at": time_of(entry.version),
-        "version": list(entry.version),
-    }
