@@ -69,6 +69,22 @@ def test_a_refused_send_does_not_block_the_next(versions: Versions) -> None:
     assert versions["ada"].receive_until("ada", b"end") == []
 
 
+@pytest.mark.parametrize("versions", ["released agent"], indirect=True)
+def test_a_released_agent_is_slowed_and_refused(versions: Versions) -> None:
+    current, released = versions["ada"], versions["bob"]
+    limits = {"sender-rate": "5", "may-broadcast": "ada"}
+    for name, value in limits.items():
+        current.admin(f"config set north settings/{name} {value}")
+    released.move("bob", "north")
+    bodies = [b"%d" % number for number in range(10)]
+    for body in (*bodies, b"end"):
+        released.call("invoke", "bob", "send", "ada", body)
+    assert "settings/may-broadcast" in released.call("submit", "bob", "broadcast", b"hello", expect="refused")
+    assert current.receive_until("ada", b"end") == [("mail", "bob", body) for body in bodies]
+    for name in limits:
+        current.admin(f"config delete north settings/{name}")
+
+
 def test_a_subscriber_gets_the_retained_message(versions: Versions) -> None:
     versions["ada"].call("submit", "ada", "broadcast", b"rain", topic="weather", retain=True)
     versions["bob"].call("submit", "bob", "subscribe", "weather")

@@ -65,6 +65,10 @@ def test_every_setting_is_described() -> None:
         ("failover", "false", "off"),
         ("log-level", "INFO ", "info"),
         ("clusters", " Flat", ""),
+        ("sender-rate", "Off", 0),
+        ("may-broadcast", "bob, @staff  ada bob", "@staff ada bob"),
+        ("may-broadcast", "ada *", "*"),
+        ("may-broadcast", "None", "nobody"),
     ],
 )
 def test_a_value_is_read(name: str, text: str, value: Any) -> None:
@@ -85,6 +89,9 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
         ("log-level", "loud", "one of debug, info, warning, error, not 'loud'"),
         ("copies", "0", "a whole number from 1 to 2, or auto, not 0"),
         ("copies", "all", "or auto, not 'all'"),
+        ("may-broadcast", " ", "or nobody, not empty"),
+        ("may-broadcast", "ada; bob", "not 'ada;'"),
+        pytest.param("quota-exempt", " ".join(map(str, range(5_000))), "put the hosts into a group", id="many"),
         ("durability", "none", "one of power, process"),
     ],
 )
