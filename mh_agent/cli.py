@@ -1,4 +1,4 @@
-"""The `mh-agent` command: send and receive messages from a shell."""
+"""The `mh-agent` command: send and receive messages from a shell, and generate a key."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ import logging
 import signal
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.events import Event, Live, Message, Presence, StateLost, Subscription
+from roamcast.mh_agent.key_files import complete_credential, ensure_keys
 from roamcast.middleware.errors import Error
 from roamcast.middleware.mobile_host.settings import DEADLINE_S_MAX
 from roamcast.transport.command_errors import RedactingParser, redact
@@ -50,6 +51,16 @@ Refused and ended subscriptions, and lost messages, are reported on stderr.
 Subscriptions stay in force after the command ends."""
 
 
+class _Version(argparse.Action):
+    """The option `--version`. It loads the package metadata only when it is used, because that is slow."""
+
+    def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> None:
+        from roamcast.transport.version import package_version
+
+        print(f"mh-agent {package_version()}")
+        parser.exit()
+
+
 def parser() -> argparse.ArgumentParser:
     """Return the parser of the command line."""
     top = RedactingParser(
@@ -58,6 +69,7 @@ def parser() -> argparse.ArgumentParser:
         epilog=EXIT_CODES_HELP,
     )
     top.add_argument("--verbose", action="store_true", help="log connection events to stderr")
+    top.add_argument("--version", action=_Version, nargs=0, help="print the version")
     commands = top.add_subparsers(dest="command", required=True)
     listen = commands.add_parser(
         "listen",
@@ -100,7 +112,27 @@ def parser() -> argparse.ArgumentParser:
         help="seconds to wait for a station (default: 30)",
     )
     send.add_argument("text", metavar="TEXT", type=str.encode, help="the message, sent as UTF-8")
+    _add_key_commands(commands.add_parser)
     return top
+
+
+def _add_key_commands(add_parser: Callable[..., argparse.ArgumentParser]) -> None:
+    keygen = add_parser(
+        "keygen",
+        help="generate a key pair on this device, and print its public key",
+        description="Generate a key pair in KEYFILE, unless that exists, and print its public key. Pass that to "
+        "`mss-station hosts enrol` or `hosts rekey` as --public-key; the secret key stays on this device.",
+    )
+    add_key = add_parser(
+        "add-key",
+        help="add this device's secret key to its credential",
+        description="Add the secret key in KEYFILE to a credential that was issued for its public key, and make the "
+        "credential readable by its owner only. KEYFILE is not needed afterwards.",
+    )
+    add_key.add_argument("file", metavar="FILE", type=Path, help="credential without a secret key")
+    for command in (keygen, add_key):
+        command.add_argument("key_file", metavar="KEYFILE", type=Path, help="file with the key pair")
+        command.set_defaults(ping_idle=None)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -115,10 +147,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
         top.error(f"--deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
     logging.basicConfig(level=logging.INFO if options.verbose else logging.ERROR, format="mh-agent: %(message)s")
     try:
-        return _listen(options) if options.command == "listen" else _send(options)
+        return {"listen": _listen, "send": _send, "keygen": _keygen, "add-key": _add_key}[options.command](options)
     except (Error, OSError) as error:
         print(redact(f"mh-agent: {error}"), file=sys.stderr)
         return EXIT_FAILED
+
+
+def _keygen(options: argparse.Namespace) -> int:
+    print(ensure_keys(options.key_file).public)
+    return EXIT_OK
+
+
+def _add_key(options: argparse.Namespace) -> int:
+    complete_credential(options.file, options.key_file)
+    return EXIT_OK
 
 
 def _listen(options: argparse.Namespace) -> int:

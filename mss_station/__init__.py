@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from roamcast.mss_station.admin.settings import Setting
     from roamcast.mss_station.admin.topics import Topic, TopicActivity
     from roamcast.mss_station.mail.api import MailLoss, StationMessage
+    from roamcast.mss_station.monitoring.health import Health
     from roamcast.mss_station.station import Station
     from roamcast.mss_station.system.control import ControlError, NotRunning
 else:
@@ -48,6 +49,7 @@ else:
         "admin.settings": ("Setting",),
         "admin.topics": ("Topic", "TopicActivity"),
         "mail.api": ("MailLoss", "StationMessage"),
+        "monitoring.health": ("Health",),
         "station": ("Station",),
         "system.control": ("ControlError", "NotRunning"),
     }
@@ -71,6 +73,7 @@ __all__ = [
     "Enrolment",
     "Error",
     "Group",
+    "Health",
     "Host",
     "InvalidHosts",
     "KeyFileError",

@@ -181,7 +181,8 @@ class FifoEntity(PeerState):
         if row.slot != origin or row.n < 1 or row.position is not None:
             return f"row ({row.slot}, {row.n}) in a batch of {origin}"
         is_empty = row.kind in CONTROL_KINDS and row.kind is not Kind.PROGRESS
-        if (is_empty == bool(row.size) and row.kind is not Kind.ENROL) or (row.lean and row.kind is not Kind.MAIL):
+        is_optional = row.kind in (Kind.ENROL, Kind.BIND, Kind.JOIN)
+        if (is_empty == bool(row.size) and not is_optional) or (row.lean and row.kind is not Kind.MAIL):
             return f"item of row ({row.slot}, {row.n})"
         return None if is_valid_stamp(row, self._early) else f"stamp of row ({row.slot}, {row.n})"
 

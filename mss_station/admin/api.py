@@ -14,6 +14,7 @@ from roamcast.mss_station.admin.hosts import Hosts
 from roamcast.mss_station.admin.settings import Settings
 from roamcast.mss_station.admin.topics import Topics
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ask_health
 from roamcast.mss_station.system.control import NotRunning, ask
 from roamcast.mss_station.system.files import STATION_FILE
 
@@ -69,15 +70,27 @@ class Admin:
         self.config: Config = Config(self.path)
         """The underlying configuration entries and their history."""
 
-    def status(self) -> Status:
+    def health(self, timeout: float = ANSWER_TIMEOUT_S) -> Health:
+        """Return whether the station accepts messages, and if not, why. The cost does not depend on the fleet.
+
+        A station that is stopped, or silent for `timeout` seconds, is a result and not an error.
+        """
+        return ask_health(self.path, timeout)
+
+    def status(self, *, summary: bool = False, host: str | None = None) -> Status:
         """Return the state of the station.
+
+        Args:
+            summary: Leave out the hosts that need no attention, so that the result is small for any fleet.
+            host: Report only this host.
 
         Raises:
             ControlError: The station runs but does not answer.
         """
         try:
-            details = check_answer(ask(self.path, {"command": "status"}))["status"]
+            details = check_answer(ask(self.path, {"command": "status", "summary": summary, "host": host}))["status"]
         except NotRunning:
             return Status(running=False, reason="the station is stopped")
-        is_open = details["uplinks"] == "open"
-        return Status(True, is_open, None if is_open else details["uplinks"], details)
+        # A station that has not been restarted since an upgrade has no section `health`.
+        health = details.get("health") or {"ready": details["uplinks"] == "open", "text": details["uplinks"]}
+        return Status(True, health["ready"], None if health["ready"] else health["text"], details)

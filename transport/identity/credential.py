@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.identity.curve import CurveKeys, generate, is_key
 from roamcast.transport.identity.toml_files import Table, parse_table, read_table
 from roamcast.transport.limits import SLOT_MAX
+from roamcast.transport.text_files import decode_text
 
 CredentialSource = str | bytes | bytearray | memoryview | os.PathLike[str]
 """The path of a credential file, or its content."""
@@ -75,6 +76,42 @@ def load_credential(source: CredentialSource) -> tuple[Credential, Path | None]:
     return read_credential(Path(source)), Path(source)
 
 
+def generate_keys() -> CurveKeys:
+    """Return a new key pair for a device whose secret key must never leave it.
+
+    Enrol the host with the `public` key, and pass the `secret` one to `add_secret_key`.
+    """
+    return generate()
+
+
+def add_secret_key(credential: str | bytes, secret: str) -> str:
+    """Complete a credential that was issued for the device's own public key.
+
+    Args:
+        credential: The content of the credential.
+        secret: The secret key from `generate_keys`.
+
+    Returns:
+        The content with the secret key. Pass it to `Agent`, or save it in a file that only its owner can read.
+
+    Raises:
+        KeyFileError: The credential is damaged, or belongs to another key.
+    """
+    content = credential.encode(errors="replace") if isinstance(credential, str) else credential
+    table = parse_table(content, "the credential")
+    if not is_key(secret):
+        raise KeyFileError("the secret key must be 40 characters of Z85")
+    try:
+        CurveKeys(table.key("public"), secret)
+    except ValueError:
+        raise KeyFileError("the credential was issued for another key; enrol this device's public key") from None
+    text = decode_text(content)
+    if "secret" not in table.values:
+        text = f'secret = "{secret}"\n{text}'  # at the end, the line could belong to the last station's table
+    _credential_of(parse_table(text.encode(), "the credential"))
+    return text
+
+
 def _is_safe_to_show(missing: Path) -> bool:
     """Return whether a missing file's name looks like a path, rather than a key or an encoded credential."""
     text = str(missing)
@@ -103,6 +140,8 @@ def read_stations(table: Table) -> tuple[StationAddress, ...]:
 
 def _credential_of(table: Table) -> Credential:
     stations = read_stations(table)
+    if "secret" not in table.values:
+        raise table.wrong("secret", "present: add the device's secret key with `mh-agent add-key`")
     return Credential(
         table.name("group"), table.name("name"), read_keys(table), table.integer("last", 0, SLOT_MAX), stations
     )
