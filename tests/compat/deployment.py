@@ -111,6 +111,11 @@ class Deployment:
         for host in hosts:
             self.admin(f"hosts enrol north {host} --out {host}.toml")
         wait(lambda: all(host in self.admin("hosts list south") for host in hosts), "south knows the hosts")
+        # An agent can move only to the stations that its last WELCOME listed.
+        wait(lambda: self._advertised("north") == self._advertised("south") == ["north", "south"], "both are listed")
+
+    def _advertised(self, station: str) -> list[str]:
+        return self.query(f"status {station}")["group"]["told_to_hosts"]
 
     def enable_failover(self, *stations: str) -> None:
         """Turn failover on at the first of `stations`, and wait until all of them have the setting."""
