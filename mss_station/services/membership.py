@@ -46,6 +46,7 @@ class MembershipService:
         engine.on_effect(HandedOver, self._handed_over)
         engine.every_second(self._maintain)
         engine.loop.after_poll(self._check_not_dismissed)
+        engine.loop.after_poll(self._advertise_newcomers)
 
     # ---- the end of this station ----
 
@@ -99,15 +100,24 @@ class MembershipService:
     def _maintain(self) -> None:
         """Apply the changes that come from the passage of time or from the peers' views."""
         engine = self._engine
-        if self._serving_stations() != engine.core.advertised_stations:
-            engine.open_tick()
-            engine.core.set_stations(self._serving_stations())
+        self._advertise()
         for record in self._registry.ended():
             if self._is_release_due(record):
                 engine.open_tick()
                 engine.core.release_station(record.slot)
         self._publish_own_state()
         self._republish_endings()
+
+    def _advertise_newcomers(self) -> None:
+        """List a station as soon as it serves, because a host keeps the list of its WELCOME for the whole session."""
+        if len(self._engine.core.advertised_stations) <= len(self._registry.stations()):
+            self._advertise()
+
+    def _advertise(self) -> None:
+        engine = self._engine
+        if (stations := self._serving_stations()) != engine.core.advertised_stations:
+            engine.open_tick()
+            engine.core.set_stations(stations)
 
     def _serving_stations(self) -> tuple[tuple[str, int, str, bytes], ...]:
         """Return (id, slot, endpoint, key) of the stations that serve hosts. One that has sent no view yet counts."""
