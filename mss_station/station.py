@@ -335,7 +335,7 @@ class Station:
             invitations=Invitations(image.invitations),
             peers_seen=PeersSeen(self._path),
             replicator=replicator,
-            current=CurrentCore(registry, own.slot, image),
+            current=CurrentCore(registry, own.slot, image, was_copied=datadir.was_copied(self._path)),
             uploader=uploader,
             log=log,
         )

@@ -14,6 +14,8 @@ A timeout only decides when the token suffices. Admitting a host early costs dup
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from roamcast.middleware.custody.arrival import Arrival, Outcome
 from roamcast.middleware.custody.attempt import LOST, Attempt
 from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
@@ -64,6 +66,7 @@ class Admission:
         station = self.station
         host_id = (host, frame.incarnation)
         self.channel_lost(channel)
+        frame = self._with_true_station(host_id, frame)
         if self._refuse(channel, host_id, frame):
             return
         if (older := self.attempts.get(host_id)) is not None:
@@ -86,6 +89,20 @@ class Admission:
         self.attempts[host_id] = self._by_channel[channel] = attempt
         self._due = min(self._due, self._next_timer(attempt))
         self._request(attempt)
+
+    def _with_true_station(self, host_id: HostId, frame: Hello) -> Hello:
+        """Correct a HELLO that attributes its last session to a lost station, although its replacement served it.
+
+        A replacement has the lost station's address and key, so an agent cannot tell them apart when it first connects.
+        """
+        station = self.station
+        if not frame.last_epoch or frame.last not in station.view.lost:
+            return frame
+        if station.find(host_id, frame.last_epoch) is not None:
+            return replace(frame, last=station.own)
+        state = station.registry.state(host_id[0])
+        is_published = station.is_current(host_id) and state.epoch == frame.last_epoch and not state.life
+        return replace(frame, last=state.home) if is_published and state.home > frame.last else frame
 
     def _refuse(self, channel: Channel, host_id: HostId, frame: Hello) -> bool:
         """Answer a HELLO that cannot start an attempt, and return whether it is one."""
@@ -110,6 +127,8 @@ class Admission:
             station.send_to_host(channel, Stale(highest))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
+        elif (unknown := self.sessions.evidence.find(host_id, frame)) is not None:
+            station.notice("alarm", "store-went-back", host=station.names[host], knows=unknown)
         elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
             station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
             station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")

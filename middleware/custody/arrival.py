@@ -189,10 +189,17 @@ class Arrival:
             spool = start.spool
             writes += station.spools.add(record, [(index - len(spool), item) for index, item in enumerate(spool)])
         record.base = station.vector() if start.skips else start.base
-        record.gap = start.gap or start.skips
+        record.gap = start.gap or start.skips or self._predates_restore(attempt)
         record.former = 0 if is_local else attempt.former or hello.last
         self._follow_former(attempt, record, writes)
         self.sessions.open(record, attempt.channel, hello, writes, alone=attempt.alone or attempt.former == LOST)
+
+    def _predates_restore(self, attempt: Attempt) -> bool:
+        """Return whether the host has had no session since the group continued from an old copy of a store."""
+        station = self.station
+        hello = attempt.hello
+        last = hello.last if hello.last_epoch else max(hello.last, station.registry.state(attempt.host_id[0]).home)
+        return last < station.view.restored
 
     def _follow_former(self, attempt: Attempt, record: Record, writes: list[Write]) -> None:
         """Order the host's next messages after those at its former station, and report how it has arrived."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from roamcast.middleware.custody.rollback import RollbackEvidence
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.delivery.subscriptions import ALL_SUBS, Subscriptions
@@ -66,6 +67,7 @@ class Sessions:
         self.live = live
         self.arrived: dict[Record, None] = {}
         """The records of hosts that have moved here and confirmed their session. `Progress` empties it."""
+        self.evidence = RollbackEvidence(station)
 
     def open(self, record: Record, channel: Channel, hello: Hello, writes: Sequence[Write], *, alone: bool) -> None:
         """Open a session: renumber the spool, save the record, and send WELCOME. MSG frames follow at the tick's end.
@@ -117,6 +119,7 @@ class Sessions:
         record.acked = ()
         record.last_id = (0, 0)
         station.channels[channel] = record
+        self.evidence.served(record.host_id[0])
 
     def _ended(self, record: Record, hello: Hello) -> tuple[tuple[int, int, str], ...]:
         """Return the ended subscriptions for WELCOME, and log them."""

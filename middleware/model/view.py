@@ -75,6 +75,9 @@ class View:
     """The slot of the successor (not a flag) while this station retires; otherwise 0."""
     handing_over: bool = False
     """True once this retiring station has stopped serving and transfers its custody records to the successor."""
+    restored: int = 0
+    """The slot of the last station that continued from an old copy of a store; 0 if there is none. Anything that the
+    stations in lower slots did after that copy is lost."""
 
     @property
     def living(self) -> tuple[int, ...]:

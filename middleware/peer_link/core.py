@@ -167,8 +167,7 @@ SKEW_MAX = 300 * SECOND
 REMEDY = (
     "this station's store is older than what its peers have seen, so it would reuse message numbers. The directory is "
     "an old copy, or a newer copy is running elsewhere. Stop all copies but the newest, or restore the newer directory "
-    "and start again. If the newer directory is permanently lost, remove this station at another one (mss-station "
-    "stations retire DIR ID --lost), and let it join under a new id (mss-station join DIR TOKEN --rejoin)"
+    "and start again. If the newer directory is permanently lost, replace this station: mss-station recover DIR"
 )
 UPGRADE_REMEDY = (
     "stations link only if the major versions match. Upgrade all stations of the group and restart them, in any order. "

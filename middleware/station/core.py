@@ -367,6 +367,10 @@ class StationCore:
         """Replace the cluster layout. The caller has validated `layout`."""
         self.station.fifo.set_layout(layout)
 
+    def store_was_copied(self) -> None:
+        """Note that the store was copied into place since the last start, so that it may be an old copy."""
+        self.sessions.evidence.is_copy = True
+
     def peer_clock(self, slot: int, ahead: int) -> None:
         """Record a measurement: the clock of station `slot` is `ahead` microseconds ahead of the local one."""
         self.live.skew.compare(slot, ahead)

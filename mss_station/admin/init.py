@@ -23,10 +23,11 @@ def own_entry(path: Path, wall: int) -> Entry:
     """Return the self-signed record of the station in `path`, dated `wall` (UTC microseconds). Raises KeyFileError."""
     info = read_station(path).info
     value = schema.station_value(wanted_record(path, info, None))
-    return _signed_entry(path, info, schema.station_key(info.id), value, wall)
+    return signed_entry(path, info, schema.station_key(info.id), value, wall)
 
 
-def _signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: int) -> Entry:
+def signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: int) -> Entry:
+    """Return a configuration entry by the station `info`, signed with the key in its directory `path`."""
     entry = Entry(key, Version(wall, 0, info.id, secrets.randbits(64)), value)
     return replace(entry, signature=Signer(read_signing_key(path), info.group).sign(entry))
 
@@ -43,10 +44,10 @@ def create_first_store(path: Path, wall: int, *, failover: bool = False) -> None
     info = read_station(path).info
     entries = [own_entry(path, wall)]
     if failover:
-        entries.append(_signed_entry(path, info, schema.FAILOVER_KEY, schema.setting_value("on"), wall))
+        entries.append(signed_entry(path, info, schema.FAILOVER_KEY, schema.setting_value("on"), wall))
     with DirectoryLock(path):
         Store.create(path, _identity(info))
-        _put(path, info, _entry_writes(tuple(entries), wall))
+        _put(path, info, entry_writes(tuple(entries), wall))
 
 
 def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry, ...], wall: int) -> None:
@@ -65,14 +66,15 @@ def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry,
     with suppress(StoreExists):  # opening it below checks that it has this station's generation
         Store.create(path, _identity(info))
     view = View(members=tuple(sorted((sponsor_slot, info.slot))), serving=False, sponsor=sponsor_slot)
-    _put(path, info, [*_entry_writes(entries, wall), PutView(view)])
+    _put(path, info, [*entry_writes(entries, wall), PutView(view)])
 
 
 def _identity(info: StationInfo) -> StationIdentity:
     return StationIdentity(info.id, info.slot, info.generation)
 
 
-def _entry_writes(entries: tuple[Entry, ...], wall: int) -> list[Write]:
+def entry_writes(entries: tuple[Entry, ...], wall: int) -> list[Write]:
+    """Return the writes that store configuration entries, with their history."""
     return [write for entry in entries for write in (PutEntry(entry), PutHistory(entry, wall))]
 
 

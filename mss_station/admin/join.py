@@ -9,6 +9,7 @@ A join that is interrupted at any point resumes when the same command is run aga
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
@@ -59,6 +60,14 @@ class JoinError(Error):
         super().__init__(printable(text))  # it may quote the token or the sponsor
 
 
+class SponsorUnreachable(JoinError):
+    """No connection to the sponsor came about. Unless `is_silent`, one side has refused the other's key."""
+
+    def __init__(self, text: str, *, is_silent: bool = False) -> None:
+        super().__init__(text)
+        self.is_silent = is_silent
+
+
 @dataclass(frozen=True, slots=True)
 class NewStation:
     """The id and addresses that the operator chose for a new station."""
@@ -89,6 +98,7 @@ def join(
     wall: int,
     progress: Callable[[str], object],
     timeout_s: float = TIMEOUT_S,
+    reach_s: float = math.inf,
 ) -> StationConfig:
     """Turn `directory` into a station that is a member of the token's group.
 
@@ -100,6 +110,7 @@ def join(
         wall: The current time in UTC microseconds.
         progress: Shows the operator a line of progress.
         timeout_s: Seconds after which to give up. The join can be resumed later.
+        reach_s: Seconds after which to give up if the sponsor has not been reached.
 
     Raises:
         KeyFileError: The token, the id, an address or the directory cannot be used.
@@ -125,7 +136,7 @@ def join(
             return finished
         draft = _prepare(directory, station, token, wall)
         try:
-            joined = _JoinClient(token, draft, progress).ask(timeout_s)
+            joined = _JoinClient(token, draft, progress).ask(timeout_s, reach_s)
             sponsor = check_answer(token, draft, joined)
             return complete(
                 directory,
@@ -239,7 +250,7 @@ class _JoinClient:
         self._due = 0.0
         """Monotonic time, in seconds, at which JOIN is sent next."""
 
-    def ask(self, timeout_s: float) -> Joined:
+    def ask(self, timeout_s: float, reach_s: float) -> Joined:
         """Return the sponsor's positive answer. Raises JoinError."""
         token = self._token
         try:
@@ -249,12 +260,12 @@ class _JoinClient:
                 f"{token.sponsor} at {token.endpoint}: the address must be {error}; correct the key stations in its "
                 "station.toml, restart it, and ask for a new token"
             ) from None
-        end = time.monotonic() + timeout_s
+        start = time.monotonic()
         addresses = AddressCycle(token.endpoint)
         failures: set[str] = set()
         context = new_context()
         try:
-            while time.monotonic() < end:
+            while time.monotonic() < (end := start + (timeout_s if self._reached else min(timeout_s, reach_s))):
                 address = addresses.next()
                 if address is None:
                     if addresses.error is not None:
@@ -265,7 +276,7 @@ class _JoinClient:
                 if isinstance(outcome, Joined):
                     return outcome
                 if outcome is None:
-                    break
+                    continue
                 failures.add(outcome)
                 if outcome == UNKNOWN_KEY or addresses.is_round_over:
                     self._check_failures(failures)
@@ -274,6 +285,8 @@ class _JoinClient:
                     time.sleep(max(0, min(REPEAT_S / 3, end - time.monotonic())))
         finally:
             context.destroy(0)
+        if not self._reached and reach_s < timeout_s:
+            raise SponsorUnreachable(f"{token.sponsor} has not answered within {reach_s:g} s", is_silent=True)
         raise JoinError(f"not admitted within {timeout_s:g} s: {self._last_progress}; {RESUME_HINT}")
 
     def _attempt(self, context: zmq.Context[zmq.Socket[bytes]], address: str, end: float) -> Joined | str | None:
@@ -313,12 +326,12 @@ class _JoinClient:
         """Raise JoinError if the failures of one round over all addresses show that retrying is useless."""
         token = self._token
         if UNKNOWN_KEY in failures:
-            raise JoinError(
+            raise SponsorUnreachable(
                 f"{token.sponsor} rejects this token: it was used by another station, was withdrawn, or has "
                 f"expired (it was valid until {utc(token.expires_s)}); ask for a new token"
             )
         if WRONG_KEY in failures and not self._reached:
-            raise JoinError(
+            raise SponsorUnreachable(
                 f"the station at {token.endpoint} does not have the key in this token: it is not {token.sponsor}, has "
                 "changed its key, or has just stopped; try once more, then ask for a new token"
             )

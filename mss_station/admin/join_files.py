@@ -13,6 +13,7 @@ directory starts neither as the old station (its store is missing or has another
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import re
@@ -56,6 +57,7 @@ KEYS_FOLDER: Final = "joining"
 STORE_FILES: Final = (f"{STORE_NAME}-wal", f"{STORE_NAME}-shm", STORE_NAME)
 """The database is moved last, so its presence at the target shows that the other files have been moved."""
 
+ASIDE_FORMAT: Final = "store.old-%Y%m%dT%H%M%SZ"
 ASIDE: Final = re.compile(r"store\.old-\d{8}T\d{6}Z")
 OWN_LINE: Final = r"(?m)^{}[ \t]*=.*$"
 
@@ -84,6 +86,12 @@ class Draft:
 def has_begun(directory: Path) -> bool:
     """Return whether the directory has an unfinished join."""
     return (directory / JOINING_FILE).exists()
+
+
+def old_store_folder(directory: Path) -> Path:
+    """Return the folder with the old store: `directory`, unless an unfinished rejoin has moved the store aside."""
+    aside = directory / (_generation(directory, "")[1] if has_begun(directory) else "")
+    return aside if (aside / STORE_NAME).exists() else directory
 
 
 def finish(directory: Path) -> StationConfig | None:
@@ -131,8 +139,8 @@ def prepare_rejoin(directory: Path, id: str | None, wall: int) -> Draft:
         _forget(directory)
     if not has_begun(directory):
         make_keys(directory / KEYS_FOLDER)
-    name = datetime.fromtimestamp(wall // SECOND, UTC).strftime("store.old-%Y%m%dT%H%M%SZ")
-    generation, aside = _generation(directory, name)
+    names = (datetime.fromtimestamp(time, UTC).strftime(ASIDE_FORMAT) for time in itertools.count(wall // SECOND))
+    generation, aside = _generation(directory, next(name for name in names if not (directory / name).exists()))
     key = read_keys(read_table(_key_directory(directory, CURVE_FILE) / CURVE_FILE, private=True)).public
     signing_key = read_signing_key(_key_directory(directory, SIGNING_FILE)).public_key().public_bytes_raw().hex()
     keys = (key, read_host_keys(directory).public, signing_key)

@@ -51,7 +51,7 @@ class Retirement:
             raise UsageError(f"{successor!r} cannot be the successor of {id}; choose one of: {', '.join(candidates)}")
         copies = self._copies(record)
         self._write(replace(record, state=RETIRING, heir=successor))
-        linked = self._is_reachable(record)
+        linked = self._engine.is_reachable(record.slot)
         parts = self._is_last_gateway(record.slot)
         return {"id": id, "state": RETIRING, "heir": successor, "linked": linked, "parts": parts, **copies}
 
@@ -77,7 +77,7 @@ class Retirement:
             elif record.state == LOST:
                 more = "; to discard the backlog of its absent hosts before settings/away-max, add --release"
             raise UsageError(f"{id} is already {record.state}{more}")
-        if record.state != LOST and self._is_reachable(record) and not force:
+        if record.state != LOST and self._engine.is_reachable(record.slot) and not force:
             raise UsageError(
                 f"{id} is still running and linked: retire it without --lost, or stop it first; "
                 "--force declares it lost anyway"
@@ -105,12 +105,6 @@ class Retirement:
         if record is None:
             raise UsageError(f"there is no station {id!r}; `mss-station stations list` shows all")
         return record
-
-    def _is_reachable(self, record: StationRecord) -> bool:
-        """Return whether the station is linked and has sent something recently. A power loss closes no socket."""
-        engine = self._engine
-        live = engine.core.topology(engine.clock.now()).is_live(record.slot)
-        return record.slot == self._slot or (engine.peers.links.is_linked(record.slot) and live)
 
     def _write(self, record: StationRecord) -> None:
         key = schema.station_key(record.id)

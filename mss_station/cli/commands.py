@@ -11,7 +11,20 @@ import sys
 from collections.abc import Sequence
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.cli import config, hosts, logs, mail, output, plan, run, setup, stations, status, topics
+from roamcast.mss_station.cli import (
+    backup,
+    config,
+    hosts,
+    logs,
+    mail,
+    output,
+    plan,
+    run,
+    setup,
+    stations,
+    status,
+    topics,
+)
 from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.version import package_version
@@ -53,7 +66,7 @@ def parser() -> argparse.ArgumentParser:
     version = f"mss-station {package_version()}"
     top.add_argument("--version", action="version", version=version, help="Print the version.")
     commands = top.add_subparsers(title="commands", metavar="COMMAND", required=True)
-    for module in (setup, run, status, hosts, stations, mail, topics, config, logs, plan):
+    for module in (setup, run, status, hosts, stations, mail, topics, config, backup, logs, plan):
         module.add_parsers(commands)
     return top
 
@@ -61,7 +74,7 @@ def parser() -> argparse.ArgumentParser:
 def _explain(options: argparse.Namespace, message: str) -> str:
     """Return the message for a failed command. If DIR does not exist, name that instead of its consequence."""
     directory = getattr(options, "dir", None)
-    if directory is None or options.action in setup.CREATE_DIRECTORY:
+    if directory is None or options.action in (*setup.CREATE_DIRECTORY, backup.restore):
         return message
     try:
         directory.stat()

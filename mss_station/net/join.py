@@ -32,6 +32,8 @@ class JoinRequest(NamedTuple):
     channel: bytes
     key: str
     join: Join
+    station: str | None = None
+    """The id of the station whose own key was used instead of a one-time key. It asks to be replaced."""
 
 
 class JoinPort:
@@ -69,6 +71,17 @@ class JoinPort:
             self.requests.append(JoinRequest(channel, key, frame))
         else:
             self._metrics.count("reject.join-rate")
+
+    def receive_replacement(self, channel: bytes, station: str, data: bytes, now: int) -> bool:
+        """Queue a Join that arrived under the link key of `station`. Return False if `data` is another frame."""
+        try:
+            frame = decode_join(data)
+        except DecodeError:
+            return False
+        key = f"station:{station}"
+        if self._joins.take(key, now, JOINS_BURST, JOIN_INTERVAL):
+            self.requests.append(JoinRequest(channel, key, frame, station))
+        return True
 
     def _refuse(self, channel: bytes, why: str) -> None:
         self._metrics.count("reject.bad-join")

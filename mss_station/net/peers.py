@@ -209,6 +209,8 @@ class PeerPort:
                 if self._may_send_live(user):
                     self.live.receive_cast(user, data)
                 continue
+            if slot is None and station is not None and self.joins.receive_replacement(channel, station, data, now):
+                continue
             frame = self._decode(data, slot, channel)
             if frame is None:
                 continue

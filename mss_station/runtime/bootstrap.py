@@ -127,12 +127,17 @@ class CurrentCore:
     """A stable reference to the station's core, which the engine replaces when it reloads from the store.
 
     Parts that are built before the engine use this reference in place of `Engine.core`.
+
+    Args:
+        was_copied: Whether the station's directory has been copied since the last start.
     """
 
-    def __init__(self, registry: Directory, slot: int, image: DurableState) -> None:
+    def __init__(self, registry: Directory, slot: int, image: DurableState, *, was_copied: bool = False) -> None:
         self._registry = registry
         self.slot = slot
         self.core = make_core(registry, slot, image)
+        if was_copied:
+            self.core.store_was_copied()
 
     def reload(self, image: DurableState) -> None:
         """Replace the core by one built from `image`."""

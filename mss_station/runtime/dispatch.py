@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any, Final, cast
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.delivery_log import Logged
@@ -30,6 +30,7 @@ from roamcast.middleware.model.station_frames import (
     Snapshot,
     SpoolPart,
 )
+from roamcast.middleware.peer_link.core import REMEDY
 from roamcast.middleware.peer_link.in_transit import payload_keys
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.peers import PeerPort
@@ -38,6 +39,12 @@ from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import encode_down
 from roamcast.transport.wire.host_fast import encode_msg
 from roamcast.transport.wire.peer import encode_peer
+
+HOST_EVIDENCE: Final = (
+    "this station's store is an old copy: host {host} has {knows} that the store does not know, so the station would "
+    "reuse message ids. If a newer copy of the directory exists, start that one. Otherwise run: mss-station recover "
+    "DIR. It continues from this store as a new station, and tells every host that it may have missed messages"
+)
 
 
 class Dispatcher:
@@ -63,8 +70,8 @@ class Dispatcher:
         self._loaded: dict[tuple[int, int], bytes | None] = {}
         """The payloads read in this tick. Many hosts may need the same message."""
         self._opened_at = 0
-        self.store_rolled_back = False
-        """Whether the core has found that the store is older than data sent from it, which LINK did not reveal."""
+        self.rollback_reason: str | None = None
+        """The error text once the core has found that the store is an old copy, which LINK did not reveal."""
         self._handlers: dict[type, Callable[[Any], None]] = {
             Deliver: self._deliver,
             SendHost: self._send_host,
@@ -106,7 +113,7 @@ class Dispatcher:
     def _notice(self, effect: Notice) -> None:
         self._metrics.notice(effect)
         if effect.event == "store-went-back":
-            self.store_rolled_back = True
+            self.rollback_reason = HOST_EVIDENCE.format(**effect.fields) if "host" in effect.fields else REMEDY
 
     def _deliver(self, effect: Deliver) -> None:
         entries = []

@@ -21,7 +21,6 @@ from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.writes import DurableState
-from roamcast.middleware.peer_link.core import REMEDY
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
@@ -213,6 +212,11 @@ class Engine:
     def has_open_tick(self) -> bool:
         """Whether the core may have changed since the last commit."""
         return self._tick_open
+
+    def is_reachable(self, slot: int) -> bool:
+        """Return whether a station is this one, or is linked and not silent. A power loss closes no socket."""
+        is_live = self.core.topology(self.clock.now()).is_live(slot)
+        return slot == self._current.slot or (self.peers.links.is_linked(slot) and is_live)
 
     def open_tick(self) -> None:
         """Open a tick unless one is open. Call this before passing input to the core or a participant."""
@@ -465,8 +469,8 @@ class Engine:
             self.committer.read_failed(error, self.clock.now())
             return False
         self._budget.committed(batch.writes)
-        if self._dispatcher.store_rolled_back:
-            raise StoreWentBack(REMEDY)
+        if self._dispatcher.rollback_reason is not None:
+            raise StoreWentBack(self._dispatcher.rollback_reason)
         return True
 
     def _pop_callbacks(self) -> list[Callable[[bool], None]]:

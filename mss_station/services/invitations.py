@@ -74,6 +74,16 @@ class Invitations:
         Raises:
             CannotInvite: Too many invitations are open, or no slot is left.
         """
+        keys, expires_s = generate(), (wall + min(valid, VALID_MAX)) // SECOND
+        writes = self.add(keys.public, highest, wall, expires_s * SECOND)
+        slot = self._image.invitations[keys.public].slot
+        token = Token(
+            sponsor.group, sponsor.id, slot, sponsor.stations, sponsor.key, sponsor.signing_key, keys, expires_s
+        )
+        return token, writes
+
+    def add(self, key: str, highest: int, wall: int, expires: int) -> tuple[InvitationWrite, ...]:
+        """Open an invitation for the holder of `key`, and return its writes. Raises CannotInvite, as `issue`."""
         writes = self.expire(wall)
         invitations = self._image.invitations.values()
         if len(invitations) >= OPEN_MAX:
@@ -82,11 +92,7 @@ class Invitations:
         slot = 1 + max([highest, *(invitation.slot for invitation in invitations)])
         if slot > SLOT_MAX:
             raise CannotInvite(f"slot {SLOT_MAX} is the last one, and it is assigned or proposed already")
-        keys, expires_s = generate(), (wall + min(valid, VALID_MAX)) // SECOND
-        token = Token(
-            sponsor.group, sponsor.id, slot, sponsor.stations, sponsor.key, sponsor.signing_key, keys, expires_s
-        )
-        return token, (*writes, self._apply(PutInvitation(Invitation(keys.public, slot, expires_s * SECOND))))
+        return (*writes, self._apply(PutInvitation(Invitation(key, slot, expires))))
 
     def admits(self, key: str, wall: int) -> bool:
         """Return whether a connection with this CURVE key (Z85) is accepted, for Join frames only."""
@@ -104,7 +110,7 @@ class Invitations:
             return JoinRefused("expired", "the invitation has expired; ask for a new token", False)
         if invitation.used_by not in (None, _identity(join)):
             return JoinRefused("used", "another station has used this token; ask for a new one", False)
-        return _malformed(join)
+        return malformed(join)
 
     def use(self, key: str, join: Join) -> tuple[InvitationWrite, ...]:
         """Bind the invitation to the joining station. Return no writes if it is bound already.
@@ -125,6 +131,10 @@ class Invitations:
                 if each.used_by and each.used_by.generation in generations
             ]
         )
+
+    def withdraw(self, key: str) -> tuple[InvitationWrite, ...]:
+        """Drop the invitation for `key`, if there is one."""
+        return self._drop([each for each in self._image.invitations.values() if each.key == key])
 
     def expire(self, wall: int) -> tuple[InvitationWrite, ...]:
         """Drop the expired invitations."""
@@ -185,7 +195,8 @@ def _identity(join: Join) -> JoiningIdentity:
     return JoiningIdentity(join.generation, join.key)
 
 
-def _malformed(join: Join) -> JoinRefused | None:
+def malformed(join: Join) -> JoinRefused | None:
+    """Return the refusal of a Join with an invalid id, address or key, else None."""
     try:
         check_station(id=join.id, group=join.id, hosts=join.hosts, stations=join.stations)
     except KeyFileError as error:

@@ -7,6 +7,8 @@ again and receives the same slot.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.effects import SlotGiven
 from roamcast.middleware.model.invitations import InvitationWrite
@@ -18,7 +20,7 @@ from roamcast.mss_station.net.join import JoinRequest
 from roamcast.mss_station.runtime.bootstrap import LocalConfig
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.invitations import CannotInvite, Invitations, record_of, refusal
+from roamcast.mss_station.services.invitations import VALID, CannotInvite, Invitations, malformed, record_of, refusal
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.limits import STATIONS_MAX
 from roamcast.transport.wire.invitation import Token
@@ -56,11 +58,15 @@ class Sponsor:
         if reason is not None:
             raise CannotInvite(f"{self._id} cannot invite now: {reason}")
         engine.open_tick()
-        core = engine.core
-        highest = max(*core.view.members, *core.reserved_slots, *(record.slot for record in self._registry.members()))
-        token, writes = self._invitations.issue(self._local.config.info, highest, engine.clock.wall(), valid)
-        core.persist(*writes)
+        token, writes = self._invitations.issue(
+            self._local.config.info, self._highest_slot(), engine.clock.wall(), valid
+        )
+        engine.core.persist(*writes)
         return token
+
+    def _highest_slot(self) -> int:
+        core = self._engine.core
+        return max(*core.view.members, *core.reserved_slots, *(record.slot for record in self._registry.members()))
 
     def _why_no_sponsor(self) -> str | None:
         """Return why no station may join through this one, or None."""
@@ -92,7 +98,15 @@ class Sponsor:
 
     def _handle(self, request: JoinRequest) -> None:
         """Start reserving a slot for a joining station, or repeat the answer to an earlier request."""
-        channel, key, join = request
+        channel, key, join, station = request
+        old = None if station is None else self._registry.record(station)
+        if old is not None and old.generation == join.generation:  # it has been admitted, and uses its new key
+            self._answer_when_durable(request)
+            return
+        if old is not None and not self._invitations.admits(key, self._engine.clock.wall()):
+            if (refused := self._replace(old, request)) is not None:
+                self._port.answer(channel, refused)
+            return
         if (refused := self._refusal(request)) is not None:
             self._port.answer(channel, refused)
             return
@@ -102,6 +116,38 @@ class Sponsor:
             self._persist(self._invitations.use(key, join))
             self._engine.core.reserve(join.id, join.generation)
         self._answer_when_durable(request)
+
+    def _replace(self, old: StationRecord, request: JoinRequest) -> JoinRefused | None:
+        """Declare the station `old` lost and invite the holder of its key, who has restored a backup; or refuse.
+
+        The key of a station that has been removed for any other reason must not bring it back.
+        """
+        engine = self._engine
+        wall = engine.clock.wall()
+        if old.state in schema.ENDED:
+            text = f"{old.id} is {old.state}, so its key is invalid; run `mss-station invite` here, and add --token"
+            return JoinRefused("key", text, False)
+        if engine.is_reachable(old.slot):
+            text = f"{old.id} is still running; stop it, or try again in some seconds if it has only just failed"
+            return JoinRefused("running", text, False)
+        lost = replace(old, state=schema.LOST, heir=None)
+        others = [record for record in self._registry.members() if record != old]
+        if refused := self._unable() or malformed(request.join) or refusal(request.join, [*others, lost]):
+            return refused
+        key = schema.station_key(old.id)
+        try:
+            self._persist(self._invitations.add(request.key, self._highest_slot(), wall, wall + VALID))
+            engine.put_config(key, schema.station_value(lost, engine.replicator.entries[key].value))
+        except (CannotInvite, LanRefused) as error:
+            self._persist(self._invitations.withdraw(request.key))
+            return JoinRefused("not-now", f"{self._id}: {error}", True)
+        engine.after_commit(lambda committed: self._handle_again(request) if committed else None)
+        return None
+
+    def _handle_again(self, request: JoinRequest) -> None:
+        """Continue with a request after a commit, when the registry shows the replaced station as lost."""
+        self._port.requests.append(request)
+        self._engine.loop.wake()
 
     def _admit(self, effect: SlotGiven) -> None:
         """Add the joining station to the configuration and the view, now that every member has confirmed its slot."""
@@ -122,13 +168,16 @@ class Sponsor:
         self._answer_when_durable(request)
 
     def _refusal(self, request: JoinRequest) -> JoinRefused | None:
+        refused = self._unable() or self._invitations.check(request.key, request.join, self._engine.clock.wall())
+        return refused or refusal(request.join, self._registry.members())
+
+    def _unable(self) -> JoinRefused | None:
         committer = self._engine.committer
         if committer.state == CLOSED:
             return JoinRefused("store", f"{self._id} cannot write its store: {committer.reason}", True)
         if (reason := self._why_no_sponsor()) is not None:
             return JoinRefused("sponsor", f"{self._id} admits no stations: {reason}", False)
-        refused = self._invitations.check(request.key, request.join, self._engine.clock.wall())
-        return refused or refusal(request.join, self._registry.members())
+        return None
 
     def _answer_when_durable(self, request: JoinRequest) -> None:
         def answer(committed: bool) -> None:

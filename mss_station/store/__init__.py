@@ -10,6 +10,7 @@ Every write of a running station becomes durable in one place: the COMMIT in `St
     loading.py     reading the state back at startup
     backlog.py     writing and querying the backlog, which is never loaded as a whole
     columns.py     encoding values as columns; checksums.py adds row checksums
+    copying.py     copying the store, for a backup or a restore
     collection.py  deleting garbage-collected log entries
     space.py       limiting the file's growth on a nearly full disk, and shrinking it
     reserve.py     disk space set aside for a full disk

@@ -30,6 +30,7 @@ OTHER_SCHEMA: Final = re.compile(
 """SQLite's messages for a statement that does not match the tables, which means that the schema is corrupt."""
 
 REJOIN_REMEDY: Final = (
+    "use its backup (mss-station restore FILE DIR), or "
     "declare the station lost at another station (mss-station stations retire DIR ID --lost) and let it join again "
     "(mss-station join DIR TOKEN --rejoin, or join in a new directory)"
 )

@@ -51,7 +51,7 @@ def _view_text(view: View) -> str:
     closed = sorted(view.closed.items())
     final = [[slot, end.successor, end.cut, end.floor] for slot, end in sorted(view.final.items())]
     sets = [view.members, closed, final, sorted(view.released)]
-    return json.dumps([*sets, view.serving, view.sponsor, view.retiring, view.handing_over])
+    return json.dumps([*sets, view.serving, view.sponsor, view.retiring, view.handing_over, view.restored])
 
 
 def _view(text: str) -> View:

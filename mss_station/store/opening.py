@@ -129,16 +129,25 @@ def examine(path: Path, identity: StationIdentity) -> None:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)
 
 
+def check_all_pages(connection: sqlite3.Connection, path: Path) -> None:
+    """Run SQLite's structural check on the whole file. Raises StoreDamaged, which names `path`."""
+    _quick_check(connection, path, "1")  # up to the first problem
+
+
 def _check_pages(connection: sqlite3.Connection, path: Path) -> None:
     """Run SQLite's structural check. It omits a large store's backlog, whose size must not delay the start."""
-    scopes = ["1"]  # the whole file, up to the first problem
-    if path.stat().st_size > FULL_CHECK_BYTES:
-        tables = "SELECT quote(name) FROM sqlite_master WHERE type = 'table' AND name != 'backlog'"
-        scopes = ["sqlite_master", *(name for (name,) in connection.execute(tables))]  # the first covers free pages
-    for scope in scopes:
-        problem = connection.execute(f"PRAGMA quick_check({scope})").fetchone()[0]
-        if problem != "ok":
-            raise damaged(path, problem)
+    if path.stat().st_size <= FULL_CHECK_BYTES:
+        check_all_pages(connection, path)
+        return
+    tables = "SELECT quote(name) FROM sqlite_master WHERE type = 'table' AND name != 'backlog'"
+    for scope in ["sqlite_master", *(name for (name,) in connection.execute(tables))]:  # the first covers free pages
+        _quick_check(connection, path, scope)
+
+
+def _quick_check(connection: sqlite3.Connection, path: Path, scope: str) -> None:
+    problem = connection.execute(f"PRAGMA quick_check({scope})").fetchone()[0]
+    if problem != "ok":
+        raise damaged(path, problem)
 
 
 def _examine_header(path: Path) -> None:

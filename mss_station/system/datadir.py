@@ -2,6 +2,7 @@
 
 DIR/lock             held with flock by the one process that may change the directory
 DIR/went-back        marks a directory that was found to be an old copy
+DIR/origin           the inode and change time of signing.key at the last start, which a copy does not preserve
 DIR/peers-seen.json  the latest boot of each peer that has linked to this station
 """
 
@@ -18,7 +19,7 @@ from typing import Final, Self
 
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
-from roamcast.mss_station.system.files import replace_file
+from roamcast.mss_station.system.files import SIGNING_FILE, replace_file
 from roamcast.transport.durable_files import sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
@@ -49,6 +50,27 @@ def check_not_rolled_back(path: Path) -> None:
     if (reason := rollback_reason(path)) is not None:
         remedy = f"If you have since restored the newer files into this directory, remove {path / ROLLBACK_MARKER}"
         raise StoreWentBack(f"{path} is marked as rolled back and is left unchanged: {reason}. {remedy}")
+
+
+ORIGIN_FILE: Final = "origin"
+
+
+def was_copied(path: Path) -> bool:
+    """Return whether the directory seems to have been copied since the last call.
+
+    This is no proof of a rollback: moving the directory to another volume, or rotating the keys, has the same effect.
+    """
+    try:
+        recorded = (path / ORIGIN_FILE).read_bytes()
+    except OSError:
+        recorded = None
+    status = (path / SIGNING_FILE).stat()
+    origin = f"{status.st_ino} {status.st_ctime_ns}\n"
+    if recorded == origin.encode():
+        return False
+    with suppress(KeyFileError):
+        replace_file(path / ORIGIN_FILE, origin)
+    return recorded is not None
 
 
 PEERS_SEEN_FILE: Final = "peers-seen.json"

@@ -64,6 +64,7 @@ VIEW = View(
     3,
     8,
     True,
+    3,
 )
 ACKED, GIVEN, PAST = (0, 12, 0, 69_990), (0, 12, 0, 70_000), (0, 13, 0, 70_002, 0, 9)
 IMAGE = RecordImage(

@@ -142,7 +142,7 @@ def _read_slot_set(reader: Reader) -> frozenset[int]:
 _SLOT_SET = Field(_read_slot_set, SLOTS.plain)
 _CLOSED = _by_slot(SLOT)
 _FINAL = _by_slot(record(Ending, SLOT, COUNTER, VECTOR))
-_VIEW = record(View, SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG)
+_VIEW = record(View, SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT)
 
 
 def _read_durable_view(reader: Reader) -> View:

@@ -273,7 +273,7 @@ def test_a_retiring_station_admits_nobody(make_group: MakeGroup, until: Until) -
 def test_a_station_with_a_rolled_back_store_rejoins_under_another_id(
     make_group: MakeGroup, until: Until, tmp_path: Path
 ) -> None:
-    """The test follows the remedy in the error. Until the station is declared lost, no other can replace it."""
+    """Until the station is declared lost, no other can replace it."""
     group = make_group(2)
     for name in group.names:
         group.start(name)
@@ -285,7 +285,7 @@ def test_a_station_with_a_rolled_back_store_rejoins_under_another_id(
     group.running["s2"].stop()
     shutil.copy(tmp_path / "old", group.path("s2") / STORE_NAME)
     error = group.start("s2").join()
-    assert "--lost" in str(error) and "--rejoin" in str(error)
+    assert "mss-station recover DIR" in str(error)
     again = JoiningStation(group, "s2")
     token = invite(group)
     again.join(token, rejoin=True)

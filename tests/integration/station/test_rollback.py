@@ -102,7 +102,7 @@ def test_a_station_whose_mail_was_rolled_back_stops(make_group, until, caller, r
 
     again = restart(group)
     error = again.join()
-    assert isinstance(error, StoreWentBack) and "mail 0" in str(error) and "--rejoin" in str(error)
+    assert isinstance(error, StoreWentBack) and "mail 0" in str(error) and "mss-station recover DIR" in str(error)
     assert has_alarm(group.running["s2"]) == (caller == "s1")
     with pytest.raises(StationStopped):
         again.station.send("s2", b"would have the number of another one")

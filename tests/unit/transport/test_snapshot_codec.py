@@ -124,7 +124,7 @@ DUPLICATE = [3, 6, 8, 1, 2, 41, -1]
 STATE = pack_state(HostState(1, (0, 5)))
 HOST = [1, 2, [3, 4, 5], False, [6], [[7, 8], [10, 10]]]
 VALUE = [[7, [9, 3, 0], 3, 5, 7, False], [3, 5, b"item"]]
-VIEW = [b"\x0e", [[2, 0], [3, 1]], [[2, [0, 5, [1]]]], b"\x04", True, 0, 0, False]
+VIEW = [b"\x0e", [[2, 0], [3, 1]], [[2, [0, 5, [1]]]], b"\x04", True, 0, 0, False, 0]
 
 
 def snapshot_with(**changed: Any) -> bytes:

@@ -110,7 +110,7 @@ def test_a_rolled_back_sender_is_notified_and_stops() -> None:
     assert "peer_store_went_back" in events(at_called)
     assert [effect.frame for effect in at_called if isinstance(effect, Answer)] == [WentBack(1, 0, 3, 0)]
     (text,) = stops(at_caller)
-    assert "--rejoin" in text and "own number 0, mail 2" in text and "number 0, mail 3" in text
+    assert "mss-station recover DIR" in text and "own number 0, mail 2" in text and "number 0, mail 3" in text
 
 
 def test_a_rolled_back_sender_also_stops_on_an_incoming_link() -> None:

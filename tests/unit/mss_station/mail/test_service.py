@@ -206,7 +206,9 @@ def test_a_joining_station_ignores_mail_and_later_accounts_for_ended_stations(
 def test_a_peer_that_knows_of_later_own_mail_stops_the_station(station: Any) -> None:
     station.receive(2, batch(2, mail(2, 1, s1=5)))
     station.loop.tick()
-    assert [type(error) for error in station.loop.ended] == [StoreWentBack] and "--rejoin" in str(station.loop.ended[0])
+    assert [type(error) for error in station.loop.ended] == [StoreWentBack] and "recover DIR" in str(
+        station.loop.ended[0]
+    )
     assert station.metrics.counters == {"reject.mail-ahead": 1, "notice.store-went-back": 1}
 
 

@@ -254,7 +254,7 @@ def send_as_joiner(port: Port, *parts: bytes, channel: bytes = NEW, key: str = K
 
 def test_a_join_is_queued_and_answered_on_its_channel(port: Port) -> None:
     assert send_as_joiner(port, encode_join(JOIN)) == 1
-    assert list(port.joins) == [(NEW, KEY, JOIN)] and port.router.sent == []
+    assert list(port.joins) == [(NEW, KEY, JOIN, None)] and port.router.sent == []
     refused = JoinRefused("confirming", "waiting for s3", True)
     port.port.joins.answer(NEW, refused)
     ((channel, data),) = port.router.sent

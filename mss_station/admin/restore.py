@@ -1,0 +1,86 @@
+"""Putting a backup into a station directory. `recovery` then makes a new station of it."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+from roamcast.middleware.model.settings import SECOND
+from roamcast.mss_station.admin.backup import FILES, BackupInfo, extract_backup
+from roamcast.mss_station.admin.join_files import STORE_FILES, old_store_folder
+from roamcast.mss_station.admin.recovery import REPLACED
+from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.log.files import FOLDER
+from roamcast.mss_station.system.datadir import ROLLBACK_MARKER, DirectoryLock
+from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
+from roamcast.transport.durable_files import sync_folder
+from roamcast.transport.errors import KeyFileError
+
+STAGING: Final = "restoring"
+
+
+def unpack(file: Path, directory: Path, wall: int) -> BackupInfo:
+    """Put the files of a backup into `directory`, marked as an old copy. Its former files move to a subdirectory.
+
+    Args:
+        file: The backup.
+        directory: A new directory, or that of a stopped station of the same group.
+        wall: The current time in UTC microseconds.
+
+    Raises:
+        UsageError: The backup or the directory cannot be used. Nothing has changed.
+        DirectoryInUse: The station in `directory` is running.
+        OSError: The files cannot be written.
+    """
+    is_new = not directory.exists()
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    staging = directory / STAGING
+    with DirectoryLock(directory):
+        if old_store_folder(directory) != directory:
+            raise UsageError(f"{directory} has an unfinished restore; finish it with: mss-station recover {directory}")
+        shutil.rmtree(staging, ignore_errors=True)
+        staging.mkdir(mode=0o700)
+        try:
+            info = extract_backup(file, staging)
+            read_configuration(staging)
+            _check_group(directory, info)
+        except BaseException:
+            shutil.rmtree(directory if is_new else staging)
+            raise
+        _set_aside(directory, datetime.fromtimestamp(wall / SECOND, UTC).strftime(f"{REPLACED}%Y%m%dT%H%M%S.%fZ"))
+        reason = f"it holds the backup of {info.time}; finish the restore with: mss-station recover {directory}"
+        replace_file(directory / ROLLBACK_MARKER, reason + "\n")
+        for name in FILES:  # station.toml is last, so the directory is no station before it is complete
+            if (staging / name).exists():
+                os.replace(staging / name, directory / name)
+        sync_folder(directory)
+        shutil.rmtree(staging)
+    return info
+
+
+def _check_group(directory: Path, backup: BackupInfo) -> None:
+    try:
+        present = read_station(directory).info
+    except KeyFileError:
+        return
+    if present.group != backup.group:
+        raise UsageError(
+            f"{directory} contains station {present.id} of group {present.group}, but the backup is of group "
+            f"{backup.group}; restore it into another directory"
+        )
+
+
+def _set_aside(directory: Path, name: str) -> None:
+    """Move the station's files, if there are any, into the subdirectory `name`."""
+    names = [
+        each for each in dict.fromkeys((STATION_FILE, *STORE_FILES, *FILES, FOLDER)) if (directory / each).exists()
+    ]
+    if names:
+        (directory / name).mkdir(mode=0o700)
+        for each in names:
+            os.replace(directory / each, directory / name / each)
+        sync_folder(directory / name)

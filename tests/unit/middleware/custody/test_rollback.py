@@ -1,0 +1,103 @@
+"""A host's HELLO as evidence that the station's store is an old copy."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.membership.restore import NUMBERS_SINCE, numbers_skipped
+from roamcast.middleware.model import effects as fx
+from roamcast.middleware.model.host_frames import Refused, Reset
+from roamcast.middleware.model.settings import DAY, SECOND
+from roamcast.middleware.simulator.engine.disk import copy_state
+
+
+@pytest.fixture
+def lone(make_net):
+    net = make_net(1)
+    a, b = net.enrol("a"), net.enrol("b")
+    a.arrive(1)
+    b.arrive(1)
+    return net, a, b
+
+
+def roll_back(net, copy):
+    net.disks[1] = copy
+    net.restart(1)
+
+
+def evidence(net):
+    notices = [fault for fault in net.faults if isinstance(fault, fx.Notice) and fault.event == "store-went-back"]
+    return [(notice.fields["host"], notice.fields["knows"]) for notice in notices]
+
+
+def test_a_later_session(lone):
+    net, a, _ = lone
+    copy = copy_state(net.disks[1])
+    a.arrive(1)
+    roll_back(net, copy)
+    assert a.hello(1) == []
+    assert evidence(net) == [("a", "had a session")]
+
+
+def test_a_receipt_from_the_same_session(lone):
+    net, a, _ = lone
+    copy = copy_state(net.disks[1])
+    a.send(b"m", to="b")
+    roll_back(net, copy)
+    assert a.hello(1) == []
+    assert evidence(net) == [("a", "receipts for messages")]
+
+
+def test_a_position_that_other_messages_have_filled_since(lone):
+    net, a, b = lone
+    c = net.enrol("c")
+    copy = copy_state(net.disks[1])
+    a.send(b"lost", to="b")
+    b.ack()
+    roll_back(net, copy)
+    c.arrive(1)
+    c.write(b"1", b"2", b"3")
+    assert b.hello(1) == []
+    assert evidence(net) == [("b", "received messages")]
+
+
+@pytest.mark.parametrize("was_copied", [False, True])
+def test_an_unknown_first_session_counts_only_in_a_copied_store(make_net, was_copied):
+    net = make_net(1)
+    a = net.enrol("a")
+    copy = copy_state(net.disks[1])
+    a.arrive(1)
+    roll_back(net, copy)
+    if was_copied:
+        net.tick(1, lambda core: core.store_was_copied())
+    answers = a.hello(1)
+    net.deliver()
+    assert evidence(net) == ([("a", "had a session")] if was_copied else [])
+    assert bool(a.frames(Reset)) is not was_copied, answers
+
+
+def test_a_restart_is_no_evidence(lone):
+    net, a, b = lone
+    a.send(b"m", to="b")
+    b.ack()
+    net.restart(1)
+    net.tick(1, lambda core: core.store_was_copied())
+    a.arrive(1)
+    b.arrive(1)
+    assert evidence(net) == []
+
+
+def test_a_host_that_has_been_served_cannot_stop_the_station(lone):
+    net, a, _ = lone
+    net.restart(1)
+    a.arrive(1)
+    (answer,) = a.hello(1, cursor=1 << 40)
+    assert isinstance(answer, Refused)
+    a.hello(1, epoch=100, last_epoch=99)
+    assert evidence(net) == []
+
+
+def test_a_later_restore_skips_more_numbers_whatever_the_clock_shows():
+    assert numbers_skipped(NUMBERS_SINCE + DAY + SECOND) - numbers_skipped(NUMBERS_SINCE + DAY) == 256
+    assert numbers_skipped(0) == 0
+    assert numbers_skipped(1 << 62) == 1 << 39
