@@ -112,6 +112,8 @@ class StationState:
         self.names: dict[int, str] = {}
         """The host names by number, from the configuration. `numbers` is the inverse."""
         self.numbers: dict[str, int] = {}
+        self.rekeys: dict[int, int] = {}
+        """The number of times that each host has been given a new key, from the configuration; absent for none."""
         self.revoked: set[int] = set()
         """The numbers of the hosts that an operator has revoked."""
         self.records: dict[HostId, dict[int, Record]] = {}

@@ -320,8 +320,10 @@ class StationCore:
         if (record := self.station.channels.get(channel)) is not None:
             self.downlink.window_opened(record)
 
-    def learn_host(self, number: int, name: str) -> None:
-        """Record the name of a host in the configuration."""
+    def learn_host(self, number: int, name: str, rekeys: int = 0) -> None:
+        """Record the name of a host in the configuration, and how often it has been given a new key."""
+        if rekeys:
+            self.station.rekeys[number] = rekeys
         self.station.names[number] = name
         self.station.numbers[name] = number
 
