@@ -15,6 +15,8 @@ from roamcast.middleware.errors import Error, LocalProtocolError
 from roamcast.middleware.mobile_host.errors import AgentEnded, BadAddressee, MessageTooLarge, OutboxFull, StateError
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.transport.errors import KeyFileError
+from roamcast.transport.identity.credential import add_secret_key, generate_keys
+from roamcast.transport.identity.curve import CurveKeys
 
 if TYPE_CHECKING:
     from roamcast.mh_agent.async_agent import AsyncAgent
@@ -27,6 +29,7 @@ __all__ = [
     "AsyncAgent",
     "AsyncDrain",
     "BadAddressee",
+    "CurveKeys",
     "Discontinuity",
     "Drain",
     "Error",
@@ -44,6 +47,8 @@ __all__ = [
     "StateStore",
     "StateWriteError",
     "Subscription",
+    "add_secret_key",
+    "generate_keys",
 ]
 
 

@@ -147,7 +147,8 @@ class Discontinuity(_Acknowledgeable):
 class StateLost(_Acknowledgeable):
     """The agent's state was lost or rolled back, and the host continues as a new incarnation.
 
-    It has no subscriptions. Messages around this point in the stream may be missing or duplicated.
+    It has no subscriptions, except on the first device with a key from `mss-station hosts rekey`, which takes them
+    over. Messages around this point in the stream may be missing or duplicated.
     """
 
 

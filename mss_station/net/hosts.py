@@ -560,6 +560,7 @@ class HostPort:
     def disconnect(self, number: int) -> None:
         """End all connections of a host whose key has changed, and report them to the core as lost."""
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
+            self.send(channel, NoSession())  # the agent then reconnects at once, and reports that its key is refused
             self.close(channel, answer=False)
             self.failed[channel] = Failure(True, None)
 

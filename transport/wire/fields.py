@@ -23,7 +23,7 @@ from roamcast.transport.wire.schema import COUNTER, NATURAL, PAIRS, SLOT, UINT64
 ROW_ELEMENTS: Final = 11
 SHORT_ROW_ELEMENTS: Final = 10
 ROW_KINDS: Final = tuple(Kind)
-_PROGRESS_KINDS: Final = frozenset({Kind.ENROL, Kind.PROGRESS})
+_PROGRESS_KINDS: Final = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.PROGRESS})
 SPOOLED_PLAIN: Final = 3
 SPOOLED_ON_TOPIC: Final = 6
 """Array lengths of a spool entry without and with a topic."""
@@ -148,7 +148,7 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
     else:
         stamp = PAIRS.read(reader)
     item, size, timestamp = _read_payload(reader)
-    if kind in _PROGRESS_KINDS and (size or kind == Kind.PROGRESS):  # an ENROL from store format 4 has no payload
+    if kind in _PROGRESS_KINDS and (size or kind == Kind.PROGRESS):  # the payload of the others is optional
         _check_progress(reader, item)
     return Row(
         origin,
