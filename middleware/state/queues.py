@@ -56,18 +56,21 @@ class Queues:
         """The last position that `_senders` covers, while later entries have yet to be counted."""
 
     def committed(self) -> None:
-        """Tell the backlog that the previous tick's writes are committed, and count some more of its entries."""
+        """Tell the backlog that the previous tick's writes are committed."""
         if self._uncommitted:
             writes, self._uncommitted = self._uncommitted, []
             self.backlog.committed(writes)
-        if self._counted_to is not None and self._senders is not None:
+
+    def count_more(self) -> None:
+        """Count some more entries for `bytes_of`, unless this tick has changed the backlog."""
+        if self._counted_to is not None and self._senders is not None and not self._uncommitted:
             page = self.backlog.following(self._counted_to, COUNTED_PER_TICK)
             for backlog_entry in page:
                 self._senders.add(backlog_entry.row)
             self._counted_to = page[-1].position if len(page) == COUNTED_PER_TICK else None
 
     def count_senders(self, is_wanted: bool) -> None:
-        """Start or stop keeping the sums that `bytes_of` returns. Existing entries are counted over the next ticks."""
+        """Start or stop keeping the sums that `bytes_of` returns. `count_more` adds the existing entries."""
         if not is_wanted:
             self._senders = self._counted_to = None
         elif self._senders is None:

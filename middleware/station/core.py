@@ -485,6 +485,7 @@ class StationCore:
         if self.joining_station is not None:
             self.joining_station.run_timers()
             return
+        station.queues.count_more()
         self.reservation.run_timers()
         self.live.run_timers()
         self.drain.run_timers()

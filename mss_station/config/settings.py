@@ -133,7 +133,8 @@ class Setting:
         bare = read_count(text)
         number = READERS[self.kind](text) if bare is None else bare
         if number is None:
-            raise SchemaError(f"{self.name} must be {self.wanted}, not {text!r}")
+            hint = "; a comma is ambiguous, so write 1500 or 1.5" if "," in text else ""
+            raise SchemaError(f"{self.name} must be {self.wanted}, not {text!r}{hint}")
         if bare is not None and self.kind is Kind.DURATION and not self.least <= number <= self.most:
             raise SchemaError(f"{self.name} must be {self.wanted}; {bare} without a unit means microseconds")
         return self.check(number)

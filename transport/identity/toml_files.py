@@ -116,5 +116,7 @@ def parse_table(content: bytes, path: Path | str) -> Table:
         raise KeyFileError(f"{path} is empty")
     table = Table(path, values)
     if values.get("format") != FORMAT:
-        raise table.wrong("format", f"{FORMAT}; a file of another format belongs to another release")
+        is_number = type(values.get("format")) is int
+        cause = "a file of another format belongs to another release" if is_number else "write the line format = 1"
+        raise table.wrong("format", f"{FORMAT}; {cause}")
     return table

@@ -28,6 +28,12 @@ def test_an_empty_file_is_called_empty(content: bytes) -> None:
         parse_table(content, "ada.toml")
 
 
+@pytest.mark.parametrize("content", [b'format = "1"', b'name = "ada"'])
+def test_a_missing_format_is_not_blamed_on_another_release(content: bytes) -> None:
+    with pytest.raises(KeyFileError, match="format must be 1; write the line"):
+        parse_table(content, "ada.toml")
+
+
 def test_another_encoding_needs_a_fallback_and_its_error_omits_the_content() -> None:
     content = "secret\nZoë\n".encode("cp1252")
     assert decode_text(content, fallback="cp1252") == "secret\nZoë\n"

@@ -89,6 +89,7 @@ def test_a_value_is_read(name: str, text: str, value: Any) -> None:
         ("log-level", "loud", "one of debug, info, warning, error, not 'loud'"),
         ("copies", "0", "a whole number from 1 to 2, or auto, not 0"),
         ("copies", "all", "or auto, not 'all'"),
+        ("away-max", "1,5h", "a comma is ambiguous"),
         ("may-broadcast", " ", "or nobody, not empty"),
         ("may-broadcast", "ada; bob", "not 'ada;'"),
         pytest.param("quota-exempt", " ".join(map(str, range(5_000))), "put the hosts into a group", id="many"),
