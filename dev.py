@@ -91,10 +91,10 @@ COMMANDS = {
     ),
     "simulate": Command("run the protocol simulator or one of its studies", ["roamcast-simulate"]),
     "soak": Command(
-        "run the simulator on fresh seeds; --tests runs the seeded tests instead",
+        "run the simulator on fresh seeds; --tests runs the seeded tests, --real a fleet of real agents",
         ["python -m tests.soak"],
         ["station"],
-        {"--tests": ["audit", "test"]},
+        {"--tests": ["audit", "test"], "--real": ["audit"]},
     ),
     "fuzz": Command("feed random and mutated frames to the decoders", ["python -m tests.fuzz"], ["station"]),
     "vectors": Command(

@@ -4,7 +4,7 @@ Usage: ``python worker.py LOG``. Each line on stdin is a command, ``{"id": 1, "d
 answered by one line on stdout. At the end of stdin the process closes all agents and exits.
 
     open        Open the agent with the credential `file`. Optional: `seed`, `journal`, `settings` (fields of
-                `AgentSettings`), and `ack_every`, the most messages that one acknowledgement covers.
+                `AgentSettings`), `ack_every`, the most messages that one acknowledgement covers, and `poll_s`.
     close       Acknowledge all delivered messages and close the agent.
     send        Send `count` messages of `size` bytes to `to` (null: broadcast), as fast as the agent accepts them.
                 Optional for a broadcast: `topic` and `retain`.
@@ -57,7 +57,7 @@ from roamcast.mh_agent import (
 )
 
 POLL_S = 0.05
-"""The longest time that a host waits for an event before it checks for commands."""
+"""The longest time that a host waits for an event before it checks for commands, unless `open` has `poll_s`."""
 
 BURST = 20
 """The most backlog messages that are sent between two calls of `receive`."""
@@ -117,6 +117,7 @@ class Host(threading.Thread):
         self._tag = tag
         self._rng = random.Random(f"{command.get('seed', 0)} {self.host}")
         self._ack_every: int = command.get("ack_every", 16)
+        self._poll_s: float = command.get("poll_s", POLL_S)
         self._sent = 0
         self._reading = True
         self._load: Load | None = None
@@ -171,7 +172,7 @@ class Host(threading.Thread):
                 self._reply(command, error=f"{type(error).__name__}: {error}")
         if self._close_command is not None:
             return
-        timeout_s = POLL_S
+        timeout_s = self._poll_s
         if self._load is not None:
             now = time.monotonic()
             if (due := self._load.pop_due(now)) is not None:

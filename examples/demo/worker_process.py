@@ -57,7 +57,7 @@ class Worker:
         self._replies = {}  # a new table, because the previous reader thread may still fail all commands in its own
         threading.Thread(target=self._read, args=(self._process, self._replies), daemon=True).start()
         for number in [self.post("open", host, **fields) for host, fields in self.hosts.items()]:
-            self._wait(number)
+            self.reply(number)
 
     def open(self, host: str, file: Path, **fields: Any) -> None:
         """Open a host's agent with its credential file. `fields` are those of the `open` command."""
@@ -67,7 +67,7 @@ class Worker:
 
     def ask(self, do: str, host: str, **fields: Any) -> dict[str, Any]:
         """Send a command (see worker.py) and return its reply. Raises WorkerFailed."""
-        return self._wait(self.post(do, host, **fields))
+        return self.reply(self.post(do, host, **fields))
 
     def post(self, do: str, host: str, **fields: Any) -> int:
         """Send a command without waiting for the reply, and return its number. Raises WorkerFailed."""
@@ -124,7 +124,8 @@ class Worker:
         if code:
             raise WorkerFailed(f"{self.name} exited with code {code}; see {self._errors}")
 
-    def _wait(self, number: int) -> dict[str, Any]:
+    def reply(self, number: int) -> dict[str, Any]:
+        """Wait for the reply to a posted command. Raises WorkerFailed."""
         try:
             reply = self._replies[number].get(timeout=REPLY_S_MAX)
         except queue.Empty:

@@ -2,6 +2,7 @@
 
 The simulator runs a batch of seeds of each scenario in turn. The first failure stops the soak; ``roamcast-simulate``
 prints the violation and the command that reproduces it. With ``--tests``, the soak repeats the seeded tests instead.
+With ``--real``, it runs the endurance test in the package `real`.
 """
 
 from __future__ import annotations
@@ -15,6 +16,9 @@ import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
+
+from tests.soak.real.command import soak_real
+from tests.soak.real.plan import Plan
 
 BATCHES = {
     "mixed": 100,
@@ -66,7 +70,9 @@ def soak_tests(seed: int, seconds: float, paths: Sequence[str], jobs: int) -> tu
 
 def main(argv: Sequence[str]) -> int:
     """Run the soak. Return the exit code of the simulator or of pytest, 0 when every seed passed."""
-    parser = argparse.ArgumentParser(prog="dev.py soak", description="Run the simulator on random seeds.")
+    parser = argparse.ArgumentParser(
+        prog="dev.py soak", description="Run the simulator on random seeds, or a real fleet under faults."
+    )
     parser.add_argument("--minutes", type=float, default=10.0, help="time limit (default: 10)")
     parser.add_argument("--seed", type=int, default=None, help="first seed (default: random; it is printed)")
     parser.add_argument(
@@ -77,10 +83,19 @@ def main(argv: Sequence[str]) -> int:
         "--tests", nargs="*", metavar="PATH", help="run the seeded tests instead (default: all but tests/integration)"
     )
     subject.add_argument("--scenario", choices=sorted(BATCHES), help="run only this scenario (default: all in turn)")
+    subject.add_argument("--real", action="store_true", help="run three stations and real agents under faults instead")
+    parser.add_argument("--enrolled", type=int, default=Plan.enrolled, help="with --real (default: %(default)s)")
+    parser.add_argument("--attached", type=int, default=Plan.attached, help="with --real (default: %(default)s)")
     options = parser.parse_args(argv)
+    if not Plan.processes <= options.attached <= options.enrolled:
+        parser.error(f"--attached must be from {Plan.processes} to --enrolled")
     seed = secrets.randbits(40) if options.seed is None else options.seed
     batches = {options.scenario: BATCHES[options.scenario]} if options.scenario else BATCHES
     signal.signal(signal.SIGTERM, lambda signum, _frame: sys.exit(128 + signum))
+    if options.real:
+        return soak_real(
+            Plan(seed=seed, faults_s=60 * options.minutes, enrolled=options.enrolled, attached=options.attached)
+        )
     print(f"soak: first seed {seed}", flush=True)
     if options.tests is None:
         code, done = soak(seed, 60 * options.minutes, batches, options.jobs)

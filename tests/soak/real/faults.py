@@ -1,0 +1,147 @@
+"""The faults of an endurance run. Each is a context manager that ends its fault, and yields the name of its target."""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+
+from examples.support.cluster import Cluster, check_command
+from examples.support.link_profiles import PROFILES
+from tests.soak.real.fleet import Fleet
+from tests.soak.real.small_disk import SmallDisk
+
+Fault = Callable[[], AbstractContextManager[str]]
+
+HOST_NETWORKS = ("lan", "lte", "3g")
+"""All hosts of a process share the rates of one such link to each station."""
+SLEEPING_SHARE = 5
+"""One host in this many sleeps at a time."""
+BULK_MESSAGES = 40
+BULK_BYTES = 64 << 10
+
+
+class Faults:
+    """The faults, one at a time. The first station is never restarted, so that a memory leak would show there.
+
+    Args:
+        disk: The volume of the last station, or None to leave out the full disk.
+    """
+
+    def __init__(self, cluster: Cluster, fleet: Fleet, disk: SmallDisk | None, rng: random.Random) -> None:
+        self._cluster = cluster
+        self._fleet = fleet
+        self._disk = disk
+        self._rng = rng
+        self.kinds: dict[str, Fault] = {
+            "station killed": self._kill,
+            "station restarted": self._restart,
+            "station frozen": self._freeze,
+            "station cut off": self._partition,
+            "slow link between stations": self._slow_station_link,
+            "hosts' network changed": self._change_network,
+            "hosts' network silent": self._silence_hosts,
+            "hosts asleep": self._sleep,
+            "agent process killed": self._kill_agents,
+            "backup": self._back_up,
+        }
+        if disk is not None:
+            self.kinds["disk full"] = self._fill_disk
+
+    def schedule(self) -> Iterator[str]:
+        """Yield the kinds of fault without end, each once per round, in random order."""
+        while True:
+            yield from self._rng.sample(list(self.kinds), len(self.kinds))
+
+    @contextmanager
+    def _kill(self) -> Iterator[str]:
+        station = self._rng.choice(self._cluster.stations[1:])
+        station.kill()
+        yield station.id
+        station.start()
+        station.wait_ready()
+
+    @contextmanager
+    def _restart(self) -> Iterator[str]:
+        station = self._rng.choice(self._cluster.stations[1:])
+        assert station.stop() == 0, station.output()[-2000:]
+        station.start()
+        yield station.id
+        station.wait_ready()
+
+    @contextmanager
+    def _freeze(self) -> Iterator[str]:
+        station = self._rng.choice(self._cluster.stations)
+        station.freeze()
+        yield station.id
+        station.thaw()
+
+    @contextmanager
+    def _partition(self) -> Iterator[str]:
+        station = self._rng.choice(self._cluster.stations)
+        proxies = [proxy for ends, proxy in self._cluster.station_proxies.items() if station.id in ends]
+        for proxy in proxies:
+            proxy.blackhole()
+        yield station.id
+        for proxy in proxies:
+            proxy.heal()
+
+    @contextmanager
+    def _slow_station_link(self) -> Iterator[str]:
+        ends = [station.id for station in self._rng.sample(self._cluster.stations, 2)]
+        proxies = [self._cluster.station_proxies[pair] for pair in itertools.permutations(ends)]
+        for proxy in proxies:
+            proxy.shape(PROFILES["3g"], self._rng.getrandbits(32))
+        yield " and ".join(ends)
+        for proxy in proxies:
+            proxy.shape(None)
+
+    @contextmanager
+    def _change_network(self) -> Iterator[str]:
+        """Reset the connections of one process, whose hosts stay on the new network."""
+        worker = self._rng.choice(self._fleet.workers)
+        network = self._rng.choice(HOST_NETWORKS)
+        for proxy in self._fleet.proxies[worker].values():
+            proxy.shape(PROFILES[network], self._rng.getrandbits(32))
+            proxy.cut()
+        yield f"{worker.name} to {network}"
+
+    @contextmanager
+    def _silence_hosts(self) -> Iterator[str]:
+        worker = self._rng.choice(self._fleet.workers)
+        for proxy in self._fleet.proxies[worker].values():
+            proxy.blackhole()
+        yield worker.name
+        for proxy in self._fleet.proxies[worker].values():
+            proxy.heal()
+
+    @contextmanager
+    def _sleep(self) -> Iterator[str]:
+        hosts = self._rng.sample(self._fleet.hosts, len(self._fleet.hosts) // SLEEPING_SHARE)
+        self._fleet.ask("suspend", hosts)
+        yield f"{len(hosts)} hosts"
+        self._fleet.ask("resume", hosts)
+
+    @contextmanager
+    def _kill_agents(self) -> Iterator[str]:
+        worker = self._rng.choice(self._fleet.workers)
+        worker.kill()
+        yield worker.name
+        worker.start()
+        self._fleet.load(worker.hosts)
+
+    @contextmanager
+    def _back_up(self) -> Iterator[str]:
+        station = self._rng.choice(self._cluster.stations)
+        check_command("mss-station", "backup", station.directory, self._cluster.home / "station.backup")
+        yield station.id
+
+    @contextmanager
+    def _fill_disk(self) -> Iterator[str]:
+        """Fill the volume, and send more than the store has free pages for."""
+        assert self._disk is not None
+        sender, recipient = self._rng.sample(self._fleet.hosts, 2)
+        with self._disk.filled():
+            self._fleet.ask("send", [sender], count=BULK_MESSAGES, to=recipient, size=BULK_BYTES)
+            yield self._cluster.stations[-1].id

@@ -1,0 +1,130 @@
+"""The hosts of an endurance run: real agents in the demo's worker processes, behind proxies."""
+
+from __future__ import annotations
+
+import json
+import random
+import time
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from examples.demo.progress import Progress
+from examples.demo.worker_process import Worker
+from examples.support.cluster import Cluster, CommandFailed
+from examples.support.relay import Relay
+from roamcast.mss_station import Admin
+from tests.soak.real.plan import Plan
+
+TOPIC = "news"
+BODY_BYTES = 64
+CATCH_UP_S = 300.0
+
+
+class Fleet:
+    """All enrolled hosts. The first `plan.attached` of them run; the others never attach."""
+
+    def __init__(self, cluster: Cluster, relay: Relay, plan: Plan) -> None:
+        self._cluster = cluster
+        self._plan = plan
+        self._enrolled = [f"phone{number:05}" for number in range(plan.enrolled)]
+        self.hosts = self._enrolled[: plan.attached]
+        self.workers = [Worker(cluster.home, f"w{number}") for number in range(1, plan.processes + 1)]
+        self._worker_of = {host: self.workers[index % plan.processes] for index, host in enumerate(self.hosts)}
+        self.proxies = {
+            worker: {station.hosts: relay.proxy(station.hosts) for station in cluster.stations}
+            for worker in self.workers
+        }
+        """The proxy in front of each station's endpoint, for the hosts of each process."""
+        self.progress = Progress(cluster.home / "logs", self.hosts)
+
+    def enrol(self) -> None:
+        """Enrol all hosts, let them use the topic as one group, and wait until every station knows of that."""
+        admin = Admin(self._cluster.stations[0].directory)
+        admin.hosts.enrol_many(self._enrolled, self._cluster.home / "hosts")
+        admin.groups.set("fleet", self._enrolled)
+        admin.topics.add(TOPIC, send=["@fleet"], receive=["@fleet"])
+        for station in self._cluster.stations:
+            other = Admin(station.directory)
+            _wait(lambda other=other: _is_replicated(other, len(self._enrolled)), f"{station.id} knows the fleet")
+
+    def attach(self, rng: random.Random) -> None:
+        """Open the agents, and spread them over the stations."""
+        home = self._cluster.home
+        for worker in self.workers:
+            worker.start()
+        for host, worker in self._worker_of.items():
+            file = home / "hosts" / f"{host}.toml"
+            routes = {endpoint: proxy.endpoint for endpoint, proxy in self.proxies[worker].items()}
+            file.with_suffix(".routes").write_text(json.dumps(routes))
+            journal = str(home / "journals" / host)
+            worker.open(host, file, seed=self._plan.seed, journal=journal, poll_s=self._plan.poll_s)
+        self.wait_attached()
+        hosts = rng.sample(self.hosts, len(self.hosts))
+        for index, station in enumerate(self._cluster.stations):
+            self.ask("move", hosts[index :: len(self._cluster.stations)], stations=[station.id])
+        self.wait_attached()
+
+    def ask(self, command: str, hosts: Iterable[str], **fields: Any) -> list[dict[str, Any]]:
+        """Send one command to all these hosts at once, and return their replies."""
+        posted = [(self._worker_of[host], self._worker_of[host].post(command, host, **fields)) for host in hosts]
+        return [worker.reply(number) for worker, number in posted]
+
+    def load(self, hosts: Iterable[str]) -> None:
+        """Let these hosts send, roam and change their subscriptions until `settle`."""
+        plan = self._plan
+        self.ask(
+            "load",
+            hosts,
+            duration_s=1e9,
+            rate=plan.rate / plan.attached,
+            to=self.hosts,
+            direct=1 - plan.broadcasts - plan.on_topic,
+            topics=[TOPIC],
+            on_topics=plan.on_topic,
+            toggled=[TOPIC],
+            toggle_s=plan.roam_s,
+            stations=None,
+            roam_s=plan.roam_s,
+        )
+
+    def statuses(self) -> list[dict[str, Any]]:
+        """Return the status of every agent."""
+        return [reply["status"] for reply in self.ask("status", self.hosts)]
+
+    def wait_attached(self) -> None:
+        """Wait until every agent has a session and nothing left to send."""
+
+        def is_done() -> bool:
+            return all(each["state"] == "open" and not each["outbox"] + each["backlog"] for each in self.statuses())
+
+        _wait(is_done, "all hosts are attached and have sent their messages")
+
+    def settle(self) -> None:
+        """End the load, and wait until the recipients have acknowledged every message.
+
+        `Progress` does not follow topics. So every host writes to one, whose broadcast then follows all messages.
+        """
+
+        def is_delivered() -> bool:
+            self.progress.read()
+            return not self.progress.missing()
+
+        self.ask("quiet", self.hosts)
+        first = self.hosts[0]
+        for senders, to in ((self.hosts, first), ([first], None)):
+            self.ask("send", senders, count=1, to=to, size=BODY_BYTES)
+            self.wait_attached()
+            _wait(is_delivered, "all messages are delivered")
+
+
+def _is_replicated(admin: Admin, hosts: int) -> bool:
+    groups = admin.groups.list()
+    return bool(admin.topics.list() and groups) and len(groups[0].hosts) == len(admin.hosts.list()) == hosts
+
+
+def _wait(condition: Callable[[], object], what: str) -> None:
+    end = time.monotonic() + CATCH_UP_S
+    while not condition():
+        if time.monotonic() > end:
+            raise CommandFailed(f"not within {CATCH_UP_S:g} s: {what}")
+        time.sleep(0.5)
