@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import (
@@ -108,6 +108,17 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
         image.history[key] = {record.entry.version: record for record in records}
         image.forget(key)
     return image
+
+
+def load_entries(connection: sqlite3.Connection, keys: Iterable[str]) -> dict[str, Entry]:
+    """Return the entries of `keys`. A key that ends with a slash selects all keys below it. Raises as `load_lan`."""
+    entries = {}
+    for key in keys:
+        last = key[:-1] + chr(ord("/") + 1) if key.endswith("/") else key
+        for columns in select_verified(connection, "lan_entry", ENTRY_NAMES, "WHERE key BETWEEN ? AND ?", (key, last)):
+            if columns[0].startswith(key):
+                entries[columns[0]] = _entry(columns)
+    return entries
 
 
 def load_found(connection: sqlite3.Connection) -> list[PutFound]:

@@ -18,12 +18,12 @@ from __future__ import annotations
 
 import gc
 import sqlite3
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, TypeVar
 
-from roamcast.middleware.model.config_records import LanImage, PutFound, PutHistory
+from roamcast.middleware.model.config_records import Entry, LanImage, PutFound, PutHistory
 from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.errors import StoreFull, StoreNotCommitted
@@ -32,7 +32,7 @@ from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.batch import Batch, StoreWrite
 from roamcast.mss_station.store.collection import RowCollector
 from roamcast.mss_station.store.failures import failure, translate_errors
-from roamcast.mss_station.store.lan import load_found, load_history, load_lan, load_past
+from roamcast.mss_station.store.lan import load_entries, load_found, load_history, load_lan, load_past
 from roamcast.mss_station.store.loading import load_state
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
@@ -335,6 +335,11 @@ def read_lan(directory: Path) -> LanImage:
         StoreUnwritable, StoreBusy: The store cannot be read at present.
     """
     return _read_only(directory, load_lan)
+
+
+def read_entries(directory: Path, keys: Iterable[str]) -> dict[str, Entry]:
+    """Read some entries. A key that ends with a slash selects all keys below it. Raises as `read_lan`."""
+    return _read_only(directory, lambda connection: load_entries(connection, keys))
 
 
 def read_tail(directory: Path) -> list[PutTail]:
