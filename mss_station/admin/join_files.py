@@ -51,6 +51,7 @@ from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import read_keys
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import INT64_MAX
+from roamcast.transport.text_files import decode_text
 
 JOINING_FILE: Final = "joining.toml"
 KEYS_FOLDER: Final = "joining"
@@ -196,7 +197,7 @@ def complete(
 def _update_identity(directory: Path, info: StationInfo) -> StationConfig:
     """Write id, slot and generation into station.toml, preserving the rest of the text, including comments."""
     path = directory / STATION_FILE
-    text = path.read_text("utf-8")
+    text = decode_text(path.read_bytes())
     wanted = {"id": info.id, "slot": info.slot, "generation": info.generation}
     for name, value in wanted.items():
         text = re.sub(OWN_LINE.format(name), f"{name} = {json.dumps(value)}", text, count=1)
