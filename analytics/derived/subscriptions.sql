@@ -4,7 +4,8 @@
 -- session's base covers or that precedes the message in the station's order.
 
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
--- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it. A change
+-- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it for this
+-- incarnation. It also carries a SUB that is inherited after a new key, which precedes all changes of the heir. A change
 -- that every station suppressed repeats one that an earlier night has settled.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
@@ -20,7 +21,7 @@ WITH sources AS (
         coalesce(x.place, 0), s.n < {{ lookup('s.slot', floor, 0) }}, false, true, {{ each('NULL') }}
     FROM subscribed_events s
     JOIN clients c ON c.host = s.host AND c.incarnation = s.incarnation
-    LEFT JOIN all_entries x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }})
+    LEFT JOIN all_entries x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }} AND x.client = c.client)
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
     {{ each('min(p#) AS p#') }}

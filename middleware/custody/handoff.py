@@ -25,6 +25,7 @@ from roamcast.middleware.model.effects import Reject, SendPeer
 from roamcast.middleware.model.rows import Kind, SpoolItem, merged, raised
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
+from roamcast.middleware.state.host_rules import binding_payload
 from roamcast.middleware.state.record import Record, SpoolEntry
 from roamcast.middleware.state.station import StationState
 
@@ -185,5 +186,7 @@ class Handoff:
             station.add(enrolment)
             moved = [SpoolMove(old_key, enrolment.key)] if enrolment.spool else []
             writes = [PutRecord(enrolment.image()), *moved, DropRecord(old_key)]
-        station.write_row(Kind.BIND, *request.host_id, *writes)
+        rekeys = station.rekeys.get(host, 0)
+        body = binding_payload(station.registry.state(host), request.host_id[1], rekeys, inherits=False)
+        station.write_row(Kind.BIND, *request.host_id, *writes, body=body)
         return self.answer(asker, request)

@@ -32,7 +32,7 @@ class Sub(NamedTuple):
     n: int
     """With `slot`, the id of the SUB entry."""
     number: int
-    """The host's sequence number of the SUB; 0 if it was migrated from store format 4."""
+    """The host's sequence number of the SUB; 0 if it was migrated from store format 4, or inherited."""
 
 
 class Change(NamedTuple):
@@ -99,6 +99,8 @@ class HostState:
     message table may have higher numbers."""
     lost: tuple[int, int, int] = (0, 1, 0)
     """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
+    rekeys: int = 0
+    """The number of times that the host had been given a new key when its newest incarnation was bound."""
 
     @property
     def has_expired(self) -> bool:
@@ -129,10 +131,14 @@ class HostProgress(NamedTuple):
     migrated: tuple[int, ...] = ()
     """From a record of store format 4: its last sequence number, then (topic, slot, n) of each subscription as of
     `floor`."""
+    rekeys: int = 0
+    """In a BIND or JOIN entry: raises `HostState.rekeys`."""
+    inherited: tuple[int, ...] = ()
+    """In a JOIN entry: (topic, slot, n) of each subscription that the incarnation starts with."""
 
 
 def pack_progress(updates: Sequence[HostProgress]) -> bytes:
-    """Encode the payload of a PROGRESS or ENROL entry. Trailing fields with default values are omitted."""
+    """Encode the payload of a PROGRESS, ENROL, BIND or JOIN entry. Trailing fields with default values are omitted."""
     packed = []
     for update in updates:
         length = len(update)
@@ -156,8 +162,14 @@ def unpack_progress(payload: bytes) -> list[HostProgress]:
 
 def _progress(plain: Any) -> HostProgress:
     floor, all_ended, lost, migrated = map(_integers, (plain.floor, plain.all_ended, plain.lost, plain.migrated))
-    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life))
-    if len(all_ended) not in (0, 2) or len(lost) not in (0, 2) or (migrated and len(migrated) % 3 != 1):
+    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life, plain.rekeys))
+    inherited = _integers(plain.inherited)
+    if (
+        len(all_ended) not in (0, 2)
+        or len(lost) not in (0, 2)
+        or (migrated and len(migrated) % 3 != 1)
+        or len(inherited) % 3
+    ):
         raise ValueError("a field has the wrong length")
     return HostProgress(
         plain.host,
@@ -172,6 +184,8 @@ def _progress(plain: Any) -> HostProgress:
         all_ended,
         lost,
         migrated,
+        plain.rekeys,
+        inherited,
     )
 
 
@@ -196,6 +210,7 @@ def pack_state(state: HostState) -> bytes:
             state.refused,
             state.numbers,
             state.lost,
+            *([state.rekeys] if state.rekeys else []),
         ]
     )
 
@@ -208,7 +223,7 @@ def unpack_state(data: bytes) -> HostState:
     """
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data)
-        subs, changes, ended, all_ended_in, refused, numbers, lost = rest
+        subs, changes, ended, all_ended_in, refused, numbers, lost, *rekeys = rest
         _integers((number, life, epoch, cursor, home, since, all_ended_in))
         gap_slot, gap_n = _integers(gap_entry)
         lost_incarnation, lost_first, lost_last = _integers(lost)
@@ -230,6 +245,7 @@ def unpack_state(data: bytes) -> HostState:
             _integers(refused),
             tuple((incarnation, highest) for incarnation, highest in map(_integers, numbers)),
             (lost_incarnation, lost_first, lost_last),
+            max(_integers(rekeys), default=0),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

@@ -6,10 +6,10 @@ subscriptions by the host's own sequence numbers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
-from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Stage, Sub
+from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Stage, Sub, pack_progress
 from roamcast.middleware.model.rows import Kind, Row, Vector, raised
 
 ENDED_MAX = 1_000
@@ -62,13 +62,37 @@ def subs_ever(state: HostState, among: Collection[int] | None = None) -> list[tu
     return [*in_force, *((change.topic, Sub(change.slot, change.n, change.number)) for change in later)]
 
 
-def after_new_incarnation(state: HostState, row: Row) -> HostState:
-    """Return the state after a BIND or JOIN entry has made its incarnation the newest. It inherits only the floor."""
+def binding_payload(state: HostState, incarnation: int, rekeys: int, *, inherits: bool) -> bytes:
+    """Return the payload of a BIND or JOIN entry. It is empty unless this is the first incarnation with a new key.
+
+    Args:
+        rekeys: The number of times that the host has been given a new key.
+        inherits: Whether such an incarnation takes over the subscriptions.
+    """
+    if rekeys <= state.rekeys:
+        return b""
+    subs = applied(dict(state.subs), state.changes) if inherits else {}
+    inherited = tuple(number for topic, sub in sorted(subs.items()) for number in (topic, sub.slot, sub.n))
+    return pack_progress([HostProgress(state.number, incarnation, rekeys=rekeys, inherited=inherited)])
+
+
+def _listed_subs(triples: Sequence[int]) -> dict[int, Sub]:
+    """Return subscriptions that the incarnation has not made itself, from their flattened (topic, slot, n)."""
+    columns = (triples[start::3] for start in range(3))
+    return {topic: Sub(slot, n, 0) for topic, slot, n in zip(*columns, strict=True)}
+
+
+def after_new_incarnation(state: HostState, row: Row, inherited: Sequence[int]) -> HostState:
+    """Return the state after a BIND or JOIN entry has made its incarnation the newest.
+
+    It inherits the floor, and only the subscriptions that the entry lists.
+    """
     epoch, cursor = row.sender_cursor
     # A JOIN from store format 4 has no epoch. Only its record has the position of the new incarnation.
     without_epoch = Stage.PROVISIONAL if row.kind is Kind.JOIN else state.stage
     return replace(
         without_subscriptions(state),
+        subs=_listed_subs(inherited),
         stage=Stage.COMPLETE if epoch else without_epoch,
         epoch=epoch,
         cursor=cursor,
@@ -107,9 +131,8 @@ def after_progress(
 def _after_own_progress(state: HostState, update: HostProgress, row: Row, covers: Covers) -> HostState:
     is_first = state.stage is Stage.PROVISIONAL and bool(update.migrated)
     if is_first:
-        triples = zip(*(update.migrated[start::3] for start in (1, 2, 3)), strict=True)
         later = tuple(change for change in state.changes if not covers(update.floor, change))
-        state = replace(state, subs={topic: Sub(slot, n, 0) for topic, slot, n in triples}, changes=later)
+        state = replace(state, subs=_listed_subs(update.migrated[1:]), changes=later)
     if update.stage > state.stage:
         state = replace(state, stage=Stage(update.stage))
     if update.epoch and (update.epoch, update.cursor) > (state.epoch, state.cursor):

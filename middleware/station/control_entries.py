@@ -10,6 +10,7 @@ from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.errors import ensure
+from roamcast.middleware.model.delivery_log import SUBSCRIBED
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
 from roamcast.middleware.model.rows import Kind, Row
@@ -75,9 +76,12 @@ class ControlEntries:
         host_id = (row.host, row.incarnation)
         was_current = station.is_current(host_id)
         entry, _ = station.bind_row(row)
-        state = station.registry.states.get(row.host) or self._provisional(row.host)
-        if entry.incarnation == row.incarnation and not was_current:
-            state = after_new_incarnation(state, row)
+        state = before = station.registry.states.get(row.host) or self._provisional(row.host)
+        update = next(iter(self._updates(row)), HostProgress(*host_id))
+        is_new = entry.incarnation == row.incarnation and not was_current
+        if is_new:
+            state = after_new_incarnation(state, row, update.inherited)
+        state = replace(state, rekeys=max(state.rekeys, update.rekeys))
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         station.raise_join_order(row.number)
         self._expiry.end_replaced(row.host)
@@ -90,6 +94,14 @@ class ControlEntries:
                 self._sessions.discard(record)
             elif record.channel is not None:
                 self._sessions.downlink.serve(record.channel)
+        if is_new and state.subs:
+            self._inherit_subscriptions(row, before, state)
+
+    def _inherit_subscriptions(self, row: Row, before: HostState, state: HostState) -> None:
+        if row.slot == self.station.own:
+            for topic, sub in sorted(state.subs.items()):
+                self.station.log(SUBSCRIBED, row.host, row.incarnation, topic, sub.slot, sub.n)
+        self._sessions.subscriptions.state_changed((row.host, row.incarnation), before)
 
     def _leave(self, row: Row, place: PlaceRow) -> None:
         station = self.station

@@ -70,11 +70,12 @@ class HostUpdates:
         if value is None or self._registry.named(name) is None:
             raise no_host(name)
         before = schema.read_host(schema.host_key(name), value)
-        record = replace(before, key=key)
+        if key == before.key:
+            return before
+        record = replace(before, key=key, rekeys=before.rekeys + 1)
         self.check_record(record)
-        if record != before:
-            self._put(schema.replacement_key(name, before.key), schema.revocation_value())
-            self.publish(record)
+        self._put(schema.replacement_key(name, before.key), schema.revocation_value())
+        self.publish(record)
         return record
 
     def revoke(self, names: Iterable[str]) -> None:

@@ -1,7 +1,7 @@
 """Keys and values of the replicated configuration. Each value is one small CBOR map.
 
     stations/<id>                 slot, generation, hosts, stations, keys, signing, state, heir, released, host-key
-    hosts/<name>                  number, key, slot
+    hosts/<name>                  number, key, slot, rekeys
     revoked/<name>/<key hash>     empty; the key itself is the revocation, and is never deleted
     replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid; never deleted
     settings/<name>               value (see settings.py)
@@ -92,6 +92,8 @@ class HostRecord:
     """CURVE public key, Z85."""
     slot: int
     """Slot of the station that enrolled the host."""
+    rekeys: int = 0
+    """The number of times that the host has been given a new key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,12 +265,14 @@ def read_host(key: str, value: bytes) -> HostRecord:
     slot = _integer(key, values, "slot", 1, SLOT_MAX)
     if number >> 32 != slot or not number & 0xFFFF_FFFF:
         raise SchemaError(f"{key}: number must be slot << 32 plus a counter from 1")
-    return HostRecord(name, number, _curve_key(key, values, "key"), slot)
+    rekeys = _integer(key, values, "rekeys", 0, INT64_MAX) if "rekeys" in values else 0
+    return HostRecord(name, number, _curve_key(key, values, "key"), slot, rekeys)
 
 
 def host_value(record: HostRecord) -> bytes:
     """Encode a host record."""
-    return encode_map({"number": record.number, "key": record.key, "slot": record.slot})
+    rekeys = {"rekeys": record.rekeys} if record.rekeys else {}
+    return encode_map({"number": record.number, "key": record.key, "slot": record.slot, **rekeys})
 
 
 def read_setting(key: str, value: bytes) -> Plain:

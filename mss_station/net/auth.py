@@ -1,6 +1,7 @@
 """Authentication of connections: the answers to ZeroMQ's ZAP requests, and the identity behind a connection.
 
-ZAP gives each connection a User-Id: "host:NAME", "station:ID", or "join:KEY" for an invitation's one-time key.
+ZAP gives each connection a User-Id: "host:NAME/KEY", "station:ID", or "join:KEY" for an invitation's one-time key. A
+host's key is part of it because the host may be given another one while the connection exists.
 
 A connection also has a routing id, the first part of each message on a ROUTER. ZAP assigns a random one
 (`transport/sockets/zap.py`). If its reply came too early for that, the id is the ROUTER's own (a zero and four bytes)
@@ -108,10 +109,11 @@ class Authenticator:
         self._files = 0
         self._counted_at = -COUNT_INTERVAL
 
-    def number_of(self, name: str) -> int | None:
-        """Return the number of the host `name`, or None if it is not enrolled or is revoked."""
-        record = self._registry.named(name)
-        return None if record is None else record.number
+    def number_of(self, user: str) -> int | None:
+        """Return the number of the host with the User-Id "host:`user`", or None if its key is no longer valid."""
+        name, _, key = user.partition("/")
+        record = self._registry.host(key)
+        return None if record is None or record.name != name else record.number
 
     def slot_of(self, station: str) -> int | None:
         """Return the slot of the active peer with the id `station`, or None."""
@@ -164,7 +166,7 @@ class Authenticator:
                 f"this process may open {self._files_max} files; hosts are refused until some are free",
             )
             return TRY_LATER
-        return f"host:{host.name}"
+        return f"host:{host.name}/{host.key}"
 
     def report(self, domain: str, count: int, key: str, address: str) -> None:
         """Log refused handshakes; ZAP calls this periodically. The public key is no secret and identifies its owner."""

@@ -120,7 +120,7 @@ class Reconciler:
     def _apply_to_core(self, change: Change) -> None:
         match change:
             case HostKnown(host):
-                self._engine.core.learn_host(host.number, host.name)
+                self._engine.core.learn_host(host.number, host.name, host.rekeys)
             case HostRevoked(host):
                 self._engine.core.revoke(host.number)
 

@@ -55,7 +55,7 @@ def rig() -> Rig:
 
 
 def test_a_key_is_valid_only_in_its_own_domain(rig: Rig) -> None:
-    assert [rig.ask(HOSTS, key) for key in (ANN, DALE, generate().public)] == ["host:ann", None, None]
+    assert [rig.ask(HOSTS, key) for key in (ANN, DALE, generate().public)] == [f"host:ann/{ANN}", None, None]
     assert [rig.ask(STATIONS, key) for key in (DALE, ANN)] == ["station:dale", None]
     assert rig.ask("other", ANN) is None
 
@@ -87,14 +87,22 @@ def test_an_invitation_key_is_admitted_until_it_expires(rig: Rig) -> None:
 
 
 def test_a_revoked_host_is_refused(rig: Rig) -> None:
-    assert rig.access.number_of("ann") == 3 << 32 | 1
+    assert rig.access.number_of(f"ann/{ANN}") == 3 << 32 | 1
     rig.directory.apply(entry(schema.revocation_key("ann", ANN), schema.revocation_value()))
-    assert rig.ask(HOSTS, ANN) is None and rig.access.number_of("ann") is None
+    assert rig.ask(HOSTS, ANN) is None and rig.access.number_of(f"ann/{ANN}") is None
+
+
+def test_a_connection_under_a_replaced_key_belongs_to_nobody(rig: Rig) -> None:
+    """The lost device may have finished its handshake, and sent nothing yet, when its key was replaced."""
+    key, number = generate().public, 3 << 32 | 1
+    rig.directory.apply(entry(schema.host_key("ann"), schema.host_value(schema.HostRecord("ann", number, key, 3, 1))))
+    assert rig.ask(HOSTS, ANN) is None and rig.access.number_of(f"ann/{ANN}") is None
+    assert rig.ask(HOSTS, key) == f"host:ann/{key}" and rig.access.number_of(f"ann/{key}") == number
 
 
 @pytest.mark.parametrize(
     ("domain", "key", "user"),
-    [(HOSTS, ANN, "host:ann"), (STATIONS, DALE, "station:dale"), (STATIONS, TOKEN, f"join:{TOKEN}")],
+    [(HOSTS, ANN, f"host:ann/{ANN}"), (STATIONS, DALE, "station:dale"), (STATIONS, TOKEN, f"join:{TOKEN}")],
     ids=["hosts", "stations", "newcomers"],
 )
 def test_handshakes_are_rate_limited_per_key(rig: Rig, domain: str, key: str, user: str) -> None:
@@ -102,7 +110,7 @@ def test_handshakes_are_rate_limited_per_key(rig: Rig, domain: str, key: str, us
     answers = [rig.ask(domain, key) for _ in range(HANDSHAKES_BURST + 2)]
     assert answers == [user] * HANDSHAKES_BURST + [TRY_LATER] * 2
     assert rig.metrics.counters["refused.handshake_rate"] == 2
-    assert rig.ask(HOSTS, BOB) == "host:bob", "other keys are unaffected"
+    assert rig.ask(HOSTS, BOB) == f"host:bob/{BOB}", "other keys are unaffected"
     rig.now = SECOND
     assert [rig.ask(domain, key) for _ in range(2)] == [user, TRY_LATER]
 
@@ -110,9 +118,9 @@ def test_handshakes_are_rate_limited_per_key(rig: Rig, domain: str, key: str, us
 def test_a_banned_host_is_refused_until_the_ban_ends(rig: Rig) -> None:
     rig.access.ban("ann", 5 * SECOND)
     rig.access.ban("unknown", 5 * SECOND)
-    assert [rig.ask(HOSTS, key) for key in (ANN, BOB)] == [TRY_LATER, "host:bob"]
+    assert [rig.ask(HOSTS, key) for key in (ANN, BOB)] == [TRY_LATER, f"host:bob/{BOB}"]
     rig.now = 5 * SECOND
-    assert rig.ask(HOSTS, ANN) == "host:ann"
+    assert rig.ask(HOSTS, ANN) == f"host:ann/{ANN}"
 
 
 @pytest.mark.parametrize(
