@@ -292,7 +292,7 @@ def test_a_bad_row_is_refused(rows: list[Any]) -> None:
         decode_peer(dumps([40, 3, rows, []]))
 
 
-@pytest.mark.parametrize("kind", [Kind.ENROL, Kind.PROGRESS])
+@pytest.mark.parametrize("kind", [Kind.ENROL, Kind.JOIN, Kind.PROGRESS])
 @pytest.mark.parametrize(
     "payload",
     [
@@ -316,7 +316,7 @@ def test_a_malformed_progress_payload_is_refused(kind: Kind, payload: bytes | in
         decode_peer(dumps([40, 3, [[*header, payload]], []]))
 
 
-def test_only_an_enrolment_may_lack_its_progress() -> None:
+def test_a_progress_entry_must_have_its_payload() -> None:
     assert decode_peer(dumps([40, 3, [[*ROW[:7], 3, 0, [], b""]], []])).rows[0].kind is Kind.ENROL
     with pytest.raises(DecodeError, match="malformed PROGRESS"):
         decode_peer(dumps([40, 3, [[*ROW[:7], 16, 0, [], b""]], []]))
@@ -425,7 +425,7 @@ def test_any_msg_round_trips(prev: int, steps: list[tuple[int, Item]]) -> None:
 def test_any_batch_round_trips(
     origin: int, numbers: list[int], stamp: Any, kind: Kind, item: bytes, c: int, timestamp: int
 ) -> None:
-    item = golden.PROGRESS if kind in (Kind.ENROL, Kind.PROGRESS) else item
+    item = golden.PROGRESS if kind in (Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.PROGRESS) else item
     rows = tuple(
         Row(origin, n, stamp, 5, kind, 7, 1 << 63, 9, (3, c), 1, item, len(item), timestamp=timestamp)
         for n in sorted(numbers)

@@ -43,7 +43,7 @@ rows = st.builds(
     slots,
     st.integers(1, limits.COUNTER_MAX),
     st.dictionaries(slots, counters, max_size=4),
-    st.sampled_from(sorted(set(Kind) - {Kind.ENROL, Kind.PROGRESS})),
+    st.sampled_from(sorted(set(Kind) - {Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.PROGRESS})),
     st.binary(max_size=40),
 )
 audiences = st.integers(limits.INT64_MIN, limits.INT64_MAX)
