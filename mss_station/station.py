@@ -32,7 +32,7 @@ from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.monitoring.health import Health, assess
 from roamcast.mss_station.monitoring.sampler import Sampler
-from roamcast.mss_station.monitoring.snapshot import Snapshot, StationIdentity
+from roamcast.mss_station.monitoring.snapshot import Snapshot, StationProcess
 from roamcast.mss_station.net.dialer import Dialer, PeerSockets
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.listeners import Listeners, open_listeners
@@ -60,9 +60,9 @@ from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.files import HTTP_WANTED, http_endpoint
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.mss_station.system.version import package_version
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.sockets.station import HOSTS, STATIONS
+from roamcast.transport.version import package_version
 
 LINGER_MS: Final = 250
 """The time for which the last frames of a station that has sent its hosts away may stay queued in its sockets."""
@@ -480,7 +480,7 @@ class Station:
 
         sampler = Sampler(
             path=self._path,
-            identity=StationIdentity(own.id, own.slot, own.group, package_version(), state.starts),
+            identity=StationProcess(own.id, own.slot, own.group, package_version(), state.starts),
             engine=engine,
             registry=registry,
             store=state.store,

@@ -27,9 +27,9 @@ from roamcast.mss_station.cli import (
 )
 from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.system.version import package_version
 from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.errors import KeyFileError
+from roamcast.transport.version import package_version
 
 
 def execute(arguments: Sequence[str]) -> int:

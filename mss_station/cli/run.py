@@ -24,10 +24,10 @@ from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.failpoints import VARIABLE
 from roamcast.mss_station.system.files import HTTP_WANTED, LOG_FORMATS, http_endpoint, read_log_format
-from roamcast.mss_station.system.version import package_version
 from roamcast.transport.command_errors import redact
 from roamcast.transport.errors import CannotBind, DecodeError
 from roamcast.transport.values import choice_argument
+from roamcast.transport.version import package_version
 
 LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 

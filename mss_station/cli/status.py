@@ -6,14 +6,14 @@ import argparse
 import json
 from typing import Final
 
-from roamcast.mss_station.admin.client import check_answer
-from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
+from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.cli.status_hosts import format_host
 from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Reason, ask_health
-from roamcast.mss_station.system.control import NotRunning, ask
+from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Reason
+from roamcast.mss_station.system.files import STATION_FILE
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import seconds_argument
 
@@ -62,26 +62,25 @@ def show_status(options: argparse.Namespace) -> str | Result:
     """Return the status of the station, or a notice with exit code 3 if it is stopped."""
     if not options.dir.is_dir():
         raise UsageError(f"{options.dir} is not a station directory: it is not a directory")
-    if not options.json:
-        check_station_directory(options.dir)
+    if options.json and not (options.dir / STATION_FILE).exists():  # scripts poll a directory that `join` is creating
+        return Result(json.dumps({"running": False}), ExitCode.FAILED)
     summary = options.summary or not (options.json or options.all_hosts)
-    try:
-        answer = ask(options.dir, {"command": "status", "summary": summary, "host": options.host})
-    except NotRunning as error:
-        text = f"{error}: stopped; start it with: mss-station run {options.dir}"
-        return Result(json.dumps({"running": False}) if options.json else text, ExitCode.FAILED)
-    status = check_answer(answer)["status"]
+    answer = Admin(options.dir).status(summary=summary, host=options.host)
+    status = answer.details
     if options.json:
-        return json.dumps({"running": True, **status}, indent=1)
+        text = json.dumps({"running": answer.running, **status}, indent=1 if answer.running else None)
+        return Result(text, ExitCode.OK if answer.running else ExitCode.FAILED)
+    if not answer.running:
+        text = f"no station runs on {options.dir}: stopped; start it with: mss-station run {options.dir}"
+        return Result(text, ExitCode.FAILED)
     return format_host(status) if "host" in status else format_status(status, all_hosts=options.all_hosts)
 
 
 def show_health(options: argparse.Namespace) -> Result:
     """Return the station's health, with an exit code that tells whether it accepts messages."""
-    check_station_directory(options.dir)
     if not 0 < options.timeout <= TIMEOUT_S_MAX:
         raise UsageError("--timeout must be more than 0 and at most a day")
-    health = ask_health(options.dir, options.timeout)
+    health = Admin(options.dir).health(options.timeout)
     codes = {None: ExitCode.OK, Reason.STOPPED: ExitCode.FAILED, Reason.STUCK: ExitCode.FAILED}
     lines = [str(health), *(printable(f"problem ({each.kind}): {each.text}") for each in health.problems)]
     text = json.dumps(health.to_json(), indent=1) if options.json else "\n".join(lines)

@@ -34,6 +34,9 @@ COUNTERS: Final = {
 }
 """The counters that are exported from the start, so that a query sees their first increase."""
 
+LOSS_EVENTS: Final = ("notice.backlog-discarded", "notice.body-lost", "notice.mail-lost")
+"""The events that are exported from the start too, because a single one deserves an alert."""
+
 COUNTER_FAMILIES: Final = {
     "notice.": ("events", "event", "Protocol events, by their name in the process log."),
     "reject.": ("frames_rejected", "code", "Frames from hosts and peers that were rejected."),
@@ -136,7 +139,7 @@ def _storage(snapshot: Snapshot) -> Iterator[Metric]:
 
 
 def _counters(snapshot: Snapshot) -> Iterator[Metric]:
-    left = dict(sorted(snapshot.counters))
+    left = {**dict.fromkeys(LOSS_EVENTS, 0), **dict(sorted(snapshot.counters))}
     for name, help in COUNTERS.items():
         yield CounterMetricFamily(PREFIX + name, help, left.pop(name, 0))
     for prefix, (name, label, help) in COUNTER_FAMILIES.items():

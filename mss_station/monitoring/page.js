@@ -3,6 +3,7 @@
 const POLL_MS = 1000;
 const TIMEOUT_MS = 5000;
 const HISTORY_S = 120;
+const SPAN_MIN_S = 10; // the charts widen from this to HISTORY_S
 const RATE_SAMPLES = 3; // a rate is the mean over this many intervals
 const UNKNOWN = "–";
 
@@ -46,8 +47,8 @@ function meanCommitMs(now, before) {
 // `measure` takes a snapshot and an earlier one, and returns a number or null. `scale` returns [number, unit].
 const perSecond = (number) => [number, "/s"];
 const TILES = [
-  { id: "accepted", title: "Accepted from hosts", measure: rate("messages_accepted"), scale: perSecond },
-  { id: "replicated", title: "Received from peers", measure: rate("messages_replicated"), scale: perSecond },
+  { id: "accepted", title: "Sent by hosts", measure: rate("messages_accepted"), scale: perSecond },
+  { id: "replicated", title: "Copied from peers", measure: rate("messages_replicated"), scale: perSecond },
   { id: "delivered", title: "Delivered to hosts", measure: rate("deliveries"), scale: perSecond },
   { id: "live", title: "Live deliveries", measure: rate("live_given"), scale: perSecond },
   { id: "attached", title: "Attached hosts", measure: (now) => now.hosts.attached, scale: (n) => [n, ""] },
@@ -120,8 +121,9 @@ function showTile({ id, measure, scale }) {
   tile.querySelector(".unit").textContent = unit;
   const top = Math.max(...values) || 1;
   const end = history.at(-1).time_s;
+  const span = Math.max(SPAN_MIN_S, end - history[0].time_s);
   const points = history
-    .map((each, i) => [120 * (1 - (end - each.time_s) / HISTORY_S), 31 - (28 * values[i]) / top])
+    .map((each, i) => [120 * (1 - (end - each.time_s) / span), 31 - (28 * values[i]) / top])
     .filter((_, i) => values[i] !== null);
   const area = points.length ? [[points[0][0], 32], ...points, [points.at(-1)[0], 32]] : [];
   tile.querySelector("polyline").setAttribute("points", points.join(" "));
@@ -153,7 +155,7 @@ function showFacts(id, facts) {
 function showSnapshot(snapshot, health) {
   const { station, hosts, storage, counters, intake } = snapshot;
   setText("name", station.id);
-  setText("identity", `group ${station.group} · slot ${station.slot} · start ${station.starts} · ${station.version}`);
+  setText("identity", `group ${station.group} · slot ${station.slot} · start ${station.starts} · v${station.version}`);
   showProblems(health);
   TILES.forEach(showTile);
   showStations(snapshot, health);
@@ -168,7 +170,7 @@ function showSnapshot(snapshot, health) {
     "Backlog entries": `${whole(storage.backlog_entries)} (${bytes(storage.backlog_bytes)})`,
     "Message log entries": `${whole(storage.log_entries)} (${bytes(storage.log_bytes)})`,
     "Entries that a peer lacks": whole(storage.unreplicated),
-    "Database and write-ahead log": `${bytes(storage.database_bytes)} + ${bytes(storage.wal_bytes)}`,
+    "Database + WAL": `${bytes(storage.database_bytes)} + ${bytes(storage.wal_bytes)}`,
     "Free on disk": `${bytes(storage.disk_free_bytes)} of ${bytes(storage.disk_bytes)}`,
   });
   byId("data").hidden = false;

@@ -19,7 +19,7 @@ from roamcast.mss_station.log.uploader import Uploader
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.monitoring.health import Health, assess
-from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationIdentity, Storage
+from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.clusters import ClusterMonitor
@@ -44,7 +44,7 @@ class Sampler:
         self,
         *,
         path: Path,
-        identity: StationIdentity,
+        identity: StationProcess,
         engine: Engine,
         registry: ConfigRegistry,
         store: Store,

@@ -14,7 +14,7 @@ Counts = tuple[tuple[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class StationIdentity:
+class StationProcess:
     """The station and its process."""
 
     id: str
@@ -111,7 +111,7 @@ class Snapshot:
     """The state of a station at the monotonic time `taken_at`, in microseconds."""
 
     taken_at: int
-    station: StationIdentity
+    station: StationProcess
     intake: Intake
     faults: Faults
     peers: tuple[Peer, ...]

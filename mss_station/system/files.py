@@ -14,7 +14,7 @@ from __future__ import annotations
 import os
 import re
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.transport.durable_files import sync_file, sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import Credential, StationAddress, read_keys
+from roamcast.transport.identity.credential import Credential, read_keys
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.identity.endpoints import REACHED_WANTED, BadEndpoint, is_wildcard, normalise
 from roamcast.transport.identity.toml_files import (
@@ -336,20 +336,6 @@ def write_credential(path: Path, credential: Credential) -> None:
         "stations": [asdict(station) for station in credential.stations],
     }
     write_new(path, dump_toml(values), 0o600)
-
-
-def write_credential_without_secret(
-    path: Path, group: str, name: str, public: str, last: int, stations: Sequence[StationAddress]
-) -> None:
-    """Write a credential to which the host adds the line `secret = "..."`. Raises as `write_credential`.
-
-    The stations are written as inline tables. After a `[[stations]]` header, an appended line would belong to the last
-    station instead of the top level.
-    """
-    text = dump_toml({"group": group, "name": name, "public": public, "last": last})
-    tables = [", ".join(tomli_w.dumps(asdict(station)).splitlines()) for station in stations]
-    text += "stations = [\n" + "".join(f"    {{ {table} }},\n" for table in tables) + "]\n"
-    write_new(path, text, 0o600)
 
 
 # ---- reading ----

@@ -9,7 +9,8 @@ import time
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from typing import Final
 
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.transport.plain_text import printable
@@ -30,7 +31,8 @@ COMMIT_BOUNDS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 
 _log = logging.getLogger("roamcast.station")
 
 
-class Histogram(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Histogram:
     """The number of commits in each bucket, and their total duration."""
 
     counts: tuple[int, ...]

@@ -1,4 +1,4 @@
-"""`mss-station run` logs a traceback only for errors that indicate a bug."""
+"""`mss-station run` logs a traceback only for errors that indicate a bug, and tells which errors may pass."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import pytest
 
 from roamcast.middleware.errors import Error, InvariantError, LocalProtocolError, RemoteProtocolError
 from roamcast.middleware.lan_update.errors import LanRefused
-from roamcast.mss_station.cli.run import needs_traceback
-from roamcast.mss_station.errors import StationRetired, StoreDamaged, StoreWentBack
+from roamcast.mss_station.cli.run import may_be_transient, needs_traceback
+from roamcast.mss_station.errors import DirectoryInUse, StationRetired, StoreDamaged, StoreFull, StoreWentBack
 from roamcast.transport.errors import CannotBind, DecodeError, KeyFileError
 
 
@@ -19,3 +19,9 @@ def test_an_error_of_a_protocol_core_needs_a_traceback(kind: type[Error]) -> Non
 @pytest.mark.parametrize("kind", [StationRetired, StoreDamaged, StoreWentBack, CannotBind, DecodeError, KeyFileError])
 def test_an_error_that_names_its_remedy_needs_none(kind: type[Error]) -> None:
     assert not needs_traceback(kind.__new__(kind))
+
+
+def test_a_restart_cannot_cure_a_bad_directory_or_an_ended_membership() -> None:
+    final = [StationRetired, StoreDamaged, StoreWentBack, KeyFileError]
+    transient = [CannotBind, DirectoryInUse, StoreFull, InvariantError, MemoryError]
+    assert [kind for kind in (*final, *transient) if may_be_transient(kind.__new__(kind))] == transient

@@ -25,7 +25,6 @@ from roamcast.mss_station.system.files import (
     read_signing_key,
     read_station,
     write_credential,
-    write_credential_without_secret,
     write_new,
 )
 
@@ -208,19 +207,6 @@ def test_a_credential_is_private_and_never_overwritten(tmp_path: Path) -> None:
         write_credential(tmp_path / "ann", replace(credential, name="bob"))
     assert read_credential(tmp_path / "ann") == credential
     assert [path.name for path in tmp_path.iterdir()] == ["ann"], "no temporary file is left"
-
-
-@pytest.mark.parametrize("place", ["first", "last"])
-def test_a_host_can_add_its_secret_at_either_end_of_a_credential(tmp_path: Path, place: str) -> None:
-    keys = curve.generate()
-    address = StationAddress("hill", 3, HOSTS, curve.generate().public)
-    stations = (address, replace(address, id="dale", slot=4))
-    path = tmp_path / "ann.toml"
-    write_credential_without_secret(path, "fleet", "ann", keys.public, 3, stations)
-    assert stat.S_IMODE(path.stat().st_mode) == 0o600
-    line = f'secret = "{keys.secret}"\n'
-    path.write_text(line + path.read_text() if place == "first" else path.read_text() + line)
-    assert read_credential(path) == Credential("fleet", "ann", keys, 3, stations)
 
 
 def test_an_unwritable_path_is_reported(tmp_path: Path) -> None:
