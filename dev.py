@@ -30,6 +30,8 @@ PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {"--links": ["mosquitto"], "--failover": ["nats-server"], "--peers": ["mosquitto", "nats-server"]}
 """The programs and Debian packages that a benchmark compares with, by option."""
+TEST_PROGRAMS = ("mosquitto", "promtool", "systemd-analyze")
+"""The programs beside a browser that tests need. They are unpacked into `.venv`, which starts no service."""
 SYSTEM_PACKAGES_FLAG = "--install-system-packages"
 
 
@@ -199,12 +201,12 @@ def link_typing_root() -> None:
 
 
 def install_system_packages() -> None:
-    """Provide Chromium and mosquitto with apt-get. Tests that need a missing program are skipped, except in CI."""
+    """Provide Chromium and `TEST_PROGRAMS` with apt-get. Without a program its tests are skipped, except in CI."""
     has_browser = any(map(shutil.which, BROWSERS))
-    if has_browser and debian_packages.find_server("mosquitto"):
+    if has_browser and all(map(debian_packages.find_server, TEST_PROGRAMS)):
         return
     if shutil.which("apt-get") is None or os.geteuid() != 0:
-        report("installing Chromium and mosquitto needs apt-get and root; install them with your package manager")
+        report(f"fetching Chromium, {', '.join(TEST_PROGRAMS)} needs apt-get and root; use your package manager")
         return
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     subprocess.call(["apt-get", "-qq", "update"], env=environment)
@@ -213,7 +215,8 @@ def install_system_packages() -> None:
         command = ["apt-get", "-qq", "install", "-y", "--no-install-recommends", "chromium"]
         if subprocess.call(command, env=environment, stdout=subprocess.DEVNULL):
             report("cannot install chromium")
-    debian_packages.provide("mosquitto", report)
+    for name in TEST_PROGRAMS:
+        debian_packages.provide(name, report)
 
 
 def brokers_for(options: Sequence[str]) -> list[str]:

@@ -1,0 +1,29 @@
+"""Checkers from Debian packages: promtool and systemd-analyze."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from benchmarks.debian_packages import environment_for, find_server
+
+
+def run_tool(name: str, *arguments: object, input: str = "", cwd: Path | None = None) -> tuple[int, str]:
+    """Return a tool's exit code and output. Without it, skip the test, or fail it if ROAMCAST_TOOLS is "required"."""
+    if (path := find_server(name)) is None:
+        problem = f"{name} is missing; on Debian, run `python3 dev.py test --install-system-packages`"
+        (pytest.fail if os.environ.get("ROAMCAST_TOOLS") == "required" else pytest.skip)(problem)
+    done = subprocess.run(
+        [path, *map(str, arguments)],
+        input=input,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        cwd=cwd,
+        env=environment_for(name),
+        timeout=120,
+    )
+    return done.returncode, done.stdout
