@@ -1,0 +1,93 @@
+# Alerts for Roamcast stations. docs/operations/monitoring.md describes the metrics.
+groups:
+  - name: roamcast
+    rules:
+      - alert: RoamcastStationDown
+        expr: up{job="roamcast"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Check the service and its last log line."
+
+      - alert: RoamcastStationNotReady
+        expr: roamcast_not_ready{reason!~"joining|retiring"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} accepts no messages ({{ $labels.reason }}). Run mss-station health."
+
+      # This also covers a station whose reason keeps changing, and a join or retirement that does not end.
+      - alert: RoamcastStationOftenNotReady
+        expr: avg_over_time(roamcast_ready[30m]) < 0.5
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has accepted no messages for most of the last half hour."
+
+      - alert: RoamcastStationRestarting
+        expr: changes(process_start_time_seconds{job="roamcast"}[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} restarts repeatedly. Check its log and its memory limit."
+
+      - alert: RoamcastPeerDown
+        expr: roamcast_peer_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no link to {{ $labels.peer }}. The backlog grows until it returns."
+
+      - alert: RoamcastMessagesHeldBack
+        expr: min_over_time(roamcast_peer_waiting_entries[5m]) > 0 and delta(roamcast_peer_waiting_entries[5m]) >= 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages of {{ $labels.peer }} wait at {{ $labels.instance }} for those of another station."
+
+      - alert: RoamcastProblem
+        expr: roamcast_problems{kind!="peer_down"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run mss-station health."
+
+      # Senders must wait once about a tenth of the disk is free.
+      - alert: RoamcastDiskFilling
+        expr: roamcast_disk_free_bytes / roamcast_disk_size_bytes < 0.2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Less than a fifth of the disk of {{ $labels.instance }} is free."
+
+      - alert: RoamcastBacklogWillFillDisk
+        expr: deriv(roamcast_backlog_bytes[1h]) * 6 * 3600 > roamcast_disk_free_bytes
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "At its present growth, the backlog fills the disk of {{ $labels.instance }} within six hours."
+
+      - alert: RoamcastCommitsSlow
+        expr: histogram_quantile(0.99, rate(roamcast_commit_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Commits at {{ $labels.instance }} take more than 250 ms. Check the disk."
+
+      - alert: RoamcastCommitsFailing
+        expr: increase(roamcast_commits_failed_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Commits fail at {{ $labels.instance }}. Check the disk."
+
+      - alert: RoamcastMessagesDiscarded
+        expr: increase(roamcast_events_total{event=~"backlog-discarded|body-lost|mail-lost"}[30m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has expired a host or lost messages ({{ $labels.event }}). See its log."
+
+      - alert: RoamcastOutOfFiles
+        expr: process_open_fds{job="roamcast"} / process_max_fds > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 80 % of its file descriptors. Raise LimitNOFILE."
