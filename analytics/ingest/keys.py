@@ -12,6 +12,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import combinations
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -101,6 +102,9 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
                 own[station] |= set(each.keys)
             else:
                 vouched[station] |= dict.fromkeys(each.keys, file.station)
+    for earlier, later in combinations(sorted(own, key=lambda station: (station[0], station[2])), 2):
+        if earlier[0] == later[0]:  # a station that was restored alone keeps the key of the one it replaces
+            vouched[later] |= dict.fromkeys(own[earlier] & own[later], earlier[1])
     for station in sorted(own.keys() | vouched.keys()):
         if station[1] in speakers[station[0]]:
             found += _judged(station, own.get(station, set()), vouched[station], len(speakers[station[0]]) > 1)

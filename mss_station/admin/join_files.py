@@ -122,13 +122,14 @@ def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
     return Draft(id, hosts, stations, generation, key.public, read_host_keys(directory).public, signing_key)
 
 
-def prepare_rejoin(directory: Path, id: str | None, wall: int) -> Draft:
+def prepare_rejoin(directory: Path, id: str | None, wall: int, *, keep_signing_key: bool = False) -> Draft:
     """Do the same as `prepare` in the directory of a lost station. Its store is not touched yet.
 
     Args:
         directory: The lost station's directory.
         id: The new id, or None to derive it from the old one.
         wall: The current time in UTC microseconds, which names the subdirectory for the old store.
+        keep_signing_key: Whether the new station signs with the old key, because no peer can vouch for a new one.
 
     Raises:
         KeyFileError: There is no station, or the id is invalid.
@@ -140,6 +141,8 @@ def prepare_rejoin(directory: Path, id: str | None, wall: int) -> Draft:
         _forget(directory)
     if not has_begun(directory):
         make_keys(directory / KEYS_FOLDER)
+    if keep_signing_key:
+        (directory / KEYS_FOLDER / SIGNING_FILE).unlink(missing_ok=True)
     names = (datetime.fromtimestamp(time, UTC).strftime(ASIDE_FORMAT) for time in itertools.count(wall // SECOND))
     generation, aside = _generation(directory, next(name for name in names if not (directory / name).exists()))
     key = read_keys(read_table(_key_directory(directory, CURVE_FILE) / CURVE_FILE, private=True)).public

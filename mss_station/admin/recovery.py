@@ -129,7 +129,7 @@ def _continue_alone(
     id = choices.id or old.id
     while id in used:
         id = join_files.next_id(id)
-    draft = join_files.prepare_rejoin(directory, id, wall)
+    draft = join_files.prepare_rejoin(directory, id, wall, keep_signing_key=True)
     fill = partial(_fill, directory, directory / draft.aside, old, wall)
     return join_files.complete(directory, draft, slot, old.group, fill).info
 

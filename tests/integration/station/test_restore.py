@@ -103,10 +103,12 @@ def test_a_lone_station_continues_from_its_backup_and_tells_every_host(lone, age
         store(ada, "bob", b"last")  # an agent may resend its last message after a restart
     with agent("bob") as bob:
         assert read(bob, b"seen") == [b"seen"]
+    signing_key = read_station(lone.path("s1")).info.signing_key
     wipe(lone)
 
     result = json.loads(command("restore", tmp_path / "s1.backup", lone.path("s1"), "--json"))
     assert result == {"group": "g", "station": "s1.2", "slot": 2, "alone": True}
+    assert read_station(lone.path("s1")).info.signing_key == signing_key, "the audit trusts no other key"
     lone.start("s1")
     with agent("ada") as ada:
         new_ids = store(ada, "bob", b"new") + store(ada, "cy", b"new") + store(ada, "ada", b"new")

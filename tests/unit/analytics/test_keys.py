@@ -170,6 +170,15 @@ def test_one_station_alone_needs_no_witness(logs: Path) -> None:
     assert keys.from_uploads(only)[1] == []
 
 
+@pytest.mark.parametrize(("key", "found"), [(PUBLICS[1], []), (OTHER, ["key_unvouched"])])
+def test_a_restored_station_is_trusted_with_the_key_of_the_one_it_replaces(key: str, found: list[str]) -> None:
+    old, new = StationKeys("s1", 1, (PUBLICS[1],)), StationKeys("s1.2", 2, (key,))
+    files = (KeysFile("g", "s1", 5, (old,)), KeysFile("g", "s1.2", 6, (old, new)))
+    trusted, findings = keys.from_uploads({f"g/{f.station}-{0:016}/keys.json": keys_text(f).encode() for f in files})
+    assert [finding["kind"] for finding in findings] == found
+    assert trusted.known["g", "s1.2", 2] == (() if found else (key,))
+
+
 def test_with_pinned_keys_nothing_else_counts(logs: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     pinned = tmp_path_factory.mktemp("pinned") / "keys.json"
     both = (StationKeys("s1", 1, (PUBLICS[1],)), StationKeys("s2", 2, (PUBLICS[2],)))
