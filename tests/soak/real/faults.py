@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import itertools
+import math
 import random
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from examples.support.cluster import Cluster, check_command
 from examples.support.link_profiles import PROFILES
+from examples.support.relay import Proxy
 from tests.soak.real.fleet import Fleet
 from tests.soak.real.small_disk import SmallDisk
 
@@ -16,8 +18,8 @@ Fault = Callable[[], AbstractContextManager[str]]
 
 HOST_NETWORKS = ("lan", "lte", "3g")
 """All hosts of a process share the rates of one such link to each station."""
-SLEEPING_SHARE = 5
-"""One host in this many sleeps at a time."""
+AFFECTED = 0.2
+"""The share of the hosts that sleep, or whose network fails or changes, at a time."""
 BULK_MESSAGES = 40
 BULK_BYTES = 64 << 10
 
@@ -99,26 +101,33 @@ class Faults:
 
     @contextmanager
     def _change_network(self) -> Iterator[str]:
-        """Reset the connections of one process, whose hosts stay on the new network."""
-        worker = self._rng.choice(self._fleet.workers)
+        """Reset the connections of some hosts, which stay on the new network."""
         network = self._rng.choice(HOST_NETWORKS)
-        for proxy in self._fleet.proxies[worker].values():
+        hosts, proxies = self._some_links()
+        for proxy in proxies:
             proxy.shape(PROFILES[network], self._rng.getrandbits(32))
             proxy.cut()
-        yield f"{worker.name} to {network}"
+        yield f"{hosts} hosts to {network}"
 
     @contextmanager
     def _silence_hosts(self) -> Iterator[str]:
-        worker = self._rng.choice(self._fleet.workers)
-        for proxy in self._fleet.proxies[worker].values():
+        hosts, proxies = self._some_links()
+        for proxy in proxies:
             proxy.blackhole()
-        yield worker.name
-        for proxy in self._fleet.proxies[worker].values():
+        yield f"{hosts} hosts"
+        for proxy in proxies:
             proxy.heal()
+
+    def _some_links(self) -> tuple[int, list[Proxy]]:
+        """Choose some agent processes. Return their number of hosts, and their proxies."""
+        fleet = self._fleet
+        workers = self._rng.sample(fleet.workers, math.ceil(len(fleet.workers) * AFFECTED))
+        proxies = [proxy for worker in workers for proxy in fleet.proxies[worker].values()]
+        return sum(len(worker.hosts) for worker in workers), proxies
 
     @contextmanager
     def _sleep(self) -> Iterator[str]:
-        hosts = self._rng.sample(self._fleet.hosts, len(self._fleet.hosts) // SLEEPING_SHARE)
+        hosts = self._rng.sample(self._fleet.hosts, math.ceil(len(self._fleet.hosts) * AFFECTED))
         self._fleet.ask("suspend", hosts)
         yield f"{len(hosts)} hosts"
         self._fleet.ask("resume", hosts)

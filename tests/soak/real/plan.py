@@ -14,8 +14,8 @@ class Plan:
     """The time under faults. Every kind of fault occurs at least once, even if that takes longer."""
     enrolled: int = 10_000
     attached: int = 1_000
-    processes: int = 4
-    """The number of agent processes. The hosts of each share a network."""
+    processes: int = 20
+    """The number of agent processes. The hosts of each share a network. Hundreds in one would wait for its GIL."""
     rate: float = 30.0
     """Messages per second in the whole fleet."""
     broadcasts: float = 0.001
