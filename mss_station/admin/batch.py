@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -93,10 +95,10 @@ class BatchEnrolment:
             self._check_keys(station, rows)
             if self._problems:
                 raise InvalidHosts([text for _, text in sorted(self._problems.items())])
-            with credential_writer(self._folder) as write:
-                progress(0, len(rows))
-                for batch in batches(list(rows.values())):
-                    answers += self._enrol(station, write, batch)
+            progress(0, len(rows))
+            with closing(self._prepared(list(rows.values()))) as prepared:
+                for batch in prepared:
+                    answers += _insist(station, {"command": "hosts enrol-many", "hosts": batch})["hosts"]
                     progress(len(answers), len(rows))
         new = {answer["host"]["name"]: answer["similar"] for answer in answers if answer["new"]}
         return BatchResult(
@@ -172,15 +174,26 @@ class BatchEnrolment:
 
     # ---- enrolment ----
 
-    def _enrol(self, station: Session, write: Callable[[Sequence[Issued]], None], batch: Sequence[_Row]) -> list[Json]:
+    def _prepared(self, rows: Sequence[_Row]) -> Generator[list[Json], None, None]:
+        """Yield the batches whose credentials are durable. The next one is written while the station handles one."""
+        with credential_writer(self._folder) as write, ThreadPoolExecutor(1) as thread:
+            ahead: Future[list[Json]] | None = None
+            for batch in batches(rows):
+                ready = None if ahead is None else ahead.result()
+                ahead = thread.submit(self._prepare, write, batch)
+                if ready is not None:
+                    yield ready
+            if ahead is not None:
+                yield ahead.result()
+
+    def _prepare(self, write: Callable[[Sequence[Issued]], None], batch: Sequence[_Row]) -> list[Json]:
         issued = [self._issuer.issue(row.host.name, row.key, row.slot) for row in batch if not row.has_file]
         write(issued)
         keys = {credential.name: credential.public for credential in issued}
-        hosts = [
+        return [
             {"name": row.host.name, "key": row.key or keys[row.host.name], "groups": _groups(row.host.groups)}
             for row in batch
         ]
-        return list(_insist(station, {"command": "hosts enrol-many", "hosts": hosts})["hosts"])
 
 
 def _insist(station: Session, request: Json) -> Json:

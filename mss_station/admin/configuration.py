@@ -13,10 +13,10 @@ from roamcast.mss_station.admin.groups import drop_requests, unknown_names
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.settings import SETTINGS, host_lists
-from roamcast.mss_station.config.stored import read_entries, read_part
+from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.config.topic_schema import GROUPS, check_group, check_names, format_names, parse_names
 from roamcast.mss_station.errors import NotFound
-from roamcast.mss_station.store import read_found, read_history, read_lan
+from roamcast.mss_station.store import read_entries, read_found, read_history, read_lan
 from roamcast.mss_station.system.control import Json, ask
 from roamcast.mss_station.system.files import read_station
 

@@ -6,6 +6,7 @@ import os
 import secrets
 import stat
 from dataclasses import asdict, dataclass, field, replace
+from functools import lru_cache
 from pathlib import Path
 
 import tomli_w
@@ -38,21 +39,26 @@ class Issued:
     stations: tuple[StationAddress, ...]
 
     def text(self) -> str:
-        """Return the file's text.
-
-        Without a secret, the stations are inline tables, so that the host can append the line `secret = "..."`. After
-        a `[[stations]]` header, that line would belong to the last station.
-        """
-        identity = {"group": self.group, "name": self.name, "public": self.public}
-        stations = [asdict(station) for station in self.stations]
-        if self.secret is not None:
-            return dump_toml({**identity, "secret": self.secret, "last": self.last, "stations": stations})
-        tables = "".join(f"    {{ {', '.join(tomli_w.dumps(station).splitlines())} }},\n" for station in stations)
-        return dump_toml({**identity, "last": self.last}) + f"stations = [\n{tables}]\n"
+        """Return the file's text."""
+        secret = {} if self.secret is None else {"secret": self.secret}
+        identity = dump_toml(
+            {"group": self.group, "name": self.name, "public": self.public, **secret, "last": self.last}
+        )
+        return identity + _stations_text(self.stations)
 
     def write(self, path: Path) -> None:
         """Atomically create the file, with mode 0600. Raises KeyFileError, also if it exists."""
         write_new(path, self.text(), 0o600)
+
+
+@lru_cache(maxsize=1)
+def _stations_text(stations: tuple[StationAddress, ...]) -> str:
+    """Format stations as inline tables, so that a host can append the line `secret = "..."` to its credential.
+
+    After a `[[stations]]` header, that line would belong to the last station.
+    """
+    tables = (", ".join(tomli_w.dumps(asdict(station)).splitlines()) for station in stations)
+    return "stations = [\n" + "".join(f"    {{ {table} }},\n" for table in tables) + "]\n"
 
 
 def read_issued(path: Path) -> Issued:

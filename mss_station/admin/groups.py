@@ -11,7 +11,7 @@ from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, 
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.group_updates import no_group
 from roamcast.mss_station.config.groups import GroupRegistry
-from roamcast.mss_station.config.stored import read_entries, read_part
+from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.config.topic_schema import (
     GROUP_PREFIX,
     GROUPS,
@@ -23,6 +23,7 @@ from roamcast.mss_station.config.topic_schema import (
     member_key,
     value_in,
 )
+from roamcast.mss_station.store import read_entries
 from roamcast.mss_station.system.control import Json
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from roamcast.middleware.model.config_records import Entry, LanImage
+from roamcast.middleware.model.config_records import LanImage
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.store import read_lan
+from roamcast.mss_station.store import read_entries, read_lan
 from roamcast.mss_station.system.files import StationConfig, read_station
 
 
@@ -21,13 +21,6 @@ def read_configuration(path: Path) -> tuple[StationConfig, LanImage, ConfigRegis
     config = read_station(path)
     image = read_lan(path)
     return config, image, ConfigRegistry(config.info, image.entries)
-
-
-def read_entries(path: Path, keys: Iterable[str]) -> dict[str, Entry]:
-    """Read some entries. A key that ends with a slash selects all keys below it."""
-    wanted = {*keys}
-    entries = read_lan(path).entries.items()
-    return {key: entry for key, entry in entries if wanted & {key, key[: key.find("/") + 1], key[: key.rfind("/") + 1]}}
 
 
 def read_part(path: Path, keys: Iterable[str]) -> ConfigRegistry:
