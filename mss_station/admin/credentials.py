@@ -64,9 +64,10 @@ def _stations_text(stations: tuple[StationAddress, ...]) -> str:
 def read_issued(path: Path) -> Issued:
     """Read a credential with or without its secret key. Raises KeyFileError."""
     table = read_table(path, private=True)
+    group, name, public = table.name("group"), table.name("name"), table.key("public")
     secret = read_keys(table).secret if "secret" in table.values else None
     last = table.integer("last", 0, SLOT_MAX)
-    return Issued(table.name("group"), table.name("name"), table.key("public"), secret, last, read_stations(table))
+    return Issued(group, name, public, secret, last, read_stations(table))
 
 
 class Issuer:

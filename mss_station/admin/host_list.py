@@ -12,6 +12,7 @@ from typing import Final
 
 from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.errors import InvalidHosts, UsageError
+from roamcast.transport.identity.toml_files import NAME as NAME_PATTERN
 from roamcast.transport.text_files import TextError, decode_text
 from roamcast.transport.values import tidy
 
@@ -24,6 +25,11 @@ COLUMNS: Final = {"name": NAME, "publickey": PUBLIC_KEY, "groups": GROUPS, "grou
 DOUBTFUL: Final = re.compile(r"key|pub.*key.*|groups?\W.*")
 """Headings that may mean one of the columns. Ignoring them could enrol hosts with wrong keys or permissions."""
 SCIENTIFIC: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
+COMMENT: Final = re.compile(r"sep=.?|#(?!N/A$|[A-Z/0]+[!?]$).*")
+"""A formula's error, such as #REF!, is a bad name and not a comment."""
+OTHER_HEADINGS: Final = frozenset({"names", "host", "hosts", "hostname", "hostnames"})
+TITLES_MAX: Final = 2
+"""The most rows that look like names and may be a title. With more, the row `name` is probably a host."""
 WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 
 Row = tuple[int, list[str]]
@@ -35,7 +41,7 @@ def read_host_list(source: str | os.PathLike[str] | bytes) -> list[NewHost]:
 
     The file has one name per line, or is a CSV table with a column `name` and optional columns `public_key` and
     `groups`. Its separator may be a comma, a semicolon, a tab or a bar. Other columns, rows above the headings, empty
-    rows and lines that start with `#` are ignored.
+    rows and comments (`# ...`) are ignored.
 
     Raises:
         UsageError: The file cannot be read, or lists no host.
@@ -61,6 +67,9 @@ def _parse(text: str) -> list[NewHost]:
     headed = [rows[index:] for rows in tables if (index := _heading_index(rows)) is not None]
     if headed:
         heading, *rows = max(headed, key=lambda rows: (len(_known(rows[0][1])), len(rows[0][1]), -_misfits(rows)))
+        above = [line for line, cells in tables[0] if line < heading[0] and NAME_PATTERN.fullmatch(cells[0])]
+        if len(heading[1]) == 1 and len(above) > TITLES_MAX:
+            raise TextError(f"has names above the heading in line {heading[0]}: move it to the top, or remove it")
         return _hosts(_columns(heading), len(heading[1]), [row for row in rows if _headings(row) != _headings(heading)])
     rows = max(tables, key=lambda rows: sum(len(cells) for _, cells in rows))
     if wide := next((line for line, cells in rows if any(cells[1:])), None):
@@ -68,6 +77,8 @@ def _parse(text: str) -> list[NewHost]:
             f"has several columns (line {wide}), but none is headed `name`: add a row of headings (name, and "
             "optionally public_key and groups), or list one name per line"
         )
+    if rows and _headings(rows[0])[0] in OTHER_HEADINGS:
+        raise TextError(f"starts with {rows[0][1][0]!r} (line {rows[0][0]}): put the heading `name` above all hosts")
     return _hosts({NAME: 0}, 1, rows)
 
 
@@ -78,16 +89,16 @@ def _rows(text: str, separator: str) -> Iterator[Row]:
     try:
         for row in reader:
             cells = [tidy(cell) for cell in row]
-            if any(cells) and not _is_comment(cells[0]):
+            if any(cells) and not _is_comment(cells):
                 yield line, cells
             line = reader.line_num + 1
     except csv.Error:
         raise TextError(f"has a cell that does not end (line {line}): check its quotation marks") from None
 
 
-def _is_comment(cell: str) -> bool:
-    """Return whether a first cell starts a comment. A public key can start with '#', and a heading can be just that."""
-    return cell.startswith("#") and len(cell) > 1 and not re.fullmatch(r"\S{40}|#[A-Z/0]+[!?]?", cell)
+def _is_comment(cells: list[str]) -> bool:
+    """Return whether a row is a comment, or Excel's note on the separator. A cell of a table may start with '#'."""
+    return cells[0].startswith("# ") or (COMMENT.fullmatch(cells[0]) is not None and not any(cells[1:]))
 
 
 def _headings(row: Row) -> list[str]:
