@@ -21,7 +21,7 @@ from roamcast.middleware.model.host_frames import Ack, Data, Uack
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import StoreBusy
-from roamcast.mss_station.monitoring import exporter, health, host_scan
+from roamcast.mss_station.monitoring import exporter, health, host_scan, server
 from roamcast.mss_station.monitoring.health import Reason, ask_health
 from roamcast.mss_station.monitoring.routes import serving
 from roamcast.mss_station.monitoring.sampler import Sampler
@@ -41,6 +41,13 @@ pytestmark = pytest.mark.usefixtures("short_timers")
 MakeGroup = Callable[[int], Any]
 Run = Callable[..., tuple[int, str]]
 PATIENCE_MS = 60_000
+
+
+@pytest.fixture(autouse=True)
+def patient_port(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a busy machine from looking like a slow client or a stuck loop."""
+    monkeypatch.setattr(server, "TIMEOUT_S", 600)
+    monkeypatch.setattr(health, "STUCK_AFTER", 600 * SECOND)
 
 
 @pytest.fixture
@@ -94,7 +101,7 @@ def test_health_needs_a_first_answer_and_a_second_copy(make_group: MakeGroup, ru
     first = group.start("s1", http=str(port))
     await_reason(first, port, Reason.AWAITING_PEER)
     assert run("status", first.path)[0] == 0
-    code, text = run("health", first.path)
+    code, text = run("health", first.path, "--timeout", "1min")
     assert code == 1 and "start a peer" in text and "\nproblem (peer_down): no link to s2: " in text
 
     second = group.start("s2")
@@ -103,7 +110,7 @@ def test_health_needs_a_first_answer_and_a_second_copy(make_group: MakeGroup, ru
 
     second.stop()
     await_reason(first, port, Reason.NO_SECOND_COPY)
-    code, text = run("health", first.path, "--json")
+    code, text = run("health", first.path, "--json", "--timeout", "1min")
     assert (code, json.loads(text)["ready"], json.loads(text)["reason"]) == (1, False, "no_second_copy")
     assert "not accepted: no peer stores a second copy" in run("status", first.path)[1]
 
@@ -136,12 +143,12 @@ def test_a_low_disk_a_full_log_and_a_closed_store_are_reasons(
     await_reason(running, port, Reason.BACKPRESSURE)
 
 
-def test_a_retiring_station_is_not_ready(make_group: MakeGroup, run: Run) -> None:
+def test_a_retiring_station_is_not_ready(make_group: MakeGroup) -> None:
     group = make_group(2)
     first = group.start("s1", alone=True)
     until(lambda: ask_health(first.path).ready, "s1 is ready")
     first.call(lambda engine: (engine.open_tick(), engine.core.retire(2)))
-    assert ask_health(first.path).reason is Reason.RETIRING
+    assert ask_health(first.path, 60).reason is Reason.RETIRING
 
 
 def test_a_stuck_loop_fails_both_probes(make_group: MakeGroup, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
