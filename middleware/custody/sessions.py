@@ -38,6 +38,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
 from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.state.host_rules import binding_payload
 from roamcast.middleware.state.log_events import log_ended, log_session
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -177,8 +178,11 @@ class Sessions:
         if order:
             log_session(station, record, 0, 0, gap)
             session = (record.session_epoch, record.base_cursor + record.shift)
+            host, incarnation = record.host_id
+            rekeys = station.rekeys.get(host, 0)
+            body = binding_payload(station.registry.state(host), incarnation, rekeys, inherits=not gap)
             station.write_row(
-                Kind.JOIN, *record.host_id, PutRecord(record.image()), number=order, sender_cursor=session
+                Kind.JOIN, *record.host_id, PutRecord(record.image()), number=order, sender_cursor=session, body=body
             )
         else:
             station.save(record)

@@ -116,7 +116,7 @@ def make_core(registry: Directory, slot: int, image: DurableState) -> StationCor
 def prime_core(registry: Directory, core: StationCore) -> None:
     """Pass a core, in its first tick, the host names, revocations, topics and cluster layout."""
     for host in [*registry.hosts(), *registry.revoked()]:
-        core.learn_host(host.number, host.name)
+        core.learn_host(host.number, host.name, host.rekeys)
     for host in registry.revoked():
         core.revoke(host.number)
     core.set_topics(registry.topics())
