@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.certificates import write_certificates
-from benchmarks.debian_packages import find_server, unpacked
+from benchmarks.debian_packages import environment_for, find_server
 from benchmarks.loopback import HOST, wait_listening
 from examples.support.cluster import CommandFailed
 from examples.support.relay import free_port
@@ -39,7 +38,7 @@ def find() -> str | None:
 
 def version() -> str:
     """Return the broker's name and version. Raises CommandFailed if it is not installed."""
-    done = subprocess.run([_program(), "-h"], capture_output=True, text=True, env=_environment())
+    done = subprocess.run([_program(), "-h"], capture_output=True, text=True, env=environment_for("mosquitto"))
     return done.stdout.partition("\n")[0].replace(" version", "")
 
 
@@ -63,10 +62,10 @@ def running(workdir: Path) -> Iterator[Broker]:
     ]
     (workdir / "mosquitto.conf").write_text("\n".join(settings) + "\n")
     command = [_program(), "-c", "mosquitto.conf"]
-    log = workdir / "mosquitto.log"
+    log, environment = workdir / "mosquitto.log", environment_for("mosquitto")
     with (
         log.open("wb") as errors,
-        subprocess.Popen(command, cwd=workdir, stderr=errors, env=_environment(), start_new_session=True) as broker,
+        subprocess.Popen(command, cwd=workdir, stderr=errors, env=environment, start_new_session=True) as broker,
     ):
         try:
             if not wait_listening(broker, port):
@@ -80,10 +79,3 @@ def _program() -> str:
     if (program := find()) is None:
         raise CommandFailed(MISSING)
     return program
-
-
-def _environment() -> dict[str, str]:
-    if not Path(_program()).is_relative_to(unpacked("mosquitto")):
-        return dict(os.environ)
-    libraries = {str(library.parent) for library in unpacked("mosquitto").rglob("*.so*")}
-    return {**os.environ, "LD_LIBRARY_PATH": os.pathsep.join(sorted(libraries))}
