@@ -278,6 +278,10 @@ class LanNode:
         """Whether this node refuses local updates until it has synchronised with a fresh peer."""
         return self._freshness.stale
 
+    def is_first_transfer(self, packet: LanPacket) -> bool:
+        """Return whether this node has never been up to date, and `packet` is so full that more entries may follow."""
+        return not self._replica.image.alive and len(packet.entries) >= self._settings.entries_max
+
     def status(self) -> dict[str, Any]:
         """Return the state for `mss-station status`.
 

@@ -88,6 +88,9 @@ T = TypeVar("T")
 class Directory(Protocol):
     """The queries that a station makes about its group. Keys are CURVE public keys in Z85."""
 
+    incomplete_until: int
+    """The monotonic time until which a new station is still receiving the configuration."""
+
     def stations(self) -> list[StationInfo]:
         """Return the active peers, sorted by slot."""
 
@@ -156,6 +159,7 @@ class ConfigRegistry:
         self._faults: dict[str, str] = {}
         self._own_by = own.id
         """Id of the station that wrote this station's record."""
+        self.incomplete_until = 0
         self.reload(entries)
 
     # ---- updates ----

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from roamcast.middleware.lan_update.effects import Acknowledge, Changed, Dropped, LanPersist, SendLan
 from roamcast.middleware.lan_update.node import LanNode
@@ -26,6 +26,7 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Notice, Reject
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
@@ -33,6 +34,9 @@ from roamcast.mss_station.config.signing import Signer, verify
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.peer import encode_peer
+
+TRANSFER_PAUSE: Final = 3 * SECOND
+"""The time without a full packet after which a new station's configuration counts as complete."""
 
 Subscriber = Callable[[list[Change], bool], None]
 """A consumer of configuration changes. The flag is true if they undo a rolled-back tick."""
@@ -77,6 +81,7 @@ class ConfigReplicator:
         self._subscribers: list[Subscriber] = []
         self._node = make_node(own, image, signer)
         self._started = False
+        self._now = 0
         self._writes: list[LanWrite] = []
         self._sends: list[SendLan | Acknowledge] = []
         self._failed: list[tuple[str, int]] = []
@@ -127,6 +132,7 @@ class ConfigReplicator:
 
     def begin(self, now: int, wall: int) -> None:
         """Open a tick, and report the previous tick's failed sends to the node."""
+        self._now = now
         self._node.begin(now, wall)
         if not self._started:
             self._started = True
@@ -140,6 +146,8 @@ class ConfigReplicator:
         peer = self._id_of(slot)
         if isinstance(frame, LanPacket):
             self._node.receive(peer, frame)
+            if self._node.is_first_transfer(frame):
+                self._registry.incomplete_until = self._now + TRANSFER_PAUSE
         else:
             self._node.acked(peer, frame.number)
 

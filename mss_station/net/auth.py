@@ -133,8 +133,12 @@ class Authenticator:
     def allow(self, domain: str, key: str, address: str) -> str | None:
         """Return the User-Id for `key` in the ZAP `domain`, TRY_LATER for a temporary refusal, or None if unknown.
 
-        A station whose membership has ended is admitted, so that it can be informed.
+        A station whose membership has ended is admitted, so that it can be informed. Hosts must wait while a new
+        station receives a large configuration, because their revocations and permissions may not have arrived yet.
         """
+        if domain == HOSTS and self._now() < self._registry.incomplete_until:
+            self._metrics.count("refused.configuration_incomplete")
+            return TRY_LATER
         former = self._registry.former(key) if domain == STATIONS else None
         station = former or (self._registry.station(key) if domain in (STATIONS, PUBLISH) else None)
         host = self._registry.host(key) if domain == HOSTS else None

@@ -86,6 +86,14 @@ def test_an_invitation_key_is_admitted_until_it_expires(rig: Rig) -> None:
     assert rig.ask(STATIONS, TOKEN) is None
 
 
+def test_hosts_wait_while_the_configuration_is_incomplete(rig: Rig) -> None:
+    rig.directory.incomplete_until = SECOND
+    assert [rig.ask(HOSTS, key) for key in (ANN, generate().public)] == [TRY_LATER] * 2
+    assert rig.ask(STATIONS, DALE) == "station:dale"
+    rig.now = SECOND
+    assert rig.ask(HOSTS, ANN) == f"host:ann/{ANN}"
+
+
 def test_a_revoked_host_is_refused(rig: Rig) -> None:
     assert rig.access.number_of(f"ann/{ANN}") == 3 << 32 | 1
     rig.directory.apply(entry(schema.revocation_key("ann", ANN), schema.revocation_value()))
