@@ -8,7 +8,7 @@ from roamcast.middleware.errors import Error
 
 
 class UsageError(Error):
-    """A command received an invalid argument."""
+    """A command or a call received an invalid argument."""
 
 
 class SchemaError(UsageError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -10,13 +11,17 @@ from typing import Final, TypeVar
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.offline import StoppedStation, stopped_station
 from roamcast.mss_station.errors import NotFound, NotNow, OutcomeUnknown, UsageError
-from roamcast.mss_station.system.control import ControlError, Json, NotRunning, ask
+from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Json, NotRunning, ask
 from roamcast.transport.errors import KeyFileError
 
 BATCH: Final = 50
 """The most hosts in one request. The station handles a request within one tick, so this bounds the tick's length."""
 
 T = TypeVar("T")
+
+# The threads of one program wait for each other here. The station would refuse them instead.
+_CONNECTIONS: Final = threading.Semaphore(CLIENTS_MAX // 2)
+_STOPPED: Final = threading.RLock()
 
 
 class Session:
@@ -36,8 +41,10 @@ class Session:
         """
         if self._stopped is None:
             try:
-                return check_answer(ask(self._path, request))
+                with _CONNECTIONS:
+                    return check_answer(ask(self._path, request))
             except NotRunning:
+                self._stack.enter_context(_STOPPED)
                 self._stopped = self._stack.enter_context(stopped_station(self._path))
         return self._stopped.perform(request) if offline is None else offline()
 

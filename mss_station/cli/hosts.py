@@ -204,7 +204,7 @@ def enrol_many(options: argparse.Namespace) -> str:
     if options.json:
         return json.dumps({**asdict(result), "credentials": str(options.out)})
     before = f", {len(result.already_enrolled)} already enrolled" if result.already_enrolled else ""
-    lines = [f"{counted(len(result.enrolled), 'host')} enrolled{before}; their credentials are in {options.out}"]
+    lines = [f"{counted(len(result.enrolled), 'host')} enrolled{before}; the credentials are in {options.out}"]
     if result.skipped:
         lines.append(f"skipped {counted(len(result.skipped), 'host')}: {some_names(result.skipped)}")
     return "\n".join(lines)

@@ -25,6 +25,6 @@ def test_help_text_is_not_read_as_markup():
 
 
 @pytest.mark.parametrize("package", [mh_agent, mss_station], ids=lambda package: package.__name__)
-def test_the_api_page_lists_every_public_name(package):
-    page = (REFERENCE / "api.md").read_text("utf-8")
+def test_the_api_pages_list_every_public_name(package):
+    page = "".join((REFERENCE / name).read_text("utf-8") for name in ("api.md", "admin-api.md"))
     assert not [name for name in package.__all__ if f"::: {package.__name__}.{name}\n" not in page]
