@@ -75,8 +75,7 @@ class Endurance:
         self._audit()
 
     def _set_up(self, cluster: Cluster, fleet: Fleet) -> None:
-        for station in cluster.stations:
-            Admin(station.directory).settings.set("failover", "on")
+        Admin(cluster.stations[0].directory).settings.set("failover", "on")
         cluster.start()
         cluster.wait_linked()
         self._show(f"{STATIONS} stations run in {self._home}")
