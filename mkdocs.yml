@@ -74,16 +74,21 @@ nav:
       - operations/configuration.md
       - operations/stations.md
       - operations/failover.md
+      - operations/provisioning.md
       - operations/keys.md
       - operations/topics.md
       - operations/clusters.md
+      - operations/limits.md
       - operations/monitoring.md
+      - operations/backup.md
       - operations/recovery.md
+      - operations/endurance.md
       - operations/upgrades.md
       - operations/audit.md
       - operations/troubleshooting.md
   - Reference:
       - reference/api.md
+      - reference/admin-api.md
       - reference/commands.md
       - reference/settings.md
       - station.toml: reference/station-toml.md
@@ -102,6 +107,7 @@ nav:
           - internals/failover.md
           - internals/subscriptions.md
           - internals/membership.md
+          - internals/restore.md
           - internals/clusters.md
           - internals/delta-causal.md
           - internals/causal-unicast.md
