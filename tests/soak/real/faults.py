@@ -18,8 +18,8 @@ Fault = Callable[[], AbstractContextManager[str]]
 
 HOST_NETWORKS = ("lan", "lte", "3g")
 """All hosts of a process share the rates of one such link to each station."""
-AFFECTED = 0.2
-"""The share of the hosts that sleep, or whose network fails or changes, at a time."""
+SLEEPING = 0.2
+"""The share of the hosts that sleep at a time."""
 BULK_MESSAGES = 40
 BULK_BYTES = 64 << 10
 
@@ -101,9 +101,9 @@ class Faults:
 
     @contextmanager
     def _change_network(self) -> Iterator[str]:
-        """Reset the connections of some hosts, which stay on the new network."""
+        """Reset the connections of the hosts behind proxies, which stay on the new network."""
         network = self._rng.choice(HOST_NETWORKS)
-        hosts, proxies = self._some_links()
+        hosts, proxies = self._shaped_links()
         for proxy in proxies:
             proxy.shape(PROFILES[network], self._rng.getrandbits(32))
             proxy.cut()
@@ -111,23 +111,22 @@ class Faults:
 
     @contextmanager
     def _silence_hosts(self) -> Iterator[str]:
-        hosts, proxies = self._some_links()
+        hosts, proxies = self._shaped_links()
         for proxy in proxies:
             proxy.blackhole()
         yield f"{hosts} hosts"
         for proxy in proxies:
             proxy.heal()
 
-    def _some_links(self) -> tuple[int, list[Proxy]]:
-        """Choose some agent processes. Return their number of hosts, and their proxies."""
-        fleet = self._fleet
-        workers = self._rng.sample(fleet.workers, math.ceil(len(fleet.workers) * AFFECTED))
-        proxies = [proxy for worker in workers for proxy in fleet.proxies[worker].values()]
-        return sum(len(worker.hosts) for worker in workers), proxies
+    def _shaped_links(self) -> tuple[int, list[Proxy]]:
+        """Return the number of hosts that have a shaped network, and their proxies."""
+        shaped = self._fleet.proxies
+        proxies = [proxy for by_station in shaped.values() for proxy in by_station.values()]
+        return sum(len(worker.hosts) for worker in shaped), proxies
 
     @contextmanager
     def _sleep(self) -> Iterator[str]:
-        hosts = self._rng.sample(self._fleet.hosts, math.ceil(len(self._fleet.hosts) * AFFECTED))
+        hosts = self._rng.sample(self._fleet.hosts, math.ceil(len(self._fleet.hosts) * SLEEPING))
         self._fleet.ask("suspend", hosts)
         yield f"{len(hosts)} hosts"
         self._fleet.ask("resume", hosts)

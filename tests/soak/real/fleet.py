@@ -1,9 +1,11 @@
-"""The hosts of an endurance run: real agents in the demo's worker processes, behind proxies."""
+"""The hosts of an endurance run: real agents in the demo's worker processes."""
 
 from __future__ import annotations
 
 import json
+import math
 import random
+import subprocess
 import time
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -28,13 +30,13 @@ class Fleet:
         self._plan = plan
         self._enrolled = [f"phone{number:05}" for number in range(plan.enrolled)]
         self.hosts = self._enrolled[: plan.attached]
-        self.workers = [Worker(cluster.home, f"w{number}") for number in range(1, plan.processes + 1)]
+        self.workers = [Worker(cluster.home, f"w{number}", _launch) for number in range(1, plan.processes + 1)]
         self._worker_of = {host: self.workers[index % plan.processes] for index, host in enumerate(self.hosts)}
         self.proxies = {
             worker: {station.hosts: relay.proxy(station.hosts) for station in cluster.stations}
-            for worker in self.workers
+            for worker in self.workers[: math.ceil(plan.processes * plan.shaped)]
         }
-        """The proxy in front of each station's endpoint, for the hosts of each process."""
+        """The proxy in front of each station's endpoint, for each process whose hosts have a shaped network."""
         self.progress = Progress(cluster.home / "logs", self.hosts)
 
     def enrol(self) -> None:
@@ -54,7 +56,7 @@ class Fleet:
             worker.start()
         for host, worker in self._worker_of.items():
             file = home / "hosts" / f"{host}.toml"
-            routes = {endpoint: proxy.endpoint for endpoint, proxy in self.proxies[worker].items()}
+            routes = {endpoint: proxy.endpoint for endpoint, proxy in self.proxies.get(worker, {}).items()}
             file.with_suffix(".routes").write_text(json.dumps(routes))
             journal = str(home / "journals" / host)
             worker.open(host, file, seed=self._plan.seed, journal=journal, poll_s=self._plan.poll_s)
@@ -115,6 +117,11 @@ class Fleet:
             self.ask("send", senders, count=1, to=to, size=BODY_BYTES)
             self.wait_attached()
             _wait(is_delivered, "all messages are delivered")
+
+
+def _launch(command: list[str], **options: Any) -> subprocess.Popen[Any]:
+    """Start an agent process with a low priority. Real hosts do not compete with the stations for a CPU."""
+    return subprocess.Popen(["nice", *command], **options)
 
 
 def _is_replicated(admin: Admin, hosts: int) -> bool:

@@ -51,13 +51,12 @@ class Endurance:
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
         with ExitStack() as stack:
-            relay = stack.enter_context(Relay())
-            cluster = Cluster(self._home, STATIONS, relay)
+            cluster = Cluster(self._home, STATIONS, stack.enter_context(Relay()))
             disk = SmallDisk(self._home / "volume", cluster.stations[-1].directory) if self._may_mount else None
             if disk is not None:
                 stack.callback(disk.close)
             stack.enter_context(cluster)
-            fleet = Fleet(cluster, relay, self._plan)
+            fleet = Fleet(cluster, stack.enter_context(Relay()), self._plan)
             for worker in fleet.workers:
                 stack.callback(worker.kill)
 
