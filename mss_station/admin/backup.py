@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
+from roamcast.mss_station.admin.join_files import id_stem
 from roamcast.mss_station.config.keys import HOSTS_FILE, NEXT_FILE
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.store import STORE_NAME
@@ -48,7 +49,8 @@ class BackupInfo:
 def write_backup(directory: Path, file: Path, wall: int) -> BackupInfo:
     """Write a backup of the running or stopped station in `directory`, at the time `wall` (UTC microseconds).
 
-    The file appears only when it is complete and durable. It replaces an earlier backup, but no other file.
+    The file appears only when it is complete and durable. It replaces an earlier backup of the station, and no
+    other file.
 
     Raises:
         UsageError: `file` cannot be used.
@@ -56,8 +58,8 @@ def write_backup(directory: Path, file: Path, wall: int) -> BackupInfo:
         OSError: The backup cannot be written.
     """
     own = read_station(directory).info
-    _check_target(file)
     info = BackupInfo(own.group, own.id, utc(wall // SECOND))
+    _check_target(file, info)
     with tempfile.TemporaryDirectory(prefix=f".{file.name}.", dir=file.parent) as name:
         scratch = Path(name)
         copy_store(directory, scratch)
@@ -77,17 +79,19 @@ def write_backup(directory: Path, file: Path, wall: int) -> BackupInfo:
     return info
 
 
-def _check_target(file: Path) -> None:
+def _check_target(file: Path, new: BackupInfo) -> None:
     if str(file) == "-" or file.is_dir():
         raise UsageError(f"{file} is not the name of a file; name the backup file, such as station.backup")
     if not file.parent.is_dir():
         raise UsageError(f"the folder {file.parent} does not exist; create it first")
     if file.exists() and (not file.is_file() or file.stat().st_size):
         try:
-            with _opened(file):
-                pass
+            with _opened(file) as (_, old):
+                is_same = (old.group, id_stem(old.station)) == (new.group, id_stem(new.station))
         except UsageError:
             raise UsageError(f"{file} exists and is not a backup; choose another name, or remove the file") from None
+        if not is_same:
+            raise UsageError(f"{file} is the backup of {old.station} of group {old.group}; choose another name")
 
 
 def extract_backup(file: Path, directory: Path) -> BackupInfo:

@@ -157,6 +157,11 @@ def next_id(id: str) -> str:
     return f"{stem}.{int(count) + 1}" if stem and count.isdecimal() else f"{id}.2"
 
 
+def id_stem(id: str) -> str:
+    """Return the part of an id that `next_id` keeps: s2 for s2 and for s2.3."""
+    return next_id(id).rpartition(".")[0]
+
+
 def _key_directory(directory: Path, name: str) -> Path:
     """Return the directory that holds the new key file `name`, which may have been moved into place already."""
     fresh = directory / KEYS_FOLDER

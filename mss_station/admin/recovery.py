@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -84,6 +85,8 @@ def recover(directory: Path, choices: Recovery, wall: int, progress: Callable[[s
         old = read_station(directory).info
         if choices.token is None:
             registry = ConfigRegistry(old, read_lan(join_files.old_store_folder(directory)).entries)
+            if not choices.alone and not registry.stations():
+                _check_no_later_peers(directory, registry)
             if choices.alone or not registry.stations():
                 return Recovered(_continue_alone(directory, old, registry, choices, wall), alone=True)
     if choices.slot is not None:
@@ -118,7 +121,8 @@ def _continue_alone(
     directory: Path, old: StationInfo, registry: ConfigRegistry, choices: Recovery, wall: int
 ) -> StationInfo:
     """Build the new station from the copy. The caller holds the directory's lock."""
-    known = [(old.id, old.slot), *((record.id, record.slot) for record in registry.members()), *_replaced(directory)]
+    known = [(old.id, old.slot), *((record.id, record.slot) for record in registry.members())]
+    known += [station for stations, _ in _replaced(directory) for station in stations]
     highest = max(slot for _, slot in known)
     slot = highest + 1 if choices.slot is None else choices.slot
     if not highest < slot <= SLOT_MAX:
@@ -134,17 +138,25 @@ def _continue_alone(
     return join_files.complete(directory, draft, slot, old.group, fill).info
 
 
-def _replaced(directory: Path) -> list[tuple[str, int]]:
-    """Return the id and slot of all stations that the replaced files name, as far as those are readable."""
-    known = []
+def _check_no_later_peers(directory: Path, registry: ConfigRegistry) -> None:
+    """Raise UsageError if the replaced station had peers that the copy does not know. They may still be running."""
+    later = sorted({peer.id for _, peers in _replaced(directory) for peer in peers if registry.record(peer.id) is None})
+    if later:
+        raise UsageError(
+            f"the backup is from before {', '.join(later)} joined the group. To return to the group, declare this "
+            f"station lost at another one, run `mss-station invite` there, and then: mss-station recover {directory} "
+            "--token TOKEN. If all other stations are lost for good, use --alone instead"
+        )
+
+
+def _replaced(directory: Path) -> Iterator[tuple[list[tuple[str, int]], list[StationInfo]]]:
+    """Yield, for each replaced station, the ids and slots that it knew, and its peers, as far as they are readable."""
     for folder in directory.glob(f"{REPLACED}*"):
-        try:
+        with suppress(KeyFileError, StoreError):
             own = read_station(folder).info
-            known.append((own.id, own.slot))
-            known += [(record.id, record.slot) for record in read_configuration(folder)[2].members()]
-        except (KeyFileError, StoreError):
-            continue
-    return known
+            yield [(own.id, own.slot)], []
+            registry = read_configuration(folder)[2]
+            yield [(record.id, record.slot) for record in registry.members()], registry.stations()
 
 
 def _fill(directory: Path, source: Path, old: StationInfo, wall: int, new: StationInfo) -> None:

@@ -127,8 +127,9 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
         return json.dumps({"group": station.group, "station": station.id, "slot": station.slot, "alone": result.alone})
     if result.alone:
         source = (
-            "It continues from the old state, and tells every host that it may have missed messages. Repeat the "
-            "revocations and other changes made since, and take a new backup."
+            "It continues alone from the old state, and tells every host that it may have missed messages.\n"
+            "Repeat the revocations and other changes made since, and take a new backup.\n"
+            "Do not start it if stations have joined since and still run; restore again with --token instead."
         )
     else:
         source = "It fetches the current state from its peers."
