@@ -51,7 +51,7 @@ from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, 
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.reconciler import Reconciler
 from roamcast.mss_station.services.sponsor import Sponsor
-from roamcast.mss_station.store import Store
+from roamcast.mss_station.store import STORE_NAME, Store
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ControlServer
@@ -306,6 +306,7 @@ class Station:
         """Open the store, the replicated configuration, the core and the delivery log."""
         config, signer, metrics = self._local.config, self._local.signer, self._metrics
         own = config.info
+        was_copied = datadir.was_copied(self._path, STORE_NAME)
         opened = stack.enter_context(open_store(self._path, config))
         store, image, registry = opened.store, opened.image, opened.registry
         check_membership(own, registry.own_record(), image.view)
@@ -335,7 +336,7 @@ class Station:
             invitations=Invitations(image.invitations),
             peers_seen=PeersSeen(self._path),
             replicator=replicator,
-            current=CurrentCore(registry, own.slot, image, was_copied=datadir.was_copied(self._path)),
+            current=CurrentCore(registry, own.slot, image, was_copied=was_copied),
             uploader=uploader,
             log=log,
         )

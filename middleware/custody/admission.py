@@ -14,8 +14,6 @@ A timeout only decides when the token suffices. Admitting a host early costs dup
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from roamcast.middleware.custody.arrival import Arrival, Outcome
 from roamcast.middleware.custody.attempt import LOST, Attempt
 from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
@@ -66,7 +64,6 @@ class Admission:
         station = self.station
         host_id = (host, frame.incarnation)
         self.channel_lost(channel)
-        frame = self._with_true_station(host_id, frame)
         if self._refuse(channel, host_id, frame):
             return
         if (older := self.attempts.get(host_id)) is not None:
@@ -89,20 +86,6 @@ class Admission:
         self.attempts[host_id] = self._by_channel[channel] = attempt
         self._due = min(self._due, self._next_timer(attempt))
         self._request(attempt)
-
-    def _with_true_station(self, host_id: HostId, frame: Hello) -> Hello:
-        """Correct a HELLO that attributes its last session to a lost station, although its replacement served it.
-
-        A replacement has the lost station's address and key, so an agent cannot tell them apart when it first connects.
-        """
-        station = self.station
-        if not frame.last_epoch or frame.last not in station.view.lost:
-            return frame
-        if station.find(host_id, frame.last_epoch) is not None:
-            return replace(frame, last=station.own)
-        state = station.registry.state(host_id[0])
-        is_published = station.is_current(host_id) and state.epoch == frame.last_epoch and not state.life
-        return replace(frame, last=state.home) if is_published and state.home > frame.last else frame
 
     def _refuse(self, channel: Channel, host_id: HostId, frame: Hello) -> bool:
         """Answer a HELLO that cannot start an attempt, and return whether it is one."""
@@ -142,6 +125,12 @@ class Admission:
         successor = station.view.successor_of(frame.last)
         if successor == LOST and frame.last_epoch == 0 and station.bound_order((host, frame.incarnation)) is None:
             return min(station.view.living)  # it assigns the join orders in place of a lost enrolling station
+        if successor == LOST and frame.last_epoch:
+            # An agent cannot tell a lost station from the one that has taken its address and key, so ask that first.
+            replacement = station.view.successor_of(station.replacements.get(frame.last, LOST))
+            is_known_here = station.find((host, frame.incarnation), frame.last_epoch) is not None
+            if replacement in station.view.members and (replacement != station.own or is_known_here):
+                return replacement
         return successor
 
     def seen(self, channel: Channel, frame: Seen) -> None:
@@ -244,6 +233,11 @@ class Admission:
             check_extensions(frame.extensions)
         except ValueError as error:
             station.out.append(Reject(attempt.former, "bad-state", str(error)))
+            return
+        if not frame.found and attempt.hello.last_epoch and station.view.successor_of(attempt.hello.last) == LOST:
+            attempt.former, attempt.alone_at = LOST, None  # the session was not at the lost station's replacement
+            attempt.prepared = merged(attempt.prepared, frame.past)
+            self._ask_host(attempt)
             return
         if attempt.state is None or attempt.state.parts != frame.parts:
             attempt.state, attempt.parts = frame, {}

@@ -198,8 +198,9 @@ class Arrival:
         """Return whether the host has had no session since the group continued from an old copy of a store."""
         station = self.station
         hello = attempt.hello
-        last = hello.last if hello.last_epoch else max(hello.last, station.registry.state(attempt.host_id[0]).home)
-        return last < station.view.restored
+        if hello.last_epoch:
+            return attempt.state is None and hello.last < station.view.restored
+        return max(hello.last, station.registry.state(attempt.host_id[0]).home) < station.view.restored
 
     def _follow_former(self, attempt: Attempt, record: Record, writes: list[Write]) -> None:
         """Order the host's next messages after those at its former station, and report how it has arrived."""

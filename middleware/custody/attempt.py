@@ -43,7 +43,7 @@ class Attempt:
     seen: Seen | None = None
     """The host's answer to ASK."""
     prepared: Vector = ()
-    """A vector that covers the PROGRESS entry that this attempt has written; empty if it has written none."""
+    """Further entries to wait for: the attempt's own PROGRESS entry, or the past in a STATE without a record."""
 
     @property
     def is_answered(self) -> bool:

@@ -22,8 +22,12 @@ class RollbackEvidence:
         self._last_position = station.table.last_position
         self._last_number = station.table.origins[station.own].stored
         self._served: set[int] = set()
-        self.is_copy = False
-        """Whether the driver has found that the store was copied into place since the last start."""
+        self._copied_hosts: frozenset[int] = frozenset()
+        """The hosts in the store at the start, if it was copied into place."""
+
+    def store_was_copied(self) -> None:
+        """Note, before the first tick, that the store is another file than at the last start."""
+        self._copied_hosts = frozenset(self._station.registry.states)
 
     def served(self, host: int) -> None:
         """Note that the host has had a session since the start."""
@@ -38,7 +42,8 @@ class RollbackEvidence:
         if not station.is_current(host_id):
             # The state file of an earlier enrolment looks the same, so this needs the driver's finding too.
             is_unknown = station.bound_order(host_id) is None and not station.records.get(host_id)
-            return "had a session" if self.is_copy and is_unknown and station.is_current((host, 0)) else None
+            never_attached = host in self._copied_hosts and station.is_current((host, 0))
+            return "had a session" if is_unknown and never_attached else None
         record = station.find(host_id, hello.last_epoch)
         if record is None:
             was_discarded = station.registry.state(host).life > 0 and not station.records.get(host_id)

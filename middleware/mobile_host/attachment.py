@@ -143,9 +143,15 @@ class Attachment:
         """Give the station the full time to answer HELLO, from now."""
         self._attempt_by = self.now + self._settings.attach_timeout + self._session.liveness.delay.allowance
 
-    def welcomed(self) -> None:
-        """Enter the open phase, and close the connections that lost the race."""
+    def welcomed(self, stations: Sequence[Station]) -> None:
+        """Enter the open phase, and close the connections that lost the race.
+
+        `stations` is the list in WELCOME. It shows if another station has taken the dialled one's address and key.
+        """
         assert self._current is not None
+        if all(slot != self.station for _, slot, _, _ in stations):
+            dialled_key = self._current.station[3]
+            self.station = next((slot for _, slot, _, key in stations if key == dialled_key), self.station)
         self.phase = Phase.OPEN
         self.last = self.station
         self.roaming.attached(self.station)

@@ -411,7 +411,7 @@ class AgentCore:
         elif self._session.outbox.is_rolled_back(frame.last_number):
             self._lose_state("the agent's state was rolled back")
         else:
-            attachment.welcomed()
+            attachment.welcomed(frame.stations)
             joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
             self._session.open(frame, attachment.station, self._leaving, lost=joined and not self._identity.renewed)
             self._identity.renewed = False

@@ -9,7 +9,7 @@ A host name can have several *incarnations*: an agent that loses its state start
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -139,6 +139,8 @@ class StationState:
             self.add(record)
         self.stations: tuple[tuple[str, int, str, bytes], ...] = ()
         """(id, slot, endpoint, key) of the stations that serve hosts, for WELCOME and MOVE."""
+        self.replacements: Mapping[int, int] = {}
+        """By the slot of a lost station, the newest station that hosts reach with the same key."""
         self.held: dict[RecordKey, tuple[int, Record]] = {}
         """(retiring station, record) for each record that becomes this station's when that retirement is final."""
         for key, (origin, held_image) in sorted(image.held.items()):

@@ -371,7 +371,7 @@ class StationCore:
 
     def store_was_copied(self) -> None:
         """Note that the store was copied into place since the last start, so that it may be an old copy."""
-        self.sessions.evidence.is_copy = True
+        self.sessions.evidence.store_was_copied()
 
     def peer_clock(self, slot: int, ahead: int) -> None:
         """Record a measurement: the clock of station `slot` is `ahead` microseconds ahead of the local one."""
@@ -449,6 +449,10 @@ class StationCore:
         if stations != self.station.stations and self.station.channels:
             self.station.next_tick.append(self.failover.stations_changed)
         self.station.stations = stations
+
+    def set_replacements(self, replacements: Mapping[int, int]) -> None:
+        """Set, by the slot of a lost station, the newest station that has its key for hosts."""
+        self.station.replacements = replacements
 
     def set_linked(self) -> None:
         """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""

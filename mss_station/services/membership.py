@@ -22,6 +22,7 @@ from roamcast.mss_station.config.own_record import REJOIN_REMEDY
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, ENDED, LOST, RETIRED, RETIRING, StationRecord
 from roamcast.mss_station.errors import RetirementDone, StationRetired
+from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.files import StationInfo
@@ -82,6 +83,9 @@ class MembershipService:
         """Pass the state of every station in the configuration to the core. A tick must be open."""
         core = self._engine.core
         core.set_stations(self._serving_stations())
+        members = self._registry.members()
+        newest = {record.key_for_hosts: record.slot for record in members}
+        core.set_replacements({record.slot: newest[record.key_for_hosts] for record in members if record.state == LOST})
         for record in self._registry.ended():
             if core.reserved_slots.get(record.slot, record.generation) != record.generation:
                 continue  # the slot went to another station
@@ -110,7 +114,8 @@ class MembershipService:
 
     def _advertise_newcomers(self) -> None:
         """List a station as soon as it serves, because a host keeps the list of its WELCOME for the whole session."""
-        if len(self._engine.core.advertised_stations) <= len(self._registry.stations()):
+        is_one_missing = len(self._engine.core.advertised_stations) <= len(self._registry.stations())
+        if is_one_missing and self._engine.committer.state != CLOSED:
             self._advertise()
 
     def _advertise(self) -> None:

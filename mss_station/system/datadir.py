@@ -2,16 +2,18 @@
 
 DIR/lock             held with flock by the one process that may change the directory
 DIR/went-back        marks a directory that was found to be an old copy
-DIR/origin           the inode and change time of signing.key at the last start, which a copy does not preserve
+DIR/origin           the inode of the store at the last start
 DIR/peers-seen.json  the latest boot of each peer that has linked to this station
 """
 
 from __future__ import annotations
 
+import fcntl
 import json
 import logging
 import os
 import shutil
+import struct
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
@@ -19,7 +21,7 @@ from typing import Final, Self
 
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
-from roamcast.mss_station.system.files import SIGNING_FILE, replace_file
+from roamcast.mss_station.system.files import replace_file
 from roamcast.transport.durable_files import sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
@@ -53,24 +55,37 @@ def check_not_rolled_back(path: Path) -> None:
 
 
 ORIGIN_FILE: Final = "origin"
+FS_IOC_GETVERSION: Final = 0x80087601
+"""Linux's request for an inode's generation, which changes when a new file reuses the inode's number."""
 
 
-def was_copied(path: Path) -> bool:
-    """Return whether the directory seems to have been copied since the last call.
+def was_copied(path: Path, store: str) -> bool:
+    """Return whether the file `store` is another file than at the last call.
 
-    This is no proof of a rollback: moving the directory to another volume, or rotating the keys, has the same effect.
+    This is no proof of a rollback: moving the directory to another volume has the same effect. Call it before
+    SQLite opens the store, because closing a descriptor of the file releases all of the process's locks on it.
     """
+    try:
+        origin = _identity_of(path / store)
+    except OSError:
+        return False
     try:
         recorded = (path / ORIGIN_FILE).read_bytes()
     except OSError:
         recorded = None
-    status = (path / SIGNING_FILE).stat()
-    origin = f"{status.st_ino} {status.st_ctime_ns}\n"
     if recorded == origin.encode():
         return False
     with suppress(KeyFileError):
         replace_file(path / ORIGIN_FILE, origin)
     return recorded is not None
+
+
+def _identity_of(path: Path) -> str:
+    with path.open("rb") as file:
+        generation = 0
+        with suppress(OSError):  # not every file system has one
+            (generation,) = struct.unpack_from("I", fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8)))
+        return f"{os.fstat(file.fileno()).st_ino} {generation}\n"
 
 
 PEERS_SEEN_FILE: Final = "peers-seen.json"

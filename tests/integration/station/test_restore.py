@@ -78,6 +78,11 @@ def refusal_to_run(directory):
     return str(error.value)
 
 
+def join(group, command, name):
+    ports = ["--hosts", f"tcp://127.0.0.1:{free_port()}", "--stations", f"tcp://127.0.0.1:{free_port()}"]
+    command("join", group.path(name), command("invite", group.path("s1")).strip(), "--id", name, *ports)
+
+
 def wipe(group, name="s1"):
     group.running[name].stop()
     shutil.rmtree(group.path(name))
@@ -113,6 +118,7 @@ def test_a_lone_station_continues_from_its_backup_and_tells_every_host(lone, age
     with agent("ada") as ada:
         new_ids = store(ada, "bob", b"new") + store(ada, "cy", b"new") + store(ada, "ada", b"new")
         assert read(ada, b"new") == [GAP, b"new"]
+        assert ada.status["station"] == "s1.2"
     assert not set(ids) & set(new_ids)
     with agent("bob") as bob, agent("cy") as cy:
         assert [body for body in read(bob, b"new") if body != b"last"] == [GAP, b"kept", b"new"]
@@ -194,6 +200,8 @@ def test_the_state_file_of_an_earlier_enrolment_does_not_stop_a_station(lone, ag
     visit(agent, "ada")
     lone.running["s1"].stop()
     os.replace(tmp_path / "bob.toml", tmp_path / "ada.toml")
+    for file in lone.path("s1").iterdir():
+        file.chmod(file.stat().st_mode)  # as a container's entry point does; this is not a copy
     running = lone.start("s1")
     bob = agent("ada")
     store(agent("cy"), "bob", b"m")
@@ -280,8 +288,7 @@ def test_a_whole_group_is_restored_from_one_backup(pair, agent, command, tmp_pat
 
     members = read_configuration(pair.path("s1"))[2].members()
     assert [(each.id, each.state) for each in members] == [("s1", "lost"), ("s2", "lost"), ("s1.2", "active")]
-    ports = ["--hosts", f"tcp://127.0.0.1:{free_port()}", "--stations", f"tcp://127.0.0.1:{free_port()}"]
-    command("join", pair.path("s4"), command("invite", pair.path("s1")).strip(), "--id", "s4", *ports)
+    join(pair, command, "s4")
     joined = pair.start("s4")
     until(lambda: joined.status()["group"]["serving"], "s4 serves")
     assert joined.call(lambda engine: engine.core.view.restored) == 3
@@ -324,6 +331,24 @@ def test_a_backup_is_private_and_replaces_only_a_backup(lone, command, tmp_path)
     assert "is not a backup" in command("backup", lone.path("s1"), credential, code=2)
     assert credential.read_bytes() == before
     assert "does not exist" in command("backup", lone.path("s1"), tmp_path / "missing" / "file", code=2)
+
+
+def test_a_backup_does_not_replace_that_of_another_station(make_group, command, tmp_path):
+    group = make_group(2)
+    command("backup", group.path("s1"), tmp_path / "nightly")
+    assert "is the backup of s1 of group g" in command("backup", group.path("s2"), tmp_path / "nightly", code=2)
+    command("restore", tmp_path / "nightly", group.path("s1"), "--alone")
+    assert "s1.2" in command("backup", group.path("s1"), tmp_path / "nightly")
+
+
+def test_a_backup_from_before_the_group_grew_does_not_continue_alone_by_itself(lone, command, tmp_path):
+    command("backup", lone.path("s1"), tmp_path / "s1.backup")
+    running = lone.start("s1")
+    join(lone, command, "s2")
+    running.stop()
+    assert "from before s2 joined" in command("restore", tmp_path / "s1.backup", lone.path("s1"), code=2)
+    refusal_to_run(lone.path("s1"))
+    assert json.loads(command("recover", lone.path("s1"), "--alone", "--json"))["slot"] == 3
 
 
 def test_a_damaged_store_does_not_replace_the_last_backup(lone, command, tmp_path):
