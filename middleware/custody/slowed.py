@@ -119,10 +119,15 @@ class SlowedSenders:
             budget -= 1
             if self._queue_of(queue.channel) is queue:
                 budget -= self._release(queue, budget + 1)
-                self._continue(queue)
+                if queue.channel in self.queues:
+                    self._continue(queue)
 
     def _release(self, queue: _Queue, limit: int) -> int:
-        """Accept up to `limit` messages that the quotas allow. Return their number."""
+        """Accept up to `limit` messages that the quotas allow. Return their number.
+
+        A message that is ignored, as under backpressure, ends the queue. The agent then resends it with all its
+        successors when the WAIT ends, and a queue that still existed would take them for duplicates.
+        """
         for released in range(limit):
             if not queue.messages:
                 return released
@@ -134,6 +139,9 @@ class SlowedSenders:
             self.size -= len(frame.body) + MESSAGE_OVERHEAD
             queue.answered_at = self.station.now
             self._accept(queue.channel, queue.record, frame)
+            if self.station.registry.accepted(queue.record.host_id) < frame.number:
+                self._end(queue)
+                return released
         return limit
 
     def _continue(self, queue: _Queue) -> None:

@@ -178,6 +178,19 @@ def test_waiting_messages_survive_closed_uplinks():
     assert reader.got == numbered(30) and w.hellos == [1]
 
 
+@any_agent
+def test_brief_backpressure_does_not_stall_a_slowed_sender(old):
+    net = Group(1, sender_rate=10)
+    w, reader = net.attach(old, w=1, reader=1)
+    flood(w, numbered(700), "reader")
+    net.tick(1, lambda core: core.set_uplinks("disk full"))
+    while not any(record.wait_sent_at for record in net.cores[1].station.channels.values()):
+        net.run(10 * MS)
+    net.tick(1, lambda core: core.set_uplinks(None))
+    net.run(5 * SECOND)
+    assert len(reader.got) >= 55 and reader.got == numbered(len(reader.got)) and w.hellos == [1]
+
+
 def test_leave_does_not_overtake_waiting_messages(monkeypatch):
     net = Group(1, sender_rate=1)
     w, reader = net.attach(w=1, reader=1)
