@@ -14,6 +14,7 @@ from roamcast.mss_station.admin.client import Session, batches, session
 from roamcast.mss_station.admin.credential_folder import credential_path, credential_writer, file_names
 from roamcast.mss_station.admin.credentials import Issued, Issuer
 from roamcast.mss_station.admin.entries import as_names, case_warnings
+from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.config.host_updates import check_host
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import host_keys, read_part
@@ -36,7 +37,7 @@ class NewHost:
     public_key: str | None = None
     """The key of a pair that the device generated; None to generate a pair now."""
     groups: Sequence[str] = ()
-    """Groups to add the host to. They are created if necessary."""
+    """Groups to add the host to, unless it is already enrolled. They are created if necessary."""
     line: int | None = None
     """The host's line in a file, for error messages."""
 
@@ -52,7 +53,7 @@ class BatchResult:
     skipped: tuple[str, ...]
     """The hosts that `skip_enrolled` has left out."""
     warnings: tuple[str, ...]
-    """Remarks on existing hosts whose names differ only in case."""
+    """Remarks on existing hosts whose names differ only in case, and on those that are not in their listed groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +86,8 @@ class BatchEnrolment:
         self._problems: dict[int, str] = {}
         """By index in the list."""
         self._skipped: list[str] = []
+        self._groups_of_enrolled: dict[str, list[str]] = {}
+        """The groups that the list names for each host that was enrolled before."""
 
     def run(self, hosts: Sequence[NewHost], progress: Callable[[int, int], None]) -> BatchResult:
         """Check and enrol the hosts."""
@@ -101,11 +104,12 @@ class BatchEnrolment:
                     answers += _insist(station, {"command": "hosts enrol-many", "hosts": batch})["hosts"]
                     progress(len(answers), len(rows))
         new = {answer["host"]["name"]: answer["similar"] for answer in answers if answer["new"]}
+        similar_names = [text for name, similar in new.items() for text in case_warnings("host", name, similar)]
         return BatchResult(
             tuple(new),
             tuple(answer["host"]["name"] for answer in answers if not answer["new"]),
             tuple(self._skipped),
-            tuple(text for name, similar in new.items() for text in case_warnings("host", name, similar)),
+            (*similar_names, *membership_warnings(self._path, self._groups_of_enrolled)),
         )
 
     # ---- checks ----
@@ -117,6 +121,8 @@ class BatchEnrolment:
             place = _place(host, index)
             try:
                 self._check_form(host, place)
+                if registry.named(host.name) is not None:
+                    self._groups_of_enrolled[host.name] = _groups(host.groups)
                 rows[index] = row = self._plan(host, registry)
                 if row.key is not None and self._keys.setdefault(row.key, place) != place:
                     raise SchemaError(f"host {host.name!r} has the same key as {self._keys[row.key]}")

@@ -55,7 +55,11 @@ class Enroller:
         return self._enrol([request])[0]
 
     def _enrol(self, rows: Sequence[Json]) -> list[Json]:
-        """Enrol all hosts or none. A host that is already enrolled with the same key only gets its groups."""
+        """Enrol all hosts or none.
+
+        A host that is already enrolled with the same key stays as it is. It got its groups in the commit that enrolled
+        it, so adding them again could only undo a later `groups drop`.
+        """
         core = self._core()
         _check_serving(core)
         number = self._next_number(core)
@@ -67,7 +71,8 @@ class Enroller:
             number += is_new
             for group in row.get("groups", ()):
                 check_group(group)
-                members.setdefault(group, []).append(record.name)
+                if is_new:
+                    members.setdefault(group, []).append(record.name)
         if len({record.name for record, _ in checked} | {record.key for record, _ in checked}) < 2 * len(checked):
             raise SchemaError("two hosts of the request have the same name or key")
         for group, names in members.items():

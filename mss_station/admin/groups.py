@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from roamcast.mss_station.config.topic_schema import (
     group_key,
     list_bytes,
     member_key,
+    some_names,
     value_in,
 )
 from roamcast.mss_station.store import read_entries
@@ -53,7 +54,7 @@ class Groups:
     def get(self, name: str) -> Group:
         """Return a group. Raises `NotFound`."""
         name = _bare(name)
-        groups = self._read(name)
+        groups = _read(self._path, name)
         if name not in groups:
             raise no_group(name)
         return Group(name, groups.members(name))
@@ -65,7 +66,7 @@ class Groups:
         if list_bytes(names) <= LIST_BYTES_MAX:
             requests = [*drop_requests(self._path, name, keep=names), _request("set", name, names)]
         else:
-            present = {*self._read(name).members(name)}
+            present = {*_read(self._path, name).members(name)}
             requests = _batched("drop", name, sorted(present - {*names}))
             requests += _batched("add", name, sorted({*names} - present))
         return self._change(name, requests, names)
@@ -86,9 +87,6 @@ class Groups:
         """Delete a group. In permission lists that name it, it then matches no host. Raises `NotFound`."""
         name = _bare(name)
         return self._change(name, [*drop_requests(self._path, name), {"command": "groups delete", "name": name}], ())
-
-    def _read(self, name: str) -> GroupRegistry:
-        return read_part(self._path, [group_key(name), member_key(name, "")]).topic_registry.host_groups
 
     def _change(self, name: str, requests: Iterable[Json], added: Sequence[str]) -> Change:
         path, key = self._path, group_key(name)
@@ -116,6 +114,23 @@ def unknown_names(path: Path, names: Sequence[str]) -> tuple[str, ...]:
     """Return the names of a list that match no group and no current or revoked host."""
     keys = [group_key(name[1:]) if name.startswith(GROUP_PREFIX) else schema.host_key(name) for name in names]
     return tuple(filter(read_part(path, keys).topic_registry.is_unknown, names))
+
+
+def membership_warnings(path: Path, groups_by_host: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
+    """Return a warning for each group that a repeated enrolment names for hosts that are not in it."""
+    wanted: dict[str, set[str]] = {}
+    for host, groups in groups_by_host.items():
+        for group in groups:
+            wanted.setdefault(group, set()).add(host)
+    return tuple(
+        f"already enrolled, and so not added to group {group}: {some_names(missing)}; use `mss-station groups add`"
+        for group, hosts in sorted(wanted.items())
+        if (missing := sorted(hosts.difference(_read(path, group).members(group))))
+    )
+
+
+def _read(path: Path, name: str) -> GroupRegistry:
+    return read_part(path, [group_key(name), member_key(name, "")]).topic_registry.host_groups
 
 
 def _bare(name: str) -> str:

@@ -12,6 +12,7 @@ from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHos
 from roamcast.mss_station.admin.client import BATCH, batches, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
 from roamcast.mss_station.admin.entries import as_names, case_warnings
+from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -46,7 +47,7 @@ class Enrolment:
     credential: str = field(repr=False)
     """The text of the credential, which `Agent` accepts. It lacks the secret key if the host made its own key."""
     warnings: tuple[str, ...] = ()
-    """Remarks on existing hosts whose names differ only in case."""
+    """Remarks on existing hosts whose names differ only in case, and on groups that a repeated call has not joined."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +92,7 @@ class Hosts:
             out: A file for the credential, which is written before the host is enrolled. An existing file is never
                 overwritten, and is reused if the same call wrote it.
             public_key: The key of a pair that the device generated (`roamcast.mh_agent.generate_keys`).
-            groups: Groups to add the host to. They are created if necessary.
+            groups: Groups to add the host to, unless it is already enrolled. They are created if necessary.
 
         Raises:
             UsageError: The name or the key is invalid or taken.
@@ -115,10 +116,12 @@ class Hosts:
             raise already_enrolled(name)
         else:
             issued = issuer.issue(name, public_key, issuer.own.slot if record is None else record.slot)
-        row = {"name": name, "key": issued.public, "groups": [g.removeprefix(GROUP_PREFIX) for g in as_names(groups)]}
-        request = {"command": "hosts enrol-many", "hosts": [row]}
+        groups = [group.removeprefix(GROUP_PREFIX) for group in as_names(groups)]
+        request = {"command": "hosts enrol-many", "hosts": [{"name": name, "key": issued.public, "groups": groups}]}
         (answer,) = self._register(issued, path, is_repeated, request, "be enrolled")["hosts"]
         warnings = case_warnings("host", name, answer["similar"])
+        if not answer["new"]:
+            warnings += membership_warnings(self._path, {name: groups})
         return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), warnings)
 
     def enrol_many(
@@ -162,7 +165,7 @@ class Hosts:
 
         Raises:
             NotFound: There is no such host.
-            UsageError: The host is revoked, or the key is invalid or has been used before.
+            UsageError: The host is revoked or has left, or the key is invalid or has been used before.
             KeyFileError: `out` cannot be written, or exists.
         """
         check_host(name, public_key)

@@ -69,6 +69,21 @@ def test_the_command_enrols_a_table_and_can_be_repeated(
     assert admin.groups.get("crew").hosts == () and all(host.revoked for host in admin.hosts.list())
 
 
+def test_a_repeated_enrolment_restores_no_membership(admin: Admin, out: Path) -> None:
+    hosts = [NewHost(name, groups=["crew", "@night"]) for name in ("ann", "bob", "cyd")]
+    admin.hosts.enrol_many(hosts[:2], out)
+    assert admin.hosts.enrol_many(hosts[:2], out).warnings == ()
+    admin.groups.drop("crew", "ann")
+    (warning,) = admin.hosts.enrol_many(hosts, out).warnings
+    assert "not added to group crew: ann;" in warning and "groups add" in warning
+    assert admin.hosts.enrol("ann", out=out / "ann.toml", groups=["crew", "night"]).warnings == (warning,)
+    (out / "ann.toml").unlink()
+    admin.groups.delete("night")
+    crew, night = admin.hosts.enrol_many(hosts, out, skip_enrolled=True).warnings
+    assert crew == warning and "group night: ann, bob, cyd;" in night
+    assert {group.name: group.hosts for group in admin.groups.list()} == {"crew": ("bob", "cyd")}
+
+
 def test_every_bad_row_is_named_before_anything_changes(admin: Admin, out: Path) -> None:
     taken, twice = admin.hosts.enrol("old").host.public_key, generate().public
     admin.hosts.enrol("gone")
