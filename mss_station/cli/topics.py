@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.entries import Change
+from roamcast.mss_station.admin.groups import unknown_names
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, describe_overridden, remarks, reports_interrupt, warn
 from roamcast.mss_station.cli.hosts import names_in_file
@@ -208,6 +210,8 @@ def change_group(options: argparse.Namespace) -> str:
         raise UsageError("name at least one host, or use --file")
     change = {"set": groups.set, "add": groups.add, "drop": groups.drop}[options.verb](options.name, hosts)
     group = groups.get(options.name)
+    if change.keys and (unknown := unknown_names(options.dir, group.hosts)):
+        change = replace(change, unknown={topic_schema.group_key(group.name): unknown})
     replaced = [line for write in change.writes for line in remarks(write)]
     return _report(options, change, [f"hosts of group {group.name}: {some_names(group.hosts)}", *replaced])
 

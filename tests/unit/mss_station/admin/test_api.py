@@ -78,6 +78,20 @@ def test_a_group_holds_more_than_one_list_can(admin: Admin, shell: Shell) -> Non
     assert admin.groups.list() == admin.config.list("groups/crew/") == ()
 
 
+def test_a_command_reports_all_unknown_names_of_the_list_that_it_changes(admin: Admin, shell: Shell) -> None:
+    admin.hosts.enrol("ann")
+    admin.topics.add("news", send="bob")
+    for line, lacking in (
+        ("groups set crew ann bob", {"groups/crew": ["bob"]}),
+        ("groups add crew cyd", {"groups/crew": ["bob", "cyd"]}),
+        ("groups add crew cyd", {}),
+        ("groups drop crew bob", {"groups/crew": ["cyd"]}),
+        ("topics grant news send cyd", {"topics/news/send": ["bob", "cyd"]}),
+        ("topics revoke news send bob", {"topics/news/send": ["cyd"]}),
+    ):
+        assert json.loads(shell.station(line, "--json")[1])["lacking"] == lacking, line
+
+
 def test_names_that_differ_only_in_case_get_a_warning(shell: Shell) -> None:
     for line in ("hosts enroll {} --out -", "topics add {}", "groups set {}"):
         assert shell.station(line.format("ada"))[::2] == (0, "")
