@@ -16,6 +16,7 @@ from examples.support.cluster import GROUP, READY_S_MAX, Cluster, CommandFailed,
 from roamcast.middleware.lan_update.effects import LanPersist
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.effects import Persist
+from roamcast.mss_station.admin.credentials import Issued
 from roamcast.mss_station.config.replicator import make_node
 from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.settings import Plain
@@ -26,8 +27,8 @@ from roamcast.mss_station.runtime.bootstrap import make_core, open_store
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.datadir import DirectoryLock
-from roamcast.mss_station.system.files import read_signing_key, read_station, write_credential
-from roamcast.transport.identity.credential import Credential, StationAddress
+from roamcast.mss_station.system.files import read_signing_key, read_station
+from roamcast.transport.identity.credential import StationAddress
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.limits import UINT32_MAX
 
@@ -128,7 +129,8 @@ class StationGroup:
             for station in self._cluster.stations
         )
         path = self.workdir / f"{name}.toml"
-        write_credential(path, Credential(GROUP, name, self._keys[name], self._cluster.stations[0].slot, addresses))
+        keys = self._keys[name]
+        Issued(GROUP, name, keys.public, keys.secret, self._cluster.stations[0].slot, addresses).write(path)
         return str(path)
 
     @property

@@ -16,7 +16,7 @@ import re
 import secrets
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.transport.durable_files import sync_file, sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import Credential, read_keys
+from roamcast.transport.identity.credential import read_keys
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.identity.endpoints import REACHED_WANTED, BadEndpoint, is_wildcard, normalise
 from roamcast.transport.identity.toml_files import (
@@ -323,19 +323,6 @@ def create_station(
     keys, signing_key = make_keys(directory)
     info = StationInfo(id, slot, group, new_generation(), hosts, stations, keys.public, signing_key)
     return write_station(directory, info, binds)
-
-
-def write_credential(path: Path, credential: Credential) -> None:
-    """Write a host's credential with mode 0600. Raises KeyFileError, also if the file already exists."""
-    values = {
-        "group": credential.group,
-        "name": credential.name,
-        "public": credential.keys.public,
-        "secret": credential.keys.secret,
-        "last": credential.last,
-        "stations": [asdict(station) for station in credential.stations],
-    }
-    write_new(path, dump_toml(values), 0o600)
 
 
 # ---- reading ----

@@ -15,6 +15,7 @@ from roamcast.transport.identity.credential import Credential, StationAddress, r
 
 pytest.importorskip("cryptography", reason="stations need the extra [station]")
 
+from roamcast.mss_station.admin.credentials import Issued
 from roamcast.mss_station.system.files import (
     STATION_TOML_KEYS,
     LogUpload,
@@ -24,7 +25,6 @@ from roamcast.mss_station.system.files import (
     read_log_format,
     read_signing_key,
     read_station,
-    write_credential,
     write_new,
 )
 
@@ -201,10 +201,11 @@ def test_a_wrong_station_toml_is_refused(tmp_path: Path, old: str, new: str, tex
 def test_a_credential_is_private_and_never_overwritten(tmp_path: Path) -> None:
     address = StationAddress("hill", 3, HOSTS, curve.generate().public)
     credential = Credential("fleet", "ann", curve.generate(), 3, (address, replace(address, id="dale", slot=4)))
-    write_credential(tmp_path / "ann", credential)
+    issued = Issued("fleet", "ann", credential.keys.public, credential.keys.secret, 3, credential.stations)
+    issued.write(tmp_path / "ann")
     assert read_credential(tmp_path / "ann") == credential
     with pytest.raises(KeyFileError, match="already exists"):
-        write_credential(tmp_path / "ann", replace(credential, name="bob"))
+        replace(issued, name="bob").write(tmp_path / "ann")
     assert read_credential(tmp_path / "ann") == credential
     assert [path.name for path in tmp_path.iterdir()] == ["ann"], "no temporary file is left"
 
