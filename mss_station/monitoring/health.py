@@ -104,6 +104,8 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
         yield Reason.STORE_FAILED, intake.store_failure
     if intake.is_joining:
         yield Reason.JOINING, "the station is still copying the group's messages from its sponsor"
+    if intake.awaits_configuration:
+        yield Reason.JOINING, "the station is still receiving the group's configuration, and makes hosts wait"
     if intake.is_retiring:
         yield Reason.RETIRING, "the station is being retired, and sends its hosts to other stations"
     if intake.awaits_peer:

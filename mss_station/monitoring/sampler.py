@@ -139,6 +139,7 @@ class Sampler:
             is_stopping=engine.is_stopping,
             store_failure=engine.committer.reason,
             is_joining=core.is_joining,
+            awaits_configuration=engine.clock.now() < self._registry.incomplete_until,
             is_retiring=bool(core.view.retiring),
             awaits_peer=not engine.is_linked,
             is_log_stalled=self._log.stall_reason is not None,

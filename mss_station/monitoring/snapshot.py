@@ -31,6 +31,8 @@ class Intake:
     is_stopping: bool = False
     store_failure: str | None = None
     is_joining: bool = False
+    awaits_configuration: bool = False
+    """Whether this new station makes hosts wait while it receives a large configuration."""
     is_retiring: bool = False
     awaits_peer: bool = False
     """Whether the check for a rolled-back store still needs a peer's answer."""

@@ -17,6 +17,7 @@ from tests.unit.mss_station.monitoring.snapshots import SOUTH, SOUTH_DOWN, snaps
         (Intake(is_stopping=True), Reason.STOPPING),
         (Intake(store_failure="locked", backpressure="locked", awaits_peer=True), Reason.STORE_FAILED),
         (Intake(is_joining=True, backpressure="joining", is_confirmed=False), Reason.JOINING),
+        (Intake(awaits_configuration=True), Reason.JOINING),
         (Intake(is_retiring=True, backpressure="retiring"), Reason.RETIRING),
         (Intake(awaits_peer=True, backpressure="no peer"), Reason.AWAITING_PEER),
         (Intake(is_log_stalled=True, is_disk_low=True, backpressure="log"), Reason.LOG_STALLED),
