@@ -599,6 +599,10 @@ class StationCore:
         station = self.station
         return [*station.hosts, *station.names, *(number for number, _ in station.records)]
 
+    def has_left(self, number: int) -> bool:
+        """Return whether the host is known to have left or to have been revoked."""
+        return self.station.has_left(number)
+
     def backpressure_reason(self) -> str | None:
         """Return why messages from hosts are not accepted, or None if they are."""
         return self.backpressure.blocked_reason()

@@ -11,6 +11,7 @@ from roamcast.mss_station.admin.enrolment import Enroller
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_updates import NewVersions
 from roamcast.mss_station.config.updates import Updates
+from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.control import Json
 
 Handler = Callable[[Json], Json]
@@ -18,16 +19,26 @@ Handler = Callable[[Json], Json]
 
 
 def change_commands(
-    slot: int, registry: ConfigRegistry, updates: Updates, core: Callable[[], StationCore]
+    slot: int,
+    registry: ConfigRegistry,
+    updates: Updates,
+    core: Callable[[], StationCore],
+    has_left: Callable[[int], bool],
 ) -> dict[str, Handler]:
-    """Return the handler of each request. The arguments are those of `Enroller`."""
+    """Return the handler of each request.
+
+    `has_left` tells whether the host with a number has left the group. The other arguments are those of `Enroller`.
+    """
 
     def revoke(request: Json) -> Json:
         updates.hosts.revoke(map(str, request["names"] if "names" in request else [request["name"]]))
         return {}
 
     def rekey(request: Json) -> Json:
-        return {"host": asdict(updates.hosts.rekey(str(request["name"]), str(request["key"])))}
+        name = str(request["name"])
+        if (host := registry.named(name)) is not None and has_left(host.number):
+            raise SchemaError(f"host {name!r} has left the group for good; enrol the device under a new name")
+        return {"host": asdict(updates.hosts.rekey(name, str(request["key"])))}
 
     lists = updates.topics.commands | updates.groups.commands
     return {

@@ -53,7 +53,7 @@ class CommandHandlers:
         self._rotation = rotation
         self._keys = keys
         updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
-        changes = change_commands(slot, registry, updates, self._core_for_enrolment)
+        changes = change_commands(slot, registry, updates, self._core_for_enrolment, self._has_left)
         self._retirement = Retirement(slot, registry, engine, self._put)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
@@ -96,6 +96,9 @@ class CommandHandlers:
         if reason is not None:
             raise NotNow(f"no host can be enrolled now: {reason}")
         return core
+
+    def _has_left(self, number: int) -> bool:
+        return self._engine.core.has_left(number)
 
     def _declare_fresh(self, client: Client, request: Json) -> None:
         check_writable(self._engine)

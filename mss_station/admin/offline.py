@@ -44,7 +44,7 @@ class StoppedStation:
         self._node.start()
         self._core: StationCore | None = None
         updates = Updates(opened.registry, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
-        self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core)
+        self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core, self._has_left)
 
     def perform(self, request: Json) -> Json:
         """Carry out a request of `change_commands`, and return its answer."""
@@ -60,6 +60,10 @@ class StoppedStation:
             prime_core(opened.registry, core)
             core.set_linked()
         return self._core
+
+    def _has_left(self, number: int) -> bool:
+        entry = self._opened.image.hosts.get(number)
+        return entry is not None and entry.gone
 
     def _flush_configuration(self) -> None:
         """Collect the writes of the configuration, and apply them to the registry.
