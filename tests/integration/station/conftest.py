@@ -15,6 +15,7 @@ import zmq
 
 from examples.support.founding import found_group
 from examples.support.relay import free_port
+from roamcast.mh_agent import Agent
 from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, ResumeToken, UpFrame, Welcome
 from roamcast.middleware.model.rows import Item
 from roamcast.middleware.model.settings import MS
@@ -28,9 +29,12 @@ from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.sockets.agent import connect_host
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.wire.host import decode_down, encode_up
+from tests.support import waiting
 
 F = TypeVar("F")
-PATIENCE_S = 20.0
+PATIENCE_S = waiting.TIMEOUT_S
+PING_S = 3_600
+"""The ping interval that a `RawHost` announces. It never pings, and must not be dropped as silent during a test."""
 
 
 class RawHost:
@@ -64,7 +68,7 @@ class RawHost:
         token: ResumeToken | None = None,
     ) -> None:
         last = self._enrolled_at if last is None else last
-        self.send(Hello(version, name or self.name, 77, False, e, last, last_epoch, c, 1, 5, token))
+        self.send(Hello(version, name or self.name, 77, False, e, last, last_epoch, c, 1, PING_S, token))
 
     def receive(self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
         """Return the next frame of this kind, skipping others."""
@@ -199,6 +203,22 @@ def until(condition: Callable[[], Any], timeout_s: float = PATIENCE_S) -> Any:
         assert time.monotonic() < end, "the condition did not come true"
         time.sleep(0.02)
     return value
+
+
+def move(agent: Agent, station: str) -> None:
+    """Move an agent, and wait until it is attached to `station`.
+
+    The move is repeated if the agent attaches elsewhere, as it does when a station answers slowly. An attempt in
+    progress is not interrupted, because each one counts against the station's limit on attachments.
+    """
+
+    def has_arrived() -> bool:
+        status = agent.status
+        if status["state"] == "open" and status["station"] != station and station in status["stations"]:
+            agent.move(station)
+        return (status["state"], status["station"]) == ("open", station)
+
+    waiting.until(has_arrived, f"the agent is attached to {station}")
 
 
 @pytest.fixture(name="until")

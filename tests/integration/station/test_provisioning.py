@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.mh_agent import Agent, Discontinuity, Message, Subscription, add_secret_key, generate_keys
 from roamcast.mss_station import Admin, NewHost, NotFound, UsageError
-from tests.integration.station.conftest import Group
+from tests.integration.station.conftest import Group, move
 from tests.support.waiting import TIMEOUT_S, until
 
 MakeGroup = Callable[[int], Group]
@@ -21,6 +21,11 @@ def start(group: Group) -> list[Admin]:
         group.start(name)
     admins = [Admin(group.path(name)) for name in group.names]
     until(lambda: all(admin.status().accepts_messages for admin in admins), "all stations accept messages")
+    # An agent can move only to the stations that its last WELCOME listed.
+    until(
+        lambda: all(each.status()["group"]["told_to_hosts"] == group.names for each in group.running.values()),
+        "every station lists all",
+    )
     return admins
 
 
@@ -46,16 +51,6 @@ def bodies_until(agent: Agent, last: bytes) -> list[bytes]:
         assert event is not None and not isinstance(event, Discontinuity), bodies
         bodies += [event.body] if isinstance(event, Message) else []
     return bodies
-
-
-def move(agent: Agent, station: str) -> None:
-    def has_arrived() -> bool:
-        status = agent.status
-        if status["state"] == "open" and status["station"] != station:
-            agent.move(station)
-        return (status["state"], status["station"]) == ("open", station)
-
-    until(has_arrived, f"the agent is attached to {station}")
 
 
 @pytest.mark.parametrize(("stations", "failover"), [(1, False), (2, False), (2, True)])
@@ -121,6 +116,19 @@ def test_only_the_first_device_with_the_new_key_inherits_subscriptions(make_grou
         start(group)
 
 
+def test_a_host_that_has_left_gets_no_new_key(make_group: MakeGroup, tmp_path: Path) -> None:
+    group = make_group(1)
+    (admin,) = start(group)
+    enrolment = admin.hosts.enrol("ann")
+    with Agent(enrolment.credential, state=tmp_path / "state") as ann:
+        ann.leave(TIMEOUT_S)
+    for _ in ("running", "stopped"):
+        with pytest.raises(UsageError, match=r"has left.*under a new name"):
+            admin.hosts.rekey("ann", out=tmp_path / "new.toml")
+        group.running["s1"].stop()
+    assert admin.hosts.get("ann") == enrolment.host and not (tmp_path / "new.toml").exists()
+
+
 def test_a_batch_and_its_group_reach_the_other_station(make_group: MakeGroup, tmp_path: Path) -> None:
     first, second = start(make_group(2))
     names = [f"{number:064}" for number in range(300)]  # more than one list can hold
@@ -156,6 +164,8 @@ def test_only_a_new_station_makes_hosts_wait_for_a_large_configuration(make_grou
         group.running[name].call(lambda engine: engine.replicator._registry.incomplete_until) for name in group.names
     ]
     assert waits[0] == 0 < waits[1]
+    group.running["s2"].call(lambda engine: setattr(engine.replicator._registry, "incomplete_until", 1 << 62))
+    assert second.health(TIMEOUT_S).reason == "joining"
 
 
 @pytest.mark.parametrize("is_running", [True, False])

@@ -19,10 +19,17 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StoreWentBack
 from roamcast.mss_station.system.files import read_station
+from tests.integration.station.conftest import move
 from tests.support.waiting import until
 
 PATIENCE_S = 60
 GAP = "<gap>"
+
+
+@pytest.fixture(autouse=True)
+def patient_recovery(monkeypatch):
+    """Keep a peer on a busy machine from looking unreachable."""
+    monkeypatch.setattr(recovery, "REACH_S", PATIENCE_S)
 
 
 @pytest.fixture
@@ -218,10 +225,11 @@ def pair(make_group, agent, command, tmp_path):
     for name in group.names:
         group.start(name)
     until(lambda: group.knows("s2", "bob"), "s2 knows the hosts")
+    for running in group.running.values():
+        until(lambda r=running: r.status()["group"]["told_to_hosts"] == group.names, "both stations are listed")
     command("backup", group.path("s2"), tmp_path / "s2.backup")
     with agent("ada") as ada:
-        ada.move("s1")
-        until(lambda: ada.status["station"] == "s1" and ada.status["state"] == "open", "ada is at s1")
+        move(ada, "s1")
         store(ada, "bob", b"after the backup")
     return group
 
@@ -241,13 +249,7 @@ def check_bob_is_served_by_the_new_station(group, agent):
     until(lambda: group.running["s1"].status()["group"]["told_to_hosts"] == ["s1", "s2.2"], "s2.2 is listed")
     bob = agent("bob")
     assert read(bob, b"after the backup") == [b"after the backup"]
-
-    def has_moved():
-        if "s2.2" in bob.status["stations"] and bob.status["station"] != "s2.2":
-            bob.move("s2.2")
-        return bob.status["station"] == "s2.2" and bob.status["state"] == "open"
-
-    until(has_moved, "bob is at s2.2")
+    move(bob, "s2.2")
     assert store(bob, "bob", b"m")[0][0] == 3
     assert read(bob, b"m") == [b"m"]
 

@@ -87,7 +87,7 @@ def test_a_station_that_waits_for_a_peer_has_started_and_survives_sighup(make_gr
             process.kill()
     first, *others, last = map(json.loads, log.read_text().splitlines())
     assert (first["event"], first["version"], last["event"]) == ("starting", version("roamcast"), "stopped")
-    assert {"event": "running", "station": "s1", "start": 1}.items() <= others[0].items()
+    assert [(line["station"], line["start"]) for line in others if line["event"] == "running"] == [("s1", 1)]
 
 
 def is_drained(receiver: socket.socket) -> bool:
