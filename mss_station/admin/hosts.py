@@ -13,6 +13,7 @@ from roamcast.mss_station.admin.client import BATCH, batches, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
 from roamcast.mss_station.admin.entries import as_names, case_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
+from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -98,6 +99,7 @@ class Hosts:
             UsageError: The name or the key is invalid or taken.
             KeyFileError: `out` cannot be written, or holds something else.
         """
+        public_key = public_key and public_key.strip()
         check_host(name, public_key)
         issuer = Issuer(self._path)
         path = None if out is None else Path(out)
@@ -126,7 +128,7 @@ class Hosts:
 
     def enrol_many(
         self,
-        hosts: Iterable[str | NewHost],
+        hosts: Iterable[str | NewHost] | PathLike,
         out: PathLike,
         *,
         skip_enrolled: bool = False,
@@ -138,7 +140,7 @@ class Hosts:
         interruption the same call continues. A running station keeps serving its hosts meanwhile.
 
         Args:
-            hosts: Names, or `NewHost` objects such as `read_host_list` returns.
+            hosts: Names or `NewHost` objects, or the path of a file that `read_host_list` reads.
             out: The folder, which is created if necessary.
             skip_enrolled: Leave out the hosts that are revoked, or enrolled with a key that `out` does not have. By
                 default they are errors.
@@ -148,7 +150,7 @@ class Hosts:
             InvalidHosts: Some hosts cannot be enrolled. Nothing has changed.
             KeyFileError: The folder cannot be written.
         """
-        rows = [hosts] if isinstance(hosts, str) else hosts
+        rows = read_host_list(hosts) if isinstance(hosts, str | os.PathLike) else hosts
         new = [NewHost(host) if isinstance(host, str) else host for host in rows]
         return BatchEnrolment(self._path, Path(out), skip_enrolled).run(new, progress or (lambda done, total: None))
 
@@ -168,6 +170,7 @@ class Hosts:
             UsageError: The host is revoked or has left, or the key is invalid or has been used before.
             KeyFileError: `out` cannot be written, or exists.
         """
+        public_key = public_key and public_key.strip()
         check_host(name, public_key)
         host = self.get(name)
         if host.revoked:

@@ -13,7 +13,7 @@ import math
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -23,7 +23,7 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.station_frames import LINK_VERSION
-from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, prepare, prepare_rejoin
+from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, next_id, prepare, prepare_rejoin
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
@@ -58,6 +58,10 @@ class JoinError(Error):
 
     def __init__(self, text: str) -> None:
         super().__init__(printable(text))  # it may quote the token or the sponsor
+
+
+class IdTaken(JoinError):
+    """A current or former station of the group has the joining station's id."""
 
 
 class SponsorUnreachable(JoinError):
@@ -136,7 +140,14 @@ def join(
             return finished
         draft = _prepare(directory, station, token, wall)
         try:
-            joined = _JoinClient(token, draft, progress).ask(timeout_s, reach_s)
+            while True:
+                try:
+                    joined = _JoinClient(token, draft, progress).ask(timeout_s, reach_s)
+                    break
+                except IdTaken:
+                    if station != Rejoin():
+                        raise
+                    draft = replace(draft, id=next_id(draft.id))  # an earlier replacement has had this one
             sponsor = check_answer(token, draft, joined)
             return complete(
                 directory,
@@ -355,7 +366,8 @@ class _JoinClient:
                     self._report_progress(text)
                 case JoinRefused(code, text):
                     kept = "" if code in KEYS_REFUSED else RETRY_HINT
-                    raise JoinError(f"{self._token.sponsor} refuses: {text}{kept}")
+                    kind = IdTaken if code == "id" else JoinError
+                    raise kind(f"{self._token.sponsor} refuses: {text}{kept}")
 
     def _report_progress(self, text: str) -> None:
         if text != self._last_progress:

@@ -36,6 +36,8 @@ def unpack(file: Path, directory: Path, wall: int) -> BackupInfo:
         DirectoryInUse: The station in `directory` is running.
         OSError: The files cannot be written.
     """
+    if directory.exists() and not directory.is_dir():
+        raise UsageError(f"{directory} is not a directory; the order is: mss-station restore FILE DIR")
     is_new = not directory.exists()
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     staging = directory / STAGING

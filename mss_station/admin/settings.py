@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -53,13 +54,13 @@ class Settings:
         """Return one setting."""
         return _describe(read_part(self._path, [schema.SETTINGS]), name)
 
-    def set(self, name: str, value: str | int | bool | timedelta) -> Change:
+    def set(self, name: str, value: str | int | bool | timedelta | Iterable[str]) -> Change:
         """Change a setting.
 
         Args:
             name: The setting's name.
             value: Text as on the command line (`"14d"`, `"256MiB"`), a count or a size in bytes, a `bool` for on and
-                off, or a `timedelta`.
+                off, a `timedelta`, or the names of hosts and groups.
         """
         if isinstance(value, timedelta):
             if setting(name).kind is not Kind.DURATION:
@@ -67,6 +68,8 @@ class Settings:
             value = setting(name).show(value // timedelta(microseconds=1))
         elif isinstance(value, bool):
             value = "on" if value else "off"
+        elif isinstance(value, Iterable) and not isinstance(value, str):
+            value = ",".join(value) or "nobody"
         return self._config.set(schema.setting_key(name), str(value))
 
     def reset(self, name: str) -> Change:

@@ -129,7 +129,8 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
         source = (
             "It continues alone from the old state, and tells every host that it may have missed messages.\n"
             "Repeat the revocations and other changes made since, and take a new backup.\n"
-            "Do not start it if stations have joined since and still run; restore again with --token instead."
+            "Do not start it if stations have joined since and still run; restore again with --token instead.\n"
+            f"If the group has had a station in slot {station.slot} before, restore again with a higher --slot."
         )
     else:
         source = "It fetches the current state from its peers."

@@ -93,8 +93,9 @@ def _fail(message: str, code: ExitCode) -> int:
 def _check_utf8(options: argparse.Namespace) -> None:
     """Raise UsageError for a text argument that is not valid UTF-8. Paths may contain any bytes."""
     for value in vars(options).values():
-        if isinstance(value, str):
+        for text in value if isinstance(value, list) else [value]:
             try:
-                value.encode()
+                if isinstance(text, str):
+                    text.encode()
             except UnicodeEncodeError:
-                raise UsageError(f"{value!r} is not valid UTF-8") from None
+                raise UsageError(f"{text!r} is not valid UTF-8") from None

@@ -60,6 +60,7 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument(
         "value",
         metavar="VALUE",
+        nargs="+",
         help="For a setting, a duration (30d), a size (256MiB), a number or a word. For a permission or a group, "
         "comma-separated names. For any other entry, one JSON object.",
     )
@@ -217,7 +218,7 @@ def _write_state(write: PastWrite) -> str:
 def put(options: argparse.Namespace) -> str:
     """Write an entry."""
     admin = admin_for_change(options.dir)
-    return _report(admin, options, admin.config.set(options.key, options.value))
+    return _report(admin, options, admin.config.set(options.key, " ".join(options.value)))
 
 
 @reports_interrupt
@@ -244,7 +245,8 @@ def _report(admin: Admin, options: argparse.Namespace, change: Change) -> str:
     key = options.key
     warn(change.warnings)
     if key.startswith(schema.SETTINGS) and key in change.unknown:
-        warn([f"no such host or group yet: {some_names(change.unknown[key])}"])
+        names = some_names(change.unknown[key])
+        warn([f"no such host or group yet: {names} (names are case-sensitive; '*' means all hosts)"])
     (write,) = change.writes
     if options.json:
         report = {

@@ -20,6 +20,7 @@ from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_co
 from roamcast.mss_station.cli.output import ExitCode, counted
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlError, Conversation, Json, NotRunning
+from roamcast.mss_station.system.datadir import how_to_start
 from roamcast.transport.limits import BODY_BYTES_MAX
 from roamcast.transport.plain_text import plain
 from roamcast.transport.values import seconds_argument
@@ -89,7 +90,7 @@ def _connect(path: Path, consequence: str) -> Conversation:
     try:
         return Conversation(path)
     except NotRunning as error:
-        raise Error(f"{error}; {consequence}; start it with: mss-station run {path}") from None
+        raise Error(f"{error}; {consequence}; {how_to_start(path)}") from None
 
 
 def message(options: argparse.Namespace) -> int:

@@ -25,6 +25,7 @@ from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID, VALID_MAX
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json, NotRunning, ask
+from roamcast.mss_station.system.datadir import how_to_start
 from roamcast.mss_station.system.files import create_station, typed_endpoint
 from roamcast.transport.limits import SLOT_MAX
 from roamcast.transport.text_files import TextError, decode_text
@@ -172,7 +173,7 @@ def invite(options: argparse.Namespace) -> str:
     try:
         answer = ask(options.dir, {"command": "invite", "valid": valid})
     except NotRunning as error:
-        raise Error(f"{error}; start it with: mss-station run {options.dir}") from None
+        raise Error(f"{error}; {how_to_start(options.dir)}") from None
     if not answer["ok"]:
         raise Error(answer["error"])
     if options.json:

@@ -13,6 +13,7 @@ from roamcast.mss_station.cli.status_hosts import format_host
 from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Reason
+from roamcast.mss_station.system.datadir import how_to_start
 from roamcast.mss_station.system.files import STATION_FILE
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import seconds_argument
@@ -71,7 +72,7 @@ def show_status(options: argparse.Namespace) -> str | Result:
         text = json.dumps({"running": answer.running, **status}, indent=1 if answer.running else None)
         return Result(text, ExitCode.OK if answer.running else ExitCode.FAILED)
     if not answer.running:
-        text = f"no station runs on {options.dir}: stopped; start it with: mss-station run {options.dir}"
+        text = f"no station runs on {options.dir}: stopped; {how_to_start(options.dir)}"
         return Result(text, ExitCode.FAILED)
     return format_host(status) if "host" in status else format_status(status, all_hosts=options.all_hosts)
 

@@ -98,7 +98,7 @@ def check_host(name: str, key: str | None) -> None:
     if not NAME.fullmatch(name):
         raise SchemaError(f"{name!r} is not a valid host name: it must be {NAME_WANTED}")
     if key is not None and not is_key(key):
-        raise SchemaError("the public key must be 40 characters of Z85")
+        raise SchemaError("the public key must be 40 characters of Z85: the text that `mh-agent keygen` prints")
 
 
 def no_host(name: str) -> SchemaError:

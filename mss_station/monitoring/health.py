@@ -17,6 +17,7 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.monitoring.snapshot import Snapshot
 from roamcast.mss_station.system.control import Conversation, Json, NotRunning
+from roamcast.mss_station.system.datadir import how_to_start
 from roamcast.transport.plain_text import printable
 
 STUCK_AFTER: Final = 10 * SECOND
@@ -137,7 +138,9 @@ def _problems(snapshot: Snapshot) -> Iterator[Problem]:
         yield Problem(ProblemKind.CLUSTERS_PARTED, f"the clusters {' and '.join(pair)} have no gateway left")
     if count := faults.limited_senders:
         senders = "a sender" if count == 1 else f"{count} senders"
-        yield Problem(ProblemKind.SENDERS_LIMITED, f"a quota limits {senders}; `mss-station status` has the names")
+        yield Problem(
+            ProblemKind.SENDERS_LIMITED, f"a quota or permission limits {senders}; `mss-station status` has the names"
+        )
 
 
 def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:
@@ -151,7 +154,7 @@ def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:
             conversation.send({"command": "health"})
             answer = conversation.receive(timeout_s)
     except NotRunning as error:
-        return Health(Reason.STOPPED, f"{error}; start it with: mss-station run {directory}")
+        return Health(Reason.STOPPED, f"{error}; {how_to_start(directory)}")
     if answer is None:
         return Health(Reason.STUCK, f"the station has not answered for {timeout_s:g} s; check its disk and CPU")
     if not answer["ok"]:

@@ -158,7 +158,7 @@ class Sampler:
             upload=None if self._uploader is None else self._uploader.problem,
             live=totals["live_refused"],
             parted_clusters=() if clusters is None else tuple(map(tuple, clusters["parted"])),
-            limited_senders=len(self._engine.core.limited_senders()),
+            limited_senders=len({limit["host"] for limit in self._engine.core.limited_senders()}),
         )
 
     def _peers(self, totals: Json, mail: Json) -> tuple[Peer, ...]:

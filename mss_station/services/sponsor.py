@@ -125,7 +125,9 @@ class Sponsor:
         engine = self._engine
         wall = engine.clock.wall()
         if old.state in schema.ENDED:
-            text = f"{old.id} is {old.state}, so its key is invalid; run `mss-station invite` here, and add --token"
+            text = (
+                f"{old.id} is {old.state}, so its key is invalid; run `mss-station invite` at a member, and add --token"
+            )
             return JoinRefused("key", text, False)
         if engine.is_reachable(old.slot):
             text = f"{old.id} is still running; stop it, or try again in some seconds if it has only just failed"

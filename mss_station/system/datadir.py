@@ -54,6 +54,13 @@ def check_not_rolled_back(path: Path) -> None:
         raise StoreWentBack(f"{path} is marked as rolled back and is left unchanged: {reason}. {remedy}")
 
 
+def how_to_start(path: Path) -> str:
+    """Return the advice for a stopped station: the command that starts it, or the reason why that would fail."""
+    if (reason := rollback_reason(path)) is not None:
+        return f"it is marked as rolled back: {reason}"
+    return f"start it with: mss-station run {path}"
+
+
 ORIGIN_FILE: Final = "origin"
 FS_IOC_GETVERSION: Final = 0x80087601
 """Linux's request for an inode's generation, which changes when a new file reuses the inode's number."""

@@ -172,7 +172,7 @@ def test_a_restore_over_a_station_keeps_its_files_and_skips_its_slot(lone, agent
 
 
 @pytest.mark.parametrize("attached_before", [False, True])
-def test_a_rolled_back_lone_station_stops_and_is_recovered(lone, agent, command, tmp_path, attached_before):
+def test_a_rolled_back_lone_station_stops_and_is_recovered(lone, agent, command, tmp_path, capsys, attached_before):
     directory = lone.path("s1")
     lone.start("s1")
     if attached_before:
@@ -194,6 +194,8 @@ def test_a_rolled_back_lone_station_stops_and_is_recovered(lone, agent, command,
     assert isinstance(error, StoreWentBack)
     assert "host ada has had a session" in str(error) and "mss-station recover DIR" in str(error)
     assert "marked as rolled back" in refusal_to_run(directory)
+    assert main(["health", str(directory)]) == main(["status", str(directory)]) == 3
+    assert capsys.readouterr().out.count("mss-station recover DIR") == 2
 
     command("recover", directory)
     lone.start("s1")
@@ -273,6 +275,16 @@ def test_the_backup_of_a_station_that_was_declared_lost_needs_an_invitation(pair
     assert "finish the restore" in refusal_to_run(pair.path("s2"))
     command("recover", pair.path("s2"), "--token", command("invite", pair.path("s1")).strip())
     check_bob_is_served_by_the_new_station(pair, agent)
+
+
+def test_a_second_replacement_from_one_backup_takes_a_free_id(pair, command, tmp_path):
+    file = tmp_path / "s2.backup"
+    lose(pair)
+    command("restore", file, pair.path("s2"))
+    shutil.rmtree(pair.path("s2"))
+    command("stations", "retire", pair.path("s1"), "s2.2", "--lost")
+    token = command("invite", pair.path("s1"))
+    assert json.loads(command("restore", file, pair.path("s2"), "--token", token, "--json"))["station"] == "s2.3"
 
 
 def test_a_whole_group_is_restored_from_one_backup(pair, agent, command, tmp_path, monkeypatch):
@@ -379,4 +391,5 @@ def test_a_bad_backup_changes_nothing(lone, command, tmp_path):
             assert "incomplete or damaged" in command("restore", file, target, code=2)
     assert sorted(os.listdir(directory)) == before
     assert not (tmp_path / "new").exists()
+    assert "restore FILE DIR" in command("restore", directory, file, code=2)
     assert "mss-station recover" in command("restore", directory, tmp_path / "new", code=2)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from roamcast.mh_agent import generate_keys
 from roamcast.mh_agent.cli import main as mh_agent
 from roamcast.mss_station import Admin, Change, NotFound, Topic, UsageError
 from roamcast.mss_station.cli import main
@@ -54,6 +55,21 @@ def test_settings_take_python_values(admin: Admin) -> None:
     assert admin.settings.set("may-broadcast", "@staff").unknown == {"settings/may-broadcast": ("@staff",)}
     assert admin.settings.reset("away-max").keys == ("settings/away-max",)
     assert admin.settings.reset("away-max") == Change() and not admin.settings.get("away-max").is_set
+
+
+def test_values_are_taken_as_people_pass_them(admin: Admin, shell: Shell, tmp_path: Path) -> None:
+    assert shell.station("config set settings/away-max 14 days")[0] == 0
+    assert admin.settings.get("away-max").text == "14d"
+    assert "'*' means all hosts" in shell.station("config set settings/may-broadcast all")[2]
+    admin.settings.set("quota-exempt", ["ada", "@staff"])
+    assert set(admin.settings.get("quota-exempt").text.split()) == {"ada", "@staff"}
+    admin.settings.set("may-broadcast", [])
+    assert admin.settings.get("may-broadcast").text == "nobody"
+
+    (tmp_path / "fleet.csv").write_text("name\nada\nbob\n")
+    assert admin.hosts.enrol_many("fleet.csv", "credentials").enrolled == ("ada", "bob")
+    key = generate_keys().public
+    assert admin.hosts.enrol("cy", public_key=f"{key}\n").host.public_key == key
 
 
 def test_a_string_is_one_name(admin: Admin) -> None:
