@@ -24,6 +24,7 @@ from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.failpoints import VARIABLE
 from roamcast.mss_station.system.files import HTTP_WANTED, LOG_FORMATS, http_endpoint, read_log_format
+from roamcast.mss_station.system.memory import returning_free_memory
 from roamcast.transport.command_errors import redact
 from roamcast.transport.errors import CannotBind, DecodeError
 from roamcast.transport.values import choice_argument
@@ -107,7 +108,7 @@ def run(options: argparse.Namespace) -> int:
     _log.info("starting: mss-station %s, process %d", *fields.values(), extra={"fields": fields})
     gc.set_threshold(GC_THRESHOLD)
     try:
-        with _surviving_hangups():
+        with _surviving_hangups(), returning_free_memory():
             _serve(options, Notifier(os.environ))
     except RetirementDone as done:
         _log.info("stopped: %s", done)

@@ -1,0 +1,34 @@
+"""Returning freed memory to the operating system.
+
+libzmq allocates about 100 KiB per connection. glibc keeps that memory when the connections end, so a station would
+stay at the size of its largest wave of reconnections.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+INTERVAL_S: Final = 10.0
+
+
+@contextmanager
+def returning_free_memory(interval_s: float = INTERVAL_S) -> Iterator[None]:
+    """Call glibc's `malloc_trim` periodically in a thread. With another C library, do nothing."""
+    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    ended = threading.Event()
+
+    def run() -> None:
+        while trim is not None and not ended.wait(interval_s):
+            trim(ctypes.c_size_t(0))
+
+    thread = threading.Thread(target=run, name="roamcast-memory", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()
