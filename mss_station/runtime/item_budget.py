@@ -8,11 +8,11 @@ from typing import Final
 
 from roamcast.middleware.model.rows import CONTROL_KINDS, Row
 from roamcast.middleware.model.settings import MIB
-from roamcast.middleware.model.writes import PutBody, PutRow
+from roamcast.middleware.model.writes import DropRows, PutBody, PutRow
 
 ITEM_BYTES_MAX: Final = 64 * MIB
 ROW_BYTES: Final = 600
-"""The charge for an entry beside its payload. It bounds how long the budget keeps collected entries alive."""
+"""The charge for an entry beside its payload."""
 
 
 class ItemBudget:
@@ -25,6 +25,8 @@ class ItemBudget:
     def __init__(self, bytes_max: int = ITEM_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
         self._rows: deque[Row] = deque()
+        self._floors: dict[int, int] = {}
+        """The highest collected number of each stream, by slot."""
         self.bytes_held = 0
 
     def committed(self, writes: Iterable[object]) -> None:
@@ -32,6 +34,15 @@ class ItemBudget:
         for write in writes:
             if (type(write) is PutRow or type(write) is PutBody) and write.row.item is not None:
                 self.hold(write.row)
+            elif type(write) is DropRows:
+                self._floors[write.slot] = write.floor
+                self._forget_collected()
+
+    def _forget_collected(self) -> None:
+        """Release the oldest entries as far as they have left the log, so that the budget does not keep them alive."""
+        rows = self._rows
+        while rows and rows[0].n <= self._floors.get(rows[0].slot, 0):
+            self.bytes_held -= rows.popleft().size + ROW_BYTES
 
     def hold(self, row: Row) -> None:
         """Account for an entry whose payload is both in memory and in the store, and evict the excess."""

@@ -8,7 +8,7 @@ import pytest
 
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row
-from roamcast.middleware.model.writes import PutRow, PutStart
+from roamcast.middleware.model.writes import DropRows, PutRow, PutStart
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.runtime.item_budget import ROW_BYTES, ItemBudget
 from roamcast.mss_station.system.failpoints import KillPoint
@@ -26,6 +26,15 @@ def test_the_oldest_committed_items_give_up_their_bytes() -> None:
     assert [one.item is None for one in rows] == [True, True, True, False, False]
     assert [one.size for one in rows] == [40] * 5
     assert budget.bytes_held == 2 * (40 + ROW_BYTES)
+
+
+def test_collected_entries_are_released() -> None:
+    budget = ItemBudget()
+    budget.committed([PutRow(row(n, 40)) for n in range(1, 6)])
+    budget.committed([DropRows(2, 5), DropRows(1, 3)])
+    assert budget.bytes_held == 2 * (40 + ROW_BYTES)
+    budget.committed([DropRows(1, 5)])
+    assert budget.bytes_held == 0
 
 
 def test_an_item_without_bytes_is_kept() -> None:
