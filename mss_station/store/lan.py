@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import json
 import sqlite3
+import sys
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import (
@@ -105,6 +107,8 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
             records = _history(connection, NEWEST, key)
         else:
             records = _history(connection, SINCE, key, current.after.time if current.after else 0)
+        # A fleet has an entry per host, so the current version is kept in memory once.
+        records = [replace(record, entry=current) if record.entry == current else record for record in records]
         image.history[key] = {record.entry.version: record for record in records}
         image.forget(key)
     return image
@@ -170,5 +174,5 @@ def _history_columns(record: PutHistory) -> tuple[Any, ...]:
 
 def _entry(columns: tuple[Any, ...]) -> Entry:
     key, time, count, node, boot, value, *after, signature, holders = columns[:ENTRY_COLUMNS]
-    version = Version(time, count, node, unsigned(boot))
+    version = Version(time, count, sys.intern(node), unsigned(boot))
     return Entry(key, version, value, _version(tuple(after)), signature, frozenset(json.loads(holders)))
