@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import math
-import random
 import subprocess
 import time
 from collections.abc import Callable, Iterable
@@ -49,7 +48,7 @@ class Fleet:
             other = Admin(station.directory)
             _wait(lambda other=other: _is_replicated(other, len(self._enrolled)), f"{station.id} knows the fleet")
 
-    def attach(self, rng: random.Random) -> None:
+    def attach(self) -> None:
         """Open the agents, and spread them over the stations."""
         home = self._cluster.home
         for worker in self.workers:
@@ -61,10 +60,22 @@ class Fleet:
             journal = str(home / "journals" / host)
             worker.open(host, file, seed=self._plan.seed, journal=journal, poll_s=self._plan.poll_s)
         self.wait_attached()
-        hosts = rng.sample(self.hosts, len(self.hosts))
-        for index, station in enumerate(self._cluster.stations):
-            self.ask("move", hosts[index :: len(self._cluster.stations)], stations=[station.id])
-        self.wait_attached()
+        self.spread()
+
+    def spread(self) -> None:
+        """Attach the same third of the hosts at each station, because a station's memory depends on its connections."""
+        stations = self._cluster.stations
+        wanted = {host: stations[index % len(stations)].id for index, host in enumerate(self.hosts)}
+
+        def is_done() -> bool:
+            statuses = dict(zip(self.hosts, self.statuses(), strict=True))
+            attached = {host: status["station"] for host, status in statuses.items() if status["state"] == "open"}
+            for station in stations:
+                misplaced = [host for host, at in attached.items() if at != station.id == wanted[host]]
+                self.ask("move", misplaced, stations=[station.id])
+            return attached == wanted
+
+        _wait(is_done, "the hosts are spread over the stations")
 
     def ask(self, command: str, hosts: Iterable[str], **fields: Any) -> list[dict[str, Any]]:
         """Send one command to all these hosts at once, and return their replies."""

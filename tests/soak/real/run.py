@@ -80,7 +80,7 @@ class Endurance:
         self._show(f"{STATIONS} stations run in {self._home}")
         fleet.enrol()
         self._show(f"all stations know {self._plan.enrolled:,} hosts")
-        fleet.attach(self._rng)
+        fleet.attach()
         self._show(f"{self._plan.attached:,} hosts are attached")
 
     def _inject(self, faults: Faults, cluster: Cluster, fleet: Fleet) -> None:
@@ -102,6 +102,7 @@ class Endurance:
     def _measure_at_rest(self, cluster: Cluster, fleet: Fleet) -> dict[str, Footprint]:
         fleet.settle()
         self._show("all messages are delivered")
+        fleet.spread()
         time.sleep(self._plan.rest_s)
         _check_running(cluster)
         return {station.id: measure(station) for station in cluster.stations}
