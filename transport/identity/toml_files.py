@@ -107,11 +107,12 @@ def parse_table(content: bytes, path: Path | str) -> Table:
     try:
         values = tomllib.loads(decode_text(content))
     except TextError as error:
-        raise KeyFileError(f"{path} {error}") from None
+        fault = str(error)
     except (ValueError, RecursionError) as error:
         place = PLACE.search(str(error))  # only the position: the rest of the message may quote a secret
+        fault = f"is damaged: it is not valid TOML {place[0] if place else ''}".rstrip()
     if values is None:  # raised outside the handler, because the parser's exception holds the whole content
-        raise KeyFileError(f"{path} is damaged: it is not valid TOML {place[0] if place else ''}".rstrip())
+        raise KeyFileError(f"{path} {fault}")
     if not values:
         raise KeyFileError(f"{path} is empty")
     table = Table(path, values)
