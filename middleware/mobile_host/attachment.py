@@ -150,8 +150,8 @@ class Attachment:
         """
         assert self._current is not None
         if all(slot != self.station for _, slot, _, _ in stations):
-            dialled_key = self._current.station[3]
-            self.station = next((slot for _, slot, _, key in stations if key == dialled_key), self.station)
+            dialled = self._current.station[2:]
+            self.station = next((listed[1] for listed in stations if listed[2:] == dialled), self.station)
         self.phase = Phase.OPEN
         self.last = self.station
         self.roaming.attached(self.station)
