@@ -94,7 +94,7 @@ KILLS = (
     Kill("late:PutRow", "mixed", 19, "rows differ", WHOLE),
     Kill("disk:PlaceRow", "mixed", 2, "logs do not drain", WHOLE),
     Kill("disk:PutRecord", "mixed", 19, "state lost", WHOLE),
-    Kill("disk:PutHostState", "mixed", 21, "order", WHOLE),
+    Kill("disk:PutHostState", "mixed", 9, "order", WHOLE),
     Kill("disk:DropRecord", "mixed", 19, "no quiescence", WHOLE),
     Kill("disk:SpoolAdd", "failover", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 44, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
@@ -128,7 +128,7 @@ KILLS = (
     # Stations that join, are drained or are lost.
     Kill("late_member", "group", 4, "logs do not drain", WHOLE),
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),
-    Kill("no_taken", "group", 137, "no quiescence", {**LOSSES, "wired_loss": 0.0}),
+    Kill("no_taken", "group", 3, "lost", {**LOSSES, "wired_loss": 0.0}),
     Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
     Kill("no_shift", "group", 16, "order", DRAINS),
     # Views, snapshots and records in handover are durable.
