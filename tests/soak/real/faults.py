@@ -142,7 +142,7 @@ class Faults:
     @contextmanager
     def _back_up(self) -> Iterator[str]:
         station = self._rng.choice(self._cluster.stations)
-        check_command("mss-station", "backup", station.directory, self._cluster.home / "station.backup")
+        check_command("mss-station", "backup", station.directory, self._cluster.home / f"{station.id}.backup")
         yield station.id
 
     @contextmanager
