@@ -121,6 +121,8 @@ class Settings:
     suspended for a minute."""
     silence_slack: int = 10 * SECOND
     """A host's connection is closed after a silence of twice its ping interval plus this."""
+    ping_idle_max: int = 0
+    """The longest idle ping interval that agents may use; 0 for no limit."""
     live_delta: int = 500 * MS
     """The longest lifetime of a live message. It must be the same at all stations."""
     live_skew: int = 50 * MS

@@ -128,7 +128,7 @@ class Setting:
             return str(read_clusters(text))
         if self.kind is Kind.HOSTS:
             return " ".join(read_hosts(self.name, text)) or NOBODY
-        if self.name in QUOTAS and read_switch(text) is False:
+        if self.name in OPTIONAL_LIMITS and read_switch(text) is False:
             return 0
         bare = read_count(text)
         number = READERS[self.kind](text) if bare is None else bare
@@ -161,7 +161,13 @@ def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_M
     return Setting(name, kind, about, getattr(Settings(), field), least, most, field=field)
 
 
-QUOTAS: Final = ("sender-rate", "sender-byte-rate", "sender-backlog-max", "retained-bytes-max")
+OPTIONAL_LIMITS: Final = (
+    "sender-rate",
+    "sender-byte-rate",
+    "sender-backlog-max",
+    "retained-bytes-max",
+    "ping-idle-max",
+)
 """The settings that 0, or the word off, turns off."""
 
 PUBLISH_PEERS: Final = 8
@@ -312,6 +318,14 @@ SETTINGS: Final = {
             Kind.DURATION,
             "Time added to two ping intervals, after which a silent host is disconnected.",
             SECOND,
+            DAY,
+        ),
+        _core(
+            "ping-idle-max",
+            Kind.DURATION,
+            "Longest idle ping interval that agents may use, which bounds how long an idle host takes to notice a "
+            "silent station. With 0, there is no limit.",
+            0,
             DAY,
         ),
         _core(
