@@ -4,6 +4,7 @@ Every write of a running station becomes durable in one place: the COMMIT in `St
 
     store.py       `Store`, and read-only access for commands
     opening.py     creating and checking the file; SQLite's durability settings
+    locks.py       protection of the open files against other programs
     schema.sql     the tables
     migration.py   converting older formats
     batch.py       the writes of one tick, coalesced into SQL statements

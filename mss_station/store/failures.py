@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from roamcast.middleware.errors import Error, InvariantError
-from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, StoreUnwritable
+from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, StoreUnusable, StoreUnwritable
 from roamcast.mss_station.store.reserve import free_bytes
 
 T = TypeVar("T")
@@ -71,6 +71,28 @@ def damaged(path: Path, why: str) -> StoreDamaged:
         f"{path}: damaged ({why}). Keep the file. Do not start with an empty or older store, which would reuse "
         "message numbers. Restore an undamaged copy of the directory that is not older; if there is none, "
         f"{REJOIN_REMEDY}"
+    )
+
+
+def log_replaced(path: Path, is_saved: bool) -> StoreUnusable:
+    """Return the error for the lost write-ahead log `path`. `is_saved` says whether the database has its content."""
+    cause = f"{path}: was deleted, moved or replaced while the station was running, so further messages would be lost"
+    if is_saved:
+        return StoreUnusable(
+            f"{cause}. Its content has been saved in the database. Keep other programs from changing the station's "
+            "directory, and start the station again"
+        )
+    return StoreUnusable(
+        f"{cause}. Its content could not be saved. Put the file back; if it is gone, the store lacks its latest "
+        f"changes: run mss-station recover {path.parent}"
+    )
+
+
+def database_replaced(path: Path) -> StoreUnusable:
+    """Return the error for a database that is no longer at `path`."""
+    return StoreUnusable(
+        f"{path}: was deleted, moved or replaced while the station was running, so further messages would be lost. "
+        f"Put the station's own file back, and start the station again. If the store is lost, {REJOIN_REMEDY}"
     )
 
 

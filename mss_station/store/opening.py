@@ -23,6 +23,7 @@ from roamcast.mss_station.errors import (
 )
 from roamcast.mss_station.store.columns import signed, unsigned
 from roamcast.mss_station.store.failures import REJOIN_REMEDY, damaged
+from roamcast.mss_station.store.locks import HEADER_BYTES, Connection, read_header
 from roamcast.mss_station.store.migration import OLDER_VERSIONS, SCHEMA, SCHEMA_VERSION, migrate
 from roamcast.transport.durable_files import sync_folder
 
@@ -55,7 +56,10 @@ class StationIdentity:
 def connect(path: Path, mode: Literal["ro", "rw"]) -> sqlite3.Connection:
     """Connect to an existing database file. Raises sqlite3.Error."""
     uri = f"file:{quote(os.fsencode(path.absolute()))}?mode={mode}"
-    connection = sqlite3.connect(uri, uri=True, isolation_level=None, timeout=BUSY_TIMEOUT_MS / 1000)
+    connection = sqlite3.connect(
+        uri, uri=True, isolation_level=None, timeout=BUSY_TIMEOUT_MS / 1000, factory=Connection
+    )
+    connection.register(path)
     connection.execute("PRAGMA temp_store = MEMORY")
     return connection
 
@@ -153,8 +157,7 @@ def _quick_check(connection: sqlite3.Connection, path: Path, scope: str) -> None
 def _examine_header(path: Path) -> None:
     # Read the header without SQLite, which may write on opening (log recovery) and on closing (checkpoint).
     try:
-        with path.open("rb") as file:
-            header = file.read(100)
+        header = read_header(path)
     except FileNotFoundError:
         raise StoreMissing(
             f"{path}: there is no store. Restore this station's own store; an empty one is not created, because it "
@@ -162,7 +165,9 @@ def _examine_header(path: Path) -> None:
         ) from None
     except OSError as error:
         raise StoreUnwritable(f"{path}: cannot be read ({error.strerror})") from error
-    if len(header) < 100 or not header.startswith(b"SQLite format 3\0"):
+    if header is None:
+        return  # examined when this process first connected
+    if len(header) < HEADER_BYTES or not header.startswith(b"SQLite format 3\0"):
         raise StoreForeign(
             f"{path}: not an SQLite file, or its header is damaged. Restore the station's store. If the store is lost,"
             f" {REJOIN_REMEDY}"

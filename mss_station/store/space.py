@@ -93,6 +93,10 @@ class Space:
         finally:
             self._pragma(f"busy_timeout = {BUSY_TIMEOUT_MS}")
 
+    def copy_wal(self) -> bool:
+        """Checkpoint the write-ahead log and keep it. Return False if a reader prevented this."""
+        return self._pragma("wal_checkpoint(FULL)") == 0
+
     def unused_bytes(self) -> int:
         """Return the bytes in free pages."""
         return self._pragma("freelist_count") * self._page_bytes

@@ -6,7 +6,7 @@ meaning of each write, and schema.sql the tables.
 
 **Concurrency.** One process, thread and connection write to the store, under the directory's lock. No read in this
 process outlives its call, so the write-ahead log is checkpointed every 1000 pages and does not grow. Only an external
-reader can delay that, which `wal_bytes` shows.
+reader can delay that, which `wal_bytes` shows. locks.py keeps other users of the files from harming the store.
 
 **A full disk.** `commit` raises StoreFull. The driver then calls `release_reserve`, stops accepting messages, and uses
 the freed space to commit acknowledgements and garbage collection. Deleted rows leave free pages, which new rows use
@@ -26,14 +26,15 @@ from typing import Final, Self, TypeVar
 from roamcast.middleware.model.config_records import Entry, LanImage, PutFound, PutHistory
 from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.writes import DurableState
-from roamcast.mss_station.errors import StoreFull, StoreNotCommitted
+from roamcast.mss_station.errors import StoreFull, StoreNotCommitted, StoreUnusable, StoreUnwritable
 from roamcast.mss_station.store import columns, opening
 from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.batch import Batch, StoreWrite
 from roamcast.mss_station.store.collection import RowCollector
-from roamcast.mss_station.store.failures import failure, translate_errors
+from roamcast.mss_station.store.failures import database_replaced, failure, log_replaced, translate_errors
 from roamcast.mss_station.store.lan import load_entries, load_found, load_history, load_lan, load_past
 from roamcast.mss_station.store.loading import load_state
+from roamcast.mss_station.store.locks import OpenFiles
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
@@ -73,6 +74,11 @@ class Store:
         self._reserve = Reserve(directory)
         self._space = Space(connection, self._path, self._reserve)
         self._backlog = StoredBacklog(connection, self._path)
+        self._unusable: StoreUnusable | None = None
+        try:
+            self._files = OpenFiles(self._path)
+        except OSError as error:
+            raise StoreUnwritable(f"{error.filename}: cannot be opened ({error.strerror})") from error
 
     @classmethod
     def create(cls, directory: Path, identity: StationIdentity) -> None:
@@ -108,7 +114,11 @@ class Store:
             if not Reserve(directory).release():
                 raise
             connection = translate_errors(path, attempt)
-        return translate_errors(path, lambda: cls(directory, connection))
+        try:
+            return translate_errors(path, lambda: cls(directory, connection))
+        except BaseException:
+            connection.close()
+            raise
 
     def set_durability(self, durability: Durability) -> None:
         """Set the durability of later commits. Raises StoreUnwritable, StoreBusy."""
@@ -166,7 +176,7 @@ class Store:
 
         Raises:
             StoreFull, StoreUnwritable, StoreBusy: The transaction was rolled back and may be retried.
-            StoreDamaged: The file is corrupt. The process must end.
+            StoreUnusable: The file is corrupt, or was deleted or replaced. The process must end.
             InvariantError: The writes contradict the stored state, which is a bug. The transaction was rolled back.
         """
         if writes:
@@ -199,8 +209,9 @@ class Store:
             The time at which the next call is due, at most a second later.
 
         Raises:
-            StoreDamaged: The file is corrupt.
+            StoreUnusable: The file is corrupt, or was deleted or replaced.
         """
+        self._check_files()
         try:
             busy = self.remove_dropped() or translate_errors(self._path, lambda: self._space.shrink_gradually(now))
         except StoreNotCommitted:
@@ -208,6 +219,8 @@ class Store:
         return now + (STEP_INTERVAL if busy else SAMPLE_INTERVAL)
 
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
+        if self._unusable is not None:
+            raise self._unusable
         try:
             self._transact(parts)
         except StoreFull:
@@ -215,6 +228,18 @@ class Store:
             if not (self.wal_bytes() and self.checkpoint()):
                 raise
             self._transact(parts)
+        self._check_files()  # only now is it certain that the next start finds this transaction
+
+    def _check_files(self) -> None:
+        """Raise StoreUnusable if the database or its log is no longer in the directory, after saving the log."""
+        if self._unusable is None and (file := self._files.replaced()) is not None:
+            try:
+                is_saved = self._space.copy_wal()  # SQLite still has both files open
+            except sqlite3.Error:
+                is_saved = False
+            self._unusable = database_replaced(file) if file.name == STORE_NAME else log_replaced(file, is_saved)
+        if self._unusable is not None:
+            raise self._unusable
 
     def _transact(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
         connection = self._connection
@@ -308,7 +333,8 @@ class Store:
 
     def close(self) -> None:
         """Checkpoint and close the database. Committed writes are durable even without this call."""
-        self._connection.close()
+        with self._files.released():
+            self._connection.close()
 
     def _size_of(self, name: str) -> int:
         try:
