@@ -351,6 +351,8 @@ class Uplink:
         if frame.kind is Kind.SUB:
             if frame.topic.startswith(PRESENCE_PREFIX) and not topics.presence:
                 return Kind.NOSUB, number, b"settings/presence is off; an operator can set it to on"
+            if number >= PRESENCE and not topics.may_receive(number, host):
+                return Kind.NOSUB, number, b"no right to see presence (settings/may-see-presence)"
             if not known or not topics.may_receive(number, host):
                 return Kind.NOSUB, number, b"no right to receive" if known else _no_such_topic(frame.topic)
             if is_wildcard(number) and record.version < VERSION_1_6:

@@ -41,6 +41,7 @@ class Topics:
     Args:
         topics: the configured topics.
         presence: whether hosts may subscribe to presence topics.
+        watchers: the hosts that may do so then.
         senders: the permissions that concern no topic.
         before: the previous snapshot, from which the names of removed topics are kept.
         former: further names of current or removed topics, by number, that predate `before`.
@@ -51,11 +52,13 @@ class Topics:
         topics: Iterable[Topic] = (),
         *,
         presence: bool = False,
+        watchers: Hosts = None,
         senders: Senders | None = None,
         before: Topics | None = None,
         former: Mapping[int, str] | None = None,
     ) -> None:
         self.presence = presence
+        self.watchers = watchers
         self.senders = senders or Senders()
         self._by_number = {topic.number: topic for topic in topics}
         self._by_name = {topic.name: number for number, topic in self._by_number.items() if number < FAMILIES_FROM}
@@ -118,6 +121,8 @@ class Topics:
             for number, topic in new_topics.items()
             if (old := old_topics.get(number)) is not topic and old != topic
         }
+        if self.watchers is not None:  # its groups may have changed
+            different.add(PRESENCE)
         return different | (old_topics.keys() - new_topics.keys())
 
     def may_send(self, number: int, host: int) -> bool:
@@ -131,7 +136,7 @@ class Topics:
     def may_receive(self, number: int, host: int) -> bool:
         """Return whether `host` may receive messages on the topic."""
         if number >= PRESENCE:
-            return self.presence
+            return self.presence and (self.watchers is None or host in self.watchers)
         topic = self._by_number.get(wildcard_of(number) or number)
         return topic is not None and (topic.receive is None or host in topic.receive)
 

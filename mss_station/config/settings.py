@@ -359,6 +359,12 @@ SETTINGS: Final = {
             "off",
             words=("off", "on"),
         ),
+        Setting(
+            "may-see-presence",
+            Kind.HOSTS,
+            "Hosts that may subscribe to presence. The subscriptions of a host that loses this permission end.",
+            "*",
+        ),
         _core("presence-grace", Kind.DURATION, "Time without a connection before a host is reported as away.", MS, DAY),
         _core(
             "topics-per-host",
