@@ -21,7 +21,7 @@ must be durable before a later effect leaves the process. See docs/internals/lan
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -221,6 +221,12 @@ class LanNode:
     def failed(self, peer: str, number: int) -> None:
         """Record that the packet `number` could not be sent. Timeouts need no call, as `expire` detects them."""
         self._sessions.failed(peer, number)
+
+    def resend(self, peer: str, keys: Iterable[str]) -> None:
+        """Send entries to a member again, to learn from its `LanAck` that it has them. A stale node sends none."""
+        if peer in self._replica.peers and not self._replica.removed and not self._freshness.stale:
+            for key in keys:
+                self._sessions.enqueue(self._sessions.of(peer), key)
 
     def in_transit(self, peer: str) -> None:
         """Restart the timeout of the unacknowledged packet to `peer`, which is still queued on a working link."""
