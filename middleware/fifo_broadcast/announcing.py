@@ -21,8 +21,8 @@ from roamcast.middleware.model.view import GroupView
 
 Entries = tuple[tuple[int, int], ...]
 
-NO_MARK = 0
-"""The `Beyond.mark` of a station that is not a gateway. It only reports silent gateways."""
+NO_MARK = 1
+"""The `Beyond.mark` of a station that is not a gateway. It only reports silent stations. The wire has no mark 0."""
 ACKNOWLEDGEMENTS_PER_WINDOW = 4
 """The number of CLAIMS frames with which a station acknowledges one send window without delay."""
 
@@ -213,7 +213,7 @@ class Announcing:
         if state.place.is_gateway:
             minima = [self._entries(3 + kind, vector, full) for kind, vector in enumerate(self._cluster_minima())]
             beyond = Beyond(state.place.mark, minima[0], minima[1], minima[2], self._silent(state.place.near, now))
-        elif silent := self._silent(state.place.gateways, now):
+        elif silent := self._silent(state.place.near, now):
             beyond = Beyond(NO_MARK, down=silent)
         group_view = state.view_exchange.report()
         frame = Claims(full, own[0], own[1], own[2], sent, hlc, want, group_view, beyond)

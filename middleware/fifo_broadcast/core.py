@@ -214,6 +214,8 @@ class FifoEntity(PeerState):
             if slot != sender and not ended:  # the sender's window may still hold back entries of its own stream
                 self.known[slot] = max(self.known[slot], value)
         self.known[sender] = max(self.known[sender], claims.sent)
+        if claims.full or beyond is not None:
+            self.silent_at[sender] = () if beyond is None else beyond.down
         if near and beyond is not None and sender in self.accepted.beyond:
             self._merge_beyond(sender, beyond)
         elif beyond is not None and sender in self.place.far:

@@ -61,6 +61,8 @@ class PeerState:
         """For each near gateway, the stations in its clusters that it reports as silent."""
         self.deaf: dict[int, tuple[int, tuple[int, ...]]] = {}
         """For each far station, the time of its last report and the gateways that it reported as silent."""
+        self.silent_at: dict[int, tuple[int, ...]] = {}
+        """For each peer, the near stations that it last reported as silent. Release 0.2.0 reports only gateways."""
         self.notices: list[Effect] = []
         """Operator notices that the next `tick` returns."""
         self.progress = 0

@@ -42,6 +42,11 @@ class SkewCheck:
         self._samples[peer] = _Sample(ahead, station.wall - station.now, station.now)
         self._evaluate()
 
+    def fastest_clock(self) -> int:
+        """Return the latest UTC time that this station or a peer shows, going by each peer's last measurement."""
+        station = self._station
+        return max([station.wall, *(station.now + sample.base + sample.ahead for sample in self._samples.values())])
+
     def _evaluate(self) -> None:
         """Decide whether the local clock is wrong, and report a change to the operator.
 

@@ -178,7 +178,7 @@ class Beyond:
     stable: tuple[tuple[int, int], ...] = ()
     reduce: tuple[tuple[int, int], ...] = ()
     down: tuple[int, ...] = ()
-    """From a gateway: the silent stations in its clusters. From another station: the silent gateways."""
+    """The silent stations in the sender's clusters."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -207,7 +207,7 @@ class Claims:
     view: GroupView | None = None
     """The sender's view of the group; None only in a frame that a driver passes to its own core."""
     beyond: Beyond | None = None
-    """A gateway's report for its clusters, or another station's list of silent gateways."""
+    """A gateway's report for its clusters, or another station's list of silent stations."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch
+from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 
 @pytest.fixture
@@ -71,3 +72,14 @@ def test_a_stopped_station_does_not_make_the_others_acknowledge_every_message(ei
         eight.submit(1)
         eight.run(50 * MS)
     assert len(eight.sent_of(Claims)) == 7 * 7
+
+
+def test_a_station_reports_its_silent_peers_in_a_form_that_the_wire_accepts(make_group):
+    group = make_group(1, 2, 3)
+    group.lose = lambda source, target, frame: {source, target} == {1, 3}
+    group.run(30 * SECOND)
+    assert group.up[2].silent_at == {1: (3,), 3: (1,)}
+    assert all(decode_peer(encode_peer(claims)) == claims for claims in group.sent_of(Claims))
+    group.lose = lambda source, target, frame: False
+    group.run(15 * SECOND)
+    assert group.up[2].silent_at == {1: (), 3: ()}
