@@ -483,11 +483,12 @@ class ConfigRegistry:
         if self._topics_outdated:
             self._topics_outdated = False
             lists = host_lists(self._values)
-            senders = senders_of(lambda name: None if lists[name] == ("*",) else self.host_set(lists[name]))
+            hosts = {name: None if names == ("*",) else self.host_set(names) for name, names in lists.items()}
             self._topics = Topics(
                 self.topic_registry.topics(),
                 presence=self.value("presence") == "on",
-                senders=senders,
+                watchers=hosts["may-see-presence"],
+                senders=senders_of(hosts.__getitem__),
                 before=self._topics,
             )
         return self._topics
