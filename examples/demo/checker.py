@@ -21,7 +21,7 @@ These are counted but are not violations, because the application was notified:
 - **lost with a station**: stored only at a station that was then lost; the sender has a `lost` receipt. Hosts of that
   station may have received it.
 
-presence.py checks Presence events.
+presence.py checks Presence events. losses.py narrows these excuses for a run that knows which stations it has lost.
 
 ``python examples/demo/checker.py LOG...`` prints the verdict for a set of logs, and exits with 0 or 1.
 """
@@ -37,7 +37,8 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from examples.demo.deliveries import Deliveries
-from examples.demo.history import History, load
+from examples.demo.history import Event, History, load
+from examples.demo.losses import Loss, Losses
 from examples.demo.ordering import Order
 from examples.demo.presence import Presence
 from examples.demo.retained import RetainedMessages
@@ -48,27 +49,30 @@ FATES = {"unknown": "doubt", "refused": "refused", "lost": "lost"}
 """Receipt outcome -> the fate of the message. Any other outcome means "sent"."""
 
 
-def check(history: History, members: Sequence[str] | None = None) -> Verdict:
+def check(history: History, members: Sequence[str] | None = None, losses: Sequence[Loss] | None = None) -> Verdict:
     """Check a history, and return the verdict.
 
     Args:
         history: the hosts' events in program order.
         members: the hosts that must receive every broadcast; by default all that have a log.
+        losses: all losses of stations in the run. With None, a notification excuses every loss at its host.
     """
-    checker = _Checker(history, members)
+    checker = _Checker(history, members, losses)
     checker.find_messages()
     checker.find_clocks()
     for host in checker.hosts:
         checker.walk(host)
     checker.find_lost()
     checker.walk_topics(history)
+    if losses is not None:
+        checker.losses.check_notifications()
     return checker.verdict
 
 
 class _Checker:
     """The steps of one check, and the tables that they share."""
 
-    def __init__(self, history: History, members: Sequence[str] | None) -> None:
+    def __init__(self, history: History, members: Sequence[str] | None, losses: Sequence[Loss] | None) -> None:
         self.events = history.events
         self.hosts = sorted(set(history.events) | set(members or ()))
         self.members = frozenset(self.hosts if members is None else members)
@@ -78,6 +82,8 @@ class _Checker:
         self.sent_by = self.case.sent_by
         self.verdict = self.case.verdict
         self.counted: dict[str, dict[str, int]] = {}
+        self.knows_losses = losses is not None
+        self.losses = Losses(self.case, self.events, losses or ())
 
     def find_messages(self) -> None:
         """Create a message for every `call` or `sent` line, and derive its fate from the later lines."""
@@ -95,11 +101,14 @@ class _Checker:
                     if message.topic:
                         self.case.on_topic.setdefault(message.topic, []).append(message)
                 if event.kind == "sent" and message.fate == "doubt":
-                    message.fate = "sent"
+                    message.fate, message.receipt = "sent", "pending"
                 elif event.kind == "failed":
                     message.fate = "failed"
                 elif event.kind == "receipt":
                     message.fate = FATES.get(event.outcome, "sent")
+                    message.receipt = event.outcome
+                    if event.outcome == "stored" and message.stored_at is None:
+                        message.stored_at = event.t
         self.verdict.messages = sum(m.fate in ("sent", "doubt") for m in self.messages.values())
 
     def find_clocks(self) -> None:
@@ -158,7 +167,7 @@ class _Checker:
         )
         deliveries = Deliveries()
         unexpected: dict[str, None] = {}
-        reincarnated = False
+        repeatable: set[str] = set()
         for event in events:
             message = self.messages.get(event.uid)
             if event.kind in ("start", "end"):
@@ -168,7 +177,7 @@ class _Checker:
             elif event.kind == "gap":
                 self.verdict.gaps += 1
             elif event.kind == "lost":
-                reincarnated = True
+                repeatable = deliveries.received()
             elif event.kind not in ("delivered", "retained"):
                 continue
             elif message is None or not self.is_recipient(message, host) or message.topic != event.topic:
@@ -176,13 +185,13 @@ class _Checker:
             elif event.kind == "retained":
                 if not message.retain:
                     unexpected[event.uid] = None
-                self._report_overtaking(host, message, order.missing_before(message, but_on=message.topic))
+                self._report_overtaking(host, event, order.missing_before(message, but_on=message.topic))
             else:
                 order.forget(self.messages[uid] for uid in deliveries.settle(event.uid))
                 earlier = order.deliver(message)
                 if deliveries.deliver(event):
-                    self._report_overtaking(host, message, earlier)
-                elif reincarnated:
+                    self._report_overtaking(host, event, earlier)
+                elif event.uid in repeatable:
                     self.verdict.repeated += 1
                 else:
                     self.verdict.duplicated += 1
@@ -198,8 +207,9 @@ class _Checker:
                 why = f"which {self.hosts[known.sender]} sent to {known.audience} ({known.fate})"
             self.verdict.witness(f"{host} received {uid}, {why}")
 
-    def _report_overtaking(self, host: str, message: Message, earlier: Message | None) -> None:
-        if earlier is not None:
+    def _report_overtaking(self, host: str, event: Event, earlier: Message | None) -> None:
+        if earlier is not None and not self.losses.was_warned(host, earlier, event.t):
+            message = self.messages[event.uid]
             self.verdict.out_of_order += 1
             self.verdict.witness(
                 f"{host} received {message.uid} before {earlier.uid}, "
@@ -222,7 +232,10 @@ class _Checker:
         """Classify `message` as lost, missed or lost with a station, unless `host` has it or nobody need have it."""
         if message.uid in self.counted[host] or (message.fate == "doubt" and message.uid not in self.seen):
             return
-        if message.fate == "lost":
+        if self.knows_losses and (objection := self.losses.objection(host, message)):
+            self.verdict.lost += 1
+            self.verdict.witness(f"{self._describe_loss(message, host, self.counted[host])}; {objection}")
+        elif message.fate == "lost":
             self.verdict.gone += 1
         elif any(event.kind in ("gap", "lost") for event in self.events.get(host, ())):
             self.verdict.missed += 1
@@ -237,7 +250,8 @@ class _Checker:
 
     def walk_topics(self, history: History) -> None:
         """Check subscriptions, retained messages and presence."""
-        values = RetainedMessages(self.case, history.attached)
+        values = RetainedMessages(self.case, history.attached, self.losses)
+        renewed = {host for host, events in self.events.items() if any(event.kind == "lost" for event in events)}
         for host in self.hosts:
             events = self.events.get(host, [])
             revoked = {topic: times for (name, topic), times in history.revoked.items() if name == host}
@@ -248,7 +262,7 @@ class _Checker:
                 if self.is_recipient(message, host):
                     self._require(message, host)
             values.walk(host, events, subscribed.at_the_end)
-            Presence(self.case, host).walk(events)
+            Presence(self.case, host, renewed).walk(events)
         values.compare()
 
     def _describe_loss(self, message: Message, host: str, counted: dict[str, int]) -> str:

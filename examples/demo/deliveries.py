@@ -25,6 +25,10 @@ class Deliveries:
         self._unacked[event.uid] = event.t
         return True
 
+    def received(self) -> set[str]:
+        """Return the messages that count so far, or may come to count."""
+        return {*self.counted, *self._doubt, *self._unacked}
+
     def acknowledge(self, event: Event) -> None:
         """Begin (`acking`) or finish (`acked`) the acknowledgement of everything up to a uid."""
         if event.uid not in self._unacked:

@@ -6,7 +6,7 @@ Every line has `event`, `host` and `t` (microseconds of the machine's monotonic 
     start         The agent was opened. Without an `end` before it, the previous process was killed.
     end           The agent was closed.
     call          The host is about to send `uid` to `to` (null: broadcast), perhaps with `topic` and `retain`.
-    sent          broadcast() or send() returned.
+    sent          broadcast(), send() or reply() returned a receipt with `key`.
     failed        broadcast() or send() raised, so nothing was sent.
     receipt       The `outcome`: stored, unknown or refused. `stored` may be followed by lost or refused.
     delivered     The application received `uid`, perhaps with `topic` and `stamp`.
@@ -55,6 +55,7 @@ class Event:
     attempt: int = 0
     online: bool = False
     epoch: int = 0
+    key: tuple[str | int, ...] = ()
 
 
 @dataclass(slots=True)
@@ -117,4 +118,4 @@ def event_of(entry: dict[str, Any]) -> Event:
     }
     stamp = tuple(entry.get("stamp", ()))
     main = (entry["event"], entry.get("uid", ""), entry.get("to"), entry["t"], entry.get("outcome", ""))
-    return Event(*main, stamp=stamp, **more)
+    return Event(*main, stamp=stamp, key=tuple(entry.get("key", ())), **more)

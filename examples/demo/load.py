@@ -13,6 +13,8 @@ class Load:
 
     def __init__(self, command: dict[str, Any], rng: random.Random) -> None:
         self.stations = command["stations"]
+        self.kept: list[str] = command.get("kept", [])
+        self._answered = command.get("answered", 0)
         self._rng = rng
         self._rate = command["rate"]
         self._direct = command["direct"]
@@ -46,6 +48,12 @@ class Load:
         if draw < self._direct + self._on_topics:
             return "publish", self._rng.choice(self._topics)
         return "send", None
+
+    def draw_answer(self) -> str | None:
+        """Return how to answer a message of another host: "reply", "broadcast", or None for not at all."""
+        if not self._answered or self._rng.random() >= self._answered:
+            return None
+        return self._rng.choice(("reply", "broadcast"))
 
     def idle_s(self, now: float) -> float:
         """Return the seconds until the next action is due."""

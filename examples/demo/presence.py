@@ -6,7 +6,7 @@ causal order, so this holds at every subscriber.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from examples.demo.history import Event
 from examples.demo.verdict import Case
@@ -15,9 +15,13 @@ PREFIX = "$presence/"
 
 
 class Presence:
-    """The check of one host's Presence events. It restarts with every boot, because a kill repeats events."""
+    """The check of one host's Presence events. It restarts with every boot, because a kill repeats events.
 
-    def __init__(self, case: Case, host: str) -> None:
+    The hosts in `renewed` have lost their state, and with it their count of attempts. Events about them are skipped.
+    """
+
+    def __init__(self, case: Case, host: str, renewed: Container[str] = ()) -> None:
+        self._renewed = renewed
         self._case = case
         self._host = host
         self._last: dict[str, tuple[int, bool]] = {}
@@ -27,14 +31,14 @@ class Presence:
         """Report the violations in `events`."""
         for event in events:
             message = self._case.messages.get(event.uid)
-            if event.kind in ("start", "lost"):
+            if event.kind in ("start", "lost", "gap"):
                 self._last.clear()
             elif event.kind == "change" and event.state != "subscribed":
-                if event.topic:
+                if event.topic not in ("", f"{PREFIX}*"):
                     self._last.pop(event.topic.removeprefix(PREFIX), None)
                 else:
                     self._last.clear()
-            elif event.kind == "presence":
+            elif event.kind == "presence" and event.of not in self._renewed:
                 report = (event.attempt, not event.online)
                 if report < self._last.get(event.of, report):
                     self._report(f"received an outdated Presence of {event.of}: attempt {event.attempt}")

@@ -5,6 +5,8 @@ Also checked, for messages on a topic:
 - A message has the same timestamp at every host, and a smaller one than any message that happened after it.
   Only its slot may differ, if the sender may have resent the message at another station.
 - After a retained message, the same session delivers neither that message nor one that happened before it.
+
+A message that a loss has discarded is nobody's retained message, and one that it has exposed may have been sent again.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 
 from examples.demo.history import Event
+from examples.demo.losses import Losses
 from examples.demo.verdict import Case, Message
 
 Stamp = tuple[int, ...]
@@ -21,13 +24,14 @@ Stamp = tuple[int, ...]
 class RetainedMessages:
     """The check: call `walk` for every host, then `compare`. `attached` is `History.attached`."""
 
-    def __init__(self, case: Case, attached: Mapping[str, Iterable[tuple[int, int]]]) -> None:
+    def __init__(self, case: Case, attached: Mapping[str, Iterable[tuple[int, int]]], losses: Losses) -> None:
         self._case = case
+        self._losses = losses
         self._attached = {host: sorted(t for t, _ in sessions) for host, sessions in attached.items()}
         self._stamps: dict[str, Stamp] = {}
         self._held: dict[str, dict[str, tuple[Stamp, str]]] = {}
         """Topic -> host -> the newest retained message that it holds, for the hosts that are subscribed at the end."""
-        self._newest: dict[str, tuple[Stamp, str]] = {}
+        self._newest = case.verdict.retained
 
     def walk(self, host: str, events: Sequence[Event], subscribed: Iterable[str]) -> None:
         """Record what one host received on topics. `subscribed` are its topics at the end of the run."""
@@ -39,25 +43,24 @@ class RetainedMessages:
                 continue
             self._compare_stamp(host, event, message)
             if message.retain:
-                newest[message.topic] = max(newest.get(message.topic, ((), "")), (event.stamp, message.uid))
+                for table in (newest,) if self._losses.may_be_gone(message) else (newest, self._newest):
+                    table[message.topic] = max(table.get(message.topic, ((), "")), (event.stamp, message.uid))
             if event.kind == "retained":
                 values.setdefault(message.topic, []).append((message, event.t))
             else:
                 self._compare_values(host, event, message, values.get(message.topic, ()))
-        for topic, one in newest.items():
-            self._newest[topic] = max(self._newest.get(topic, ((), "")), one)
         for topic in subscribed:
             self._held.setdefault(topic, {})[host] = newest.get(topic, ((), "nothing"))
 
     def compare(self) -> None:
         """Report hosts that end with an outdated retained message, and timestamps that contradict the causal order."""
         for topic, held in self._held.items():
-            for host, (_, uid) in held.items():
+            for host, (stamp, uid) in held.items():
                 newest = self._newest.get(topic)
-                if newest is not None and newest[1] != uid:
+                if newest is not None and newest[1] != uid and stamp <= newest[0]:
                     self._report(f"{host} ends with {uid} as the retained message of {topic}, others with {newest[1]}")
         for messages in self._case.on_topic.values():
-            self._compare_order([message for message in messages if message.uid in self._stamps])
+            self._compare_order([m for m in messages if m.uid in self._stamps and not self._losses.is_exposed(m)])
 
     def _compare_stamp(self, host: str, event: Event, message: Message) -> None:
         first = self._stamps.setdefault(event.uid, event.stamp)
@@ -79,7 +82,8 @@ class RetainedMessages:
         attached = self._attached.get(host, [])
         for value, t in values:
             one_session = bisect_right(attached, t) == bisect_right(attached, event.t)
-            if one_session and value.clock[message.sender] >= message.index:
+            is_resent = self._losses.was_warned(host, message, t)
+            if one_session and value.clock[message.sender] >= message.index and not is_resent:
                 self._case.verdict.out_of_order += 1
                 self._case.verdict.witness(
                     f"{host} received {message.uid} on {message.topic} after the retained message {value.uid}, "

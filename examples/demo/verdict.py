@@ -24,6 +24,10 @@ class Message:
     """'sent', 'doubt' (killed inside the call, or receipt unknown), 'failed', 'refused', or 'lost'."""
     clock: list[int] = field(default_factory=list)
     """Per host, the number of its messages that happened before this one or are this one. Empty if unknown."""
+    receipt: str = ""
+    """The last state of its receipt; empty if the sending call did not return."""
+    stored_at: int | None = None
+    """The time at which the sender first saw the receipt `stored`."""
 
     @property
     def audience(self) -> str:
@@ -49,6 +53,8 @@ class Verdict:
     """Subscribers that end with an outdated retained message, plus messages with inconsistent timestamps."""
     unreported: int = 0
     """Revocations whose host never learned that its subscription had ended."""
+    unexplained: int = 0
+    """Discontinuity events and final receipts that none of the known losses explains."""
     missed: int = 0
     repeated: int = 0
     gaps: int = 0
@@ -56,6 +62,8 @@ class Verdict:
     """Lost with the only station that stored them; the sender has a `lost` receipt."""
     on_topics: int = 0
     """The part of `deliveries` that was on topics."""
+    retained: dict[str, tuple[tuple[int, ...], str]] = field(default_factory=dict)
+    """Topic -> the stamp and uid of the newest retained message that a host has received and no loss has discarded."""
     witnesses: list[str] = field(default_factory=list)
     latencies_us: dict[str, list[int]] = field(default_factory=dict)
     """Receiving host -> microseconds from sending to delivery, for each counted delivery."""
@@ -64,7 +72,7 @@ class Verdict:
     def good(self) -> bool:
         """Whether there is no violation. A loss or repeat that was reported to the application is none."""
         bad = self.lost + self.duplicated + self.out_of_order + self.unexpected + self.diverged + self.unreported
-        return not bad
+        return not bad + self.unexplained
 
     def line(self) -> str:
         """Return the verdict as one line."""
@@ -73,6 +81,7 @@ class Verdict:
             "unexpected": self.unexpected,
             "diverged": self.diverged,
             "unreported revocations": self.unreported,
+            "unexplained notifications": self.unexplained,
             "missed after a notification": self.missed,
             "repeated after a notification": self.repeated,
             "lost with a station": self.gone,

@@ -11,11 +11,15 @@ answered by one line on stdout. At the end of stdin the process closes all agent
     load        For `duration_s`, send `rate` messages per second at random. The fraction `direct` goes to one of the
                 hosts `to`, the fraction `on_topics` to one of `topics`, and the rest are broadcasts. About every
                 `roam_s` (0: never), move to one of `stations` (null: any that the agent knows). About every
-                `toggle_s`, subscribe to one of `toggled` or unsubscribe from it. The topic fields are optional.
+                `toggle_s`, subscribe to one of `toggled` or unsubscribe from it. Subscribe to the topics `kept`,
+                also after their subscriptions have ended. Answer the fraction `answered` of the other hosts' messages
+                with a reply or a broadcast. The topic fields and `answered` are optional.
     quiet       Cancel `load`.
     move        Call `Agent.move` for each of `stations`, without waiting in between.
     read        Stop (`enabled` false) or resume calling `Agent.receive`.
-    status      Return `Agent.status`, with `ended` and `backlog` (messages of `send` that are still to be sent).
+    status      Return `Agent.status`, with `ended`, `backlog` (messages of `send` that are still to be sent), `sent`
+                (the uid of the last message sent) and `heard` (that of the last one received from each host).
+    receipts    Log the present receipt of each message in `keys` (uid -> key), which may be from an earlier process.
     subscribe, unsubscribe (with `topic`), suspend, resume, network_changed
                 Call the agent's method of that name.
 
@@ -118,6 +122,8 @@ class Host(threading.Thread):
         self._ack_every: int = command.get("ack_every", 16)
         self._poll_s: float = command.get("poll_s", POLL_S)
         self._sent = 0
+        self._last_sent: str | None = None
+        self._heard: dict[str, str] = {}
         self._reading = True
         self._load: Load | None = None
         self._subscribed: set[str] = set()
@@ -173,6 +179,9 @@ class Host(threading.Thread):
             return
         timeout_s = self._poll_s
         if self._load is not None:
+            for topic in self._load.kept:
+                if topic not in self._subscribed:
+                    self._set_subscribed(agent, topic, True)
             now = time.monotonic()
             if (due := self._load.pop_due(now)) is not None:
                 self._perform(agent, self._load, *due)
@@ -217,26 +226,43 @@ class Host(threading.Thread):
                 getattr(agent, name)()
             case "read":
                 self._reading = command["enabled"]
+            case "receipts":
+                for uid, key in command["keys"].items():
+                    self._log.write("receipt", self.host, uid=uid, outcome=agent.receipt(key).state)
             case "status":
-                self._reply(command, status={**agent.status, "ended": self._ended, "backlog": len(self._backlog)})
+                own = {"ended": self._ended, "backlog": len(self._backlog), "sent": self._last_sent}
+                self._reply(command, status={**agent.status, **own, "heard": self._heard})
                 return
             case other:
                 raise ValueError(f"unknown command {other!r}")
         self._reply(command)
 
-    def _send(self, agent: Agent, to: str | None, size: int, topic: str = "", retain: bool = False) -> bool:
-        """Send one message. Return False if the outbox is full."""
+    def _send(
+        self,
+        agent: Agent,
+        to: str | None,
+        size: int,
+        topic: str = "",
+        retain: bool = False,
+        *,
+        re: Message | None = None,
+    ) -> bool:
+        """Send one message, as a reply to `re` if that is given. Return False if the outbox is full."""
         self._sent += 1
         uid = f"{self.host}.{self._tag}.{self._sent}"
         body = pack(uid, size)
         audience = {"to": to, "topic": topic, "retain": retain} if topic else {"to": to}
         self._log.write("call", self.host, uid=uid, **audience)
         try:
-            receipt = agent.broadcast(body, topic or None, retain) if to is None else agent.send(to, body)
+            if to is None:
+                receipt = agent.broadcast(body, topic or None, retain)
+            else:
+                receipt = agent.send(to, body) if re is None else agent.reply(re, body)
         except OutboxFull:
             self._log.write("failed", self.host, uid=uid)
             return False
-        self._log.write("sent", self.host, uid=uid, **audience)
+        self._log.write("sent", self.host, uid=uid, key=receipt.key, **audience)
+        self._last_sent = uid
         self._pending.append((uid, receipt))
         return True
 
@@ -277,12 +303,21 @@ class Host(threading.Thread):
             uid = unpack(event)
             topic_fields = {"topic": event.topic, "stamp": event.stamp} if event.topic else {}
             self._log.write("delivered", self.host, uid=uid, **topic_fields)
+            self._heard[event.sender] = uid
+            self._answer(agent, event)
             self._unacknowledged.append((uid, event))
             if len(self._unacknowledged) >= self._rng.randint(1, self._ack_every):
                 self._acknowledge()
         else:
             self._acknowledge()
             self._log_notification(agent, event)
+
+    def _answer(self, agent: Agent, message: Message) -> None:
+        answer = None if self._load is None or message.sender == self.host else self._load.draw_answer()
+        if answer == "reply":
+            self._send(agent, message.sender, BODY_BYTES, re=message)
+        elif answer == "broadcast":
+            self._send(agent, None, BODY_BYTES)
 
     def _log_notification(self, agent: Agent, event: Event) -> None:
         """Log an event other than a new message, and acknowledge it at once."""

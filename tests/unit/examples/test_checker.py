@@ -11,11 +11,12 @@ import pytest
 
 from examples.demo.checker import check
 from examples.demo.history import Event, History, load
+from examples.demo.losses import Loss
 from examples.demo.verdict import Verdict
 from tests.unit.calls import counting_calls
 
 
-def run(script: str, members: list[str] | None = None) -> Verdict:
+def run(script: str, members: list[str] | None = None, losses: list[Loss] | None = None) -> Verdict:
     """Check the history written as lines of ``HOST EVENT [UID [TO or OUTCOME]]`` in program order."""
     history = History()
     for t, line in enumerate(filter(None, script.splitlines())):
@@ -24,7 +25,7 @@ def run(script: str, members: list[str] | None = None) -> Verdict:
         more = rest[1] if len(rest) > 1 else None
         outcome = more or "" if kind == "receipt" else ""
         history.events.setdefault(host, []).append(Event(kind, uid, more, t * 1000, outcome))
-    return check(history, members)
+    return check(history, members, losses)
 
 
 CHAIN = """
@@ -203,6 +204,10 @@ def test_a_loss_after_a_discontinuity_is_no_violation() -> None:
 def test_a_repeat_after_state_lost_is_no_violation() -> None:
     verdict = run("A sent m B\nB delivered m\nB acked m\nB start\nB lost\nB delivered m\nB acked m\n")
     assert verdict.good and verdict.repeated == 1
+
+
+def test_state_lost_excuses_no_repeat_of_a_later_message() -> None:
+    assert run("B lost\nA sent m B\nB delivered m\nB acked m\nB delivered m\n").duplicated == 1
 
 
 def test_only_members_must_receive_broadcasts() -> None:
