@@ -118,6 +118,7 @@ nav:
           - internals/lan-update.md
       - internals/audit.md
       - internals/simulator.md
+      - internals/small-group-soak.md
       - internals/mutation-tests.md
       - internals/benchmarks.md
       - internals/link-benchmark.md

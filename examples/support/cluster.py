@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
@@ -85,17 +85,26 @@ class Cluster(LocalGroup):
         later: the number of stations that can be added with `join`.
         proxies: puts a proxy on every link, also on those of stations that join later.
         launch: starts the stations' processes.
+        topics, settings: as for `LocalGroup`.
     """
 
     stations: list[Station]
 
     def __init__(
-        self, home: Path, count: int, *, later: int = 0, proxies: bool = True, launch: Launch = fork_command
+        self,
+        home: Path,
+        count: int,
+        *,
+        later: int = 0,
+        proxies: bool = True,
+        launch: Launch = fork_command,
+        topics: Iterable[str] = (),
+        settings: Mapping[str, str] | None = None,
     ) -> None:
         self._planned = [Station(home.absolute(), slot, launch) for slot in range(1, count + later + 1)]
         self.spares = self._planned[count:]
         """The stations that have not joined yet."""
-        super().__init__(count, directory=home, proxies=proxies)
+        super().__init__(count, directory=home, proxies=proxies, topics=topics, settings=settings)
 
     def _plan_stations(self, count: int) -> Sequence[Station]:
         return self._planned

@@ -38,6 +38,12 @@ class Links:
                 self.of_hosts[name, station.id] = self._proxy(station, station.hosts)
         return with_routes(credential, {each.hosts: self.of_hosts[name, each.id].endpoint for each in self._stations})
 
+    def rename(self, old: str, new: str) -> None:
+        """Give the links of the station `old` to the station `new`, which has replaced it at the same addresses."""
+        for links in (self.of_hosts, self.of_stations):
+            for one, other in [ends for ends in links if old in ends]:
+                links[new if one == old else one, new if other == old else other] = links.pop((one, other))
+
     def select(self, one: str | None, other: str | None) -> list[Proxy]:
         """Return the proxies that `LocalGroup.cut` means by these names; all of them for None. Raises UsageError."""
         links = {**self.of_hosts, **self.of_stations}

@@ -49,11 +49,16 @@ Launch = Callable[[Sequence[str], IO[bytes], Mapping[str, str]], Process]
 """A function that starts `mss-station` with these arguments, this file for its output, and this environment."""
 
 
-def fork_command(arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str]) -> Forked:
-    """Start `mss-station` in a process that ends with this one at the latest."""
+def fork_command(
+    arguments: Sequence[str],
+    output: IO[bytes],
+    environment: Mapping[str, str],
+    program: Callable[[list[str]], int] = main,
+) -> Forked:
+    """Start `mss-station`, or a picklable `program` around it, in a process that ends with this one at the latest."""
     with open(os.devnull, "rb") as nothing:
         streams = (nothing.fileno(), output.fileno(), output.fileno())
-        return Forked(_server, partial(main, list(arguments)), streams, environment)
+        return Forked(_server, partial(program, list(arguments)), streams, environment)
 
 
 class LocalStation:

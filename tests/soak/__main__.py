@@ -2,7 +2,8 @@
 
 The simulator runs a batch of seeds of each scenario in turn. The first failure stops the soak; ``roamcast-simulate``
 prints the violation and the command that reproduces it. With ``--tests``, the soak repeats the seeded tests instead.
-With ``--real``, it runs the endurance test in the package `real`.
+With ``--real``, it runs the endurance test in the package `real`, and with ``--real --small`` the seeds of the package
+`small`.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.soak.real.command import soak_real
+from tests.soak.real.command import soak_real, soak_small
 from tests.soak.real.plan import Plan
 
 BATCHES = {
@@ -86,12 +87,20 @@ def main(argv: Sequence[str]) -> int:
     subject.add_argument("--real", action="store_true", help="run three stations and real agents under faults instead")
     parser.add_argument("--enrolled", type=int, default=Plan.enrolled, help="with --real (default: %(default)s)")
     parser.add_argument("--attached", type=int, default=Plan.attached, help="with --real (default: %(default)s)")
+    parser.add_argument("--small", action="store_true", help="with --real: run seeds of small groups under all faults")
+    parser.add_argument("--count", type=int, help="with --small: run this many seeds, whatever time they take")
     options = parser.parse_args(argv)
+    if options.small and not options.real:
+        parser.error("--small needs --real")
+    if options.count is not None and not (options.small and options.count > 0):
+        parser.error("--count needs --real --small, and must be at least 1")
     if not Plan.processes <= options.attached <= options.enrolled:
         parser.error(f"--attached must be from {Plan.processes} to --enrolled")
     seed = secrets.randbits(40) if options.seed is None else options.seed
     batches = {options.scenario: BATCHES[options.scenario]} if options.scenario else BATCHES
     signal.signal(signal.SIGTERM, lambda signum, _frame: sys.exit(128 + signum))
+    if options.small:
+        return soak_small(seed, options.count, 60 * options.minutes)
     if options.real:
         return soak_real(
             Plan(seed=seed, faults_s=60 * options.minutes, enrolled=options.enrolled, attached=options.attached)

@@ -1,9 +1,11 @@
-"""`dev.py soak --real`: run the endurance test in a temporary directory, and report its verdict."""
+"""`dev.py soak --real`: run the endurance test or seeds of small groups in temporary directories, and report."""
 
 from __future__ import annotations
 
+import itertools
 import shutil
 import tempfile
+import time
 from pathlib import Path
 
 from examples.demo.worker_process import WorkerFailed
@@ -11,6 +13,8 @@ from roamcast.mss_station.testing import GroupError
 from tests.soak.real.plan import Plan
 from tests.soak.real.run import Endurance
 from tests.soak.real.small_disk import enter_namespace
+from tests.soak.small.run import run
+from tests.soak.small.scenario import Scenario
 
 
 def soak_real(plan: Plan) -> int:
@@ -32,3 +36,30 @@ def soak_real(plan: Plan) -> int:
     shutil.rmtree(home)
     print("soak: passed")
     return 0
+
+
+def soak_small(first: int, count: int | None, seconds: float) -> int:
+    """Run `count` seeds from `first` on, or as many as begin within `seconds`. Return 0 if all have passed."""
+    end = time.monotonic() + seconds
+    failed = []
+    for done, seed in enumerate(itertools.count(first), 1):
+        if not _passes(seed):
+            failed.append(seed)
+        if done == count or (count is None and time.monotonic() >= end):
+            break
+    print(f"soak: {done} seeds from {first}, " + (f"failed: {', '.join(map(str, failed))}" if failed else "all passed"))
+    return 1 if failed else 0
+
+
+def _passes(seed: int) -> bool:
+    scenario = Scenario.of(seed)
+    home = Path(tempfile.mkdtemp(prefix=f"roamcast-soak-{seed}-"))
+    print(f"soak: seed {seed}: {scenario}", flush=True)
+    print(f"soak: repeat it with: python3 dev.py soak --real --small --seed {seed} --count 1", flush=True)
+    result = run(scenario, home)
+    if result.failures:
+        print(f"soak: seed {seed} FAILED", *result.failures, f"The logs and stores are in {home}", sep="\n", flush=True)
+        return False
+    shutil.rmtree(home)
+    print(f"soak: seed {seed} passed", flush=True)
+    return True
