@@ -21,7 +21,7 @@ from roamcast.mh_agent.uplink_queue import UplinkQueue
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.model.host_frames import (
-    VERSION_1_6,
+    VERSION_1_7,
     Data,
     DownFrame,
     Hello,
@@ -176,7 +176,7 @@ class Link:
         """Return the encoded frame, or its fragments."""
         if isinstance(frame, Hello):
             # The core offers 1.1. Later versions need fragments, which the driver implements.
-            frame = replace(frame, version=VERSION_1_6)
+            frame = replace(frame, version=VERSION_1_7)
         data = encode_up(frame)
         if len(data) > FRAGMENT_BYTES and self._options is not None and isinstance(frame, Data | TopicData):
             return list(map(encode_up, split(data)))

@@ -449,6 +449,8 @@ class Station:
             metrics=metrics,
         )
         engine.every_second(own_record.publish)
+        secret = f"{read_host_keys(self._path).secret} {own.slot} {own.generation}".encode()
+        engine.on_first_tick(lambda: engine.core.set_secret(secret))
         engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
         if uploader is not None:
             loop.every_second(lambda: uploader.poll(log.head and log.head[0]))

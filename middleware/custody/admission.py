@@ -4,8 +4,8 @@ A HELLO starts an *attempt*, identified by an epoch that the host increments. It
 station, epoch and cursor. An attempt takes three steps:
 
 1. Find the host's position. The former station is asked first (`custody.handoff`), and may be this one. With failover,
-   a host's resume token suffices once that station is known to be down or has not answered in time. If it is lost, see
-   `custody.recovery`.
+   a host's resume token suffices once that station is known to be down or has not answered in time, and a first
+   HELLO needs no position. If the station is lost, see `custody.recovery`.
 2. Wait until this station has delivered everything that the host may have received or sent.
 3. Open the session (`custody.arrival`).
 
@@ -14,15 +14,16 @@ A timeout only decides when the token suffices. Admitting a host early costs dup
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.arrival import Arrival, Outcome
-from roamcast.middleware.custody.attempt import LOST, Attempt
+from roamcast.middleware.custody.arrival import Arrival, Outcome, refuse_replaced
+from roamcast.middleware.custody.attempt import LOST, Attempt, may_fail_over
 from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
 from roamcast.middleware.custody.recovery import past_of_lost_stations, seen_fault, seen_vector
+from roamcast.middleware.custody.rollback import Verdict
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import Ask, Hello, Move, Replaced, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Vector, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
@@ -76,7 +77,7 @@ class Admission:
         if former not in (station.own, LOST):
             station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
             is_down = not station.fifo.is_live(former, now)
-            if frame.token is not None and station.settings.failover:
+            if may_fail_over(station, frame):
                 patience = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
                 attempt.alone_at = now if is_down else now + patience
             elif is_down:
@@ -105,19 +106,32 @@ class Admission:
         elif frame.last not in station.view.members or (frame.last_epoch == 0 and frame.last != host >> 32):
             station.refuse(channel, "bad-last", f"slot {frame.last} is not a station, or did not enrol the host")
         elif station.is_replaced(host_id):
-            station.send_to_host(channel, Replaced(0))
+            refuse_replaced(station, channel, frame)
         elif frame.epoch <= highest:
             station.send_to_host(channel, Stale(highest))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
-        elif (unknown := self.sessions.evidence.find(host_id, frame)) is not None:
-            station.notice("alarm", "store-went-back", host=station.names[host], knows=unknown)
+        elif (judged := self.sessions.evidence.judge(host_id, frame)) is not None:
+            self._answer_claim(channel, host, frame, *judged)
         elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
             station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
             station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
         else:
             return False
         return True
+
+    def _answer_claim(self, channel: Channel, host: int, frame: Hello, verdict: Verdict, claim: str) -> None:
+        """Act on a HELLO that knows more of this station than its store does."""
+        station = self.station
+        name = station.names[host]
+        if verdict is Verdict.ROLLED_BACK:
+            station.notice("alarm", "store-went-back", host=name, knows=claim)
+        elif verdict is Verdict.UNSUPPORTED:
+            station.notice("alarm", "unproven-claim", host=name, knows=claim)
+            station.refuse(channel, "bad-claim", f"the host has {claim} that this station does not know")
+        else:
+            station.notice("warning", "host-state-went-back", host=name, incarnation=frame.incarnation & 0xFFFF)
+            station.send_to_host(channel, Reset(frame.epoch))
 
     def _former(self, host: int, frame: Hello) -> int:
         """Return the slot to ask for the host's position: its last session's station, its successor, or `LOST`."""
@@ -355,7 +369,7 @@ class Admission:
         else:
             reason = "fetching the backlog from the former station" if attempt.state else "former station"
         remaining = 0
-        if attempt.hello.token is not None and station.settings.failover:
+        if may_fail_over(station, attempt.hello):
             # Another station may already have the entries that this one lacks.
             remaining = max(0, (attempt.alone_at or 0) - station.now) + station.settings.failover_timeout
         blocker = 0 if attempt.former == station.own else attempt.former

@@ -13,7 +13,8 @@ from enum import Enum, auto
 from roamcast.middleware.custody.attempt import LOST, Attempt
 from roamcast.middleware.custody.recovery import lost_numbers, seen_vector
 from roamcast.middleware.custody.sessions import Sessions
-from roamcast.middleware.model.host_frames import Replaced, Reset, Stale
+from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.host_frames import Hello, Replaced, Reset, Stale
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage
 from roamcast.middleware.model.rows import SpoolItem, Vector, covers, entry, merged
 from roamcast.middleware.model.writes import PutClock, Write
@@ -44,6 +45,11 @@ class _Start:
     """True if the stream starts at the end of the log instead, with a gap and without subscriptions."""
 
 
+def refuse_replaced(station: StationState, channel: Channel, hello: Hello) -> None:
+    """Answer an incarnation that has been replaced. One that never had a session has only lost a race to be bound."""
+    station.send_to_host(channel, Replaced(0) if hello.last_epoch else Reset(hello.epoch))
+
+
 class Arrival:
     """The rules that turn an answered attempt into a session."""
 
@@ -59,11 +65,12 @@ class Arrival:
             return Outcome.ANSWERED
         is_new = not station.is_current(attempt.host_id)
         delivered = station.registry.delivered.get(attempt.host_id, 0)
-        if attempt.alone and (is_new or delivered < attempt.hello.first_unacked - 1):
+        if attempt.alone and (delivered < attempt.hello.first_unacked - 1 or (is_new and not self._may_join(attempt))):
             return Outcome.WAITING
         order = attempt.state.order if attempt.state is not None else 0
-        start = self._inherited_start(attempt, state) if order else self._start(attempt, state)
-        if start is None or (is_new and not order and attempt.former != LOST):
+        is_first = attempt.alone and is_new and not attempt.hello.last_epoch
+        start = self._inherited_start(attempt, state) if order or is_first else self._start(attempt, state)
+        if start is None or (is_new and not order and not attempt.alone and attempt.former != LOST):
             self.reset(attempt)
             return Outcome.ANSWERED
         update = self._preparation(attempt, state, start, is_new)
@@ -73,10 +80,16 @@ class Arrival:
                 self.sessions.subscriptions.report_to_operator(update.host, update.ended)
                 attempt.prepared = station.past()
             return Outcome.WAITING
-        if is_new and not order:  # the entry that bound the incarnation was lost with a station
-            order = station.next_join_order()
+        if is_new:  # without an order, the station that should assign it or has bound the host is down or lost
+            order = station.rank(state.number, order or station.next_join_order())
         self._open(attempt, start, order)
         return Outcome.ANSWERED
+
+    def _may_join(self, attempt: Attempt) -> bool:
+        """Return whether this station may make an incarnation the newest without an answer from another one."""
+        station = self.station
+        is_enrolled = attempt.host_id[0] in station.registry.states
+        return is_enrolled and station.is_upgraded and station.bound_order(attempt.host_id) is None
 
     def _refuse(self, attempt: Attempt, state: HostState) -> bool:
         """Answer an attempt that the host's replicated state shows as outdated, and return whether it is."""
@@ -86,7 +99,7 @@ class Arrival:
         if station.has_left(state.number):
             station.refuse(attempt.channel, "gone", "this host has left")
         elif station.is_replaced(attempt.host_id):
-            station.send_to_host(attempt.channel, Replaced(0))
+            refuse_replaced(station, attempt.channel, hello)
         elif is_current and hello.epoch <= state.epoch:
             station.send_to_host(attempt.channel, Stale(state.epoch))
         elif is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor):
@@ -158,9 +171,10 @@ class Arrival:
             stage = Stage.SPOOLED if start.gap else Stage.COMPLETE
             update = update._replace(floor=start.base, stage=stage, migrated=(0,))
         # SEEN does not show where the host's subscriptions began, and a lost message may have changed them.
-        ends_all = start.skips or bool(lost) or attempt.seen is not None
-        has_topics = bool(station.topics or station.topics.presence or state.subs or state.changes)
         hello = attempt.hello
+        may_lack_change = bool(lost) and not 0 < hello.unchanged_from <= lost[0]
+        ends_all = start.skips or may_lack_change or attempt.seen is not None
+        has_topics = bool(station.topics or station.topics.presence or state.subs or state.changes)
         if ends_all and has_topics and state.all_ended_in < hello.epoch:
             last = station.registry.accepted(attempt.host_id) if hello.token is None else hello.first_unacked - 1
             return update._replace(all_ended=(hello.epoch, last))

@@ -8,9 +8,16 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Hello, Seen
 from roamcast.middleware.model.rows import HostId, SpoolItem, Vector
 from roamcast.middleware.model.station_frames import State
+from roamcast.middleware.state.station import StationState
 
 LOST = 0
 """In place of the former station's slot: that station is lost, so the host must report its own position."""
+
+
+def may_fail_over(station: StationState, hello: Hello) -> bool:
+    """Return whether any station can admit the host by itself: it carries its position, or has none yet."""
+    is_new = not hello.last_epoch and station.is_upgraded
+    return station.settings.failover and (hello.token is not None or is_new)
 
 
 @dataclass(slots=True, eq=False)
@@ -31,7 +38,7 @@ class Attempt:
     wait_at: int
     """The time of the next WAIT to the host."""
     alone_at: int | None = None
-    """The time from which the host's token suffices; None if the former station must answer."""
+    """The time from which this station may admit the host by itself; None if the former one must answer."""
     alone: bool = False
     """True once the attempt proceeds without the former station."""
     state: State | None = None

@@ -1,8 +1,9 @@
 """The end of a host's backlog or membership: by expiry, leaving, revocation or a newer incarnation.
 
-A host expires when it has been away too long, or when its backlog exceeds `spool_bytes_max`. The station of its last
-session decides that, and publishes it in a PROGRESS entry. From then on no station keeps anything for the host. If it
-returns, it continues from the end of the log after a reported gap.
+A host expires when a message has waited for it during too long an absence, or when its backlog exceeds
+`spool_bytes_max`. An ephemeral host expires even if nothing waits. The station of its last session decides that, and
+publishes it in a PROGRESS entry. From then on no station keeps anything for the host, and direct messages to it are
+refused. If it returns, it continues from the end of the log after a reported gap.
 """
 
 from __future__ import annotations
@@ -20,11 +21,16 @@ from roamcast.middleware.model.rows import Kind, Vector
 from roamcast.middleware.model.writes import HostEntry, PutHost
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import backlog_size
+from roamcast.middleware.state.stream import backlog_size, from_acknowledged, pending_entries
 
 HOST_COST = 5
 EXPIRY_COST = 100
 """The costs of checking and of expiring a host, in the units of `custody.retention`."""
+
+
+def has_expired(name: str) -> str:
+    """Return the reason for refusing a direct message to the expired host `name`."""
+    return f"host {name!r} has expired: no messages are kept for it until it attaches again"
 
 
 class Expiry:
@@ -108,12 +114,23 @@ class Expiry:
 
     def _limit_exceeded(self, record: Record) -> str | None:
         station = self.station
-        if self._away_too_long(record):
+        if self._away_too_long(record) and (record.ephemeral or self._has_waited_too_long(record)):
             return "it has been away too long"
         limit = station.settings.spool_bytes_max
         if record.spool_bytes + station.queues.bytes > limit and backlog_size(station, record)[1] > limit:
             return "its backlog exceeds settings/spool-bytes-max"
         return None
+
+    def _has_waited_too_long(self, record: Record) -> bool:
+        """Return whether the host's oldest pending message is older than `away_max`."""
+        station = self.station
+        if record.spool:
+            return True
+        first = next(pending_entries(station, from_acknowledged(station, record), record.acked_cursor), None)
+        if first is None:
+            return False
+        row = station.table.row_at(first[0]) or station.queues.backlog.following(first[0] - 1, 1)[0].row
+        return station.wall - row.hlc >= station.settings.away_max
 
     def _away_too_long(self, record: Record) -> bool:
         """Return whether the host has been away too long. The wall clock counts only if it has not jumped recently."""
@@ -133,14 +150,21 @@ class Expiry:
         entry = station.hosts.get(host)
         host_id = (host, 0 if entry is None else entry.incarnation)
         records = list(station.records.get(host_id, {}).values()) or [Record(host_id, 0)]
-        messages, size = backlog_size(station, max(records, key=lambda record: record.session_epoch))
-        level = "warning" if messages else "info"
-        station.notice(
-            level, "backlog-discarded", host=station.name_of(host), messages=messages, bytes=size, cause=cause
-        )
+        self._report(max(records, key=lambda record: record.session_epoch), cause, even_if_empty=True)
         station.log(MEMBER, *host_id, EXPIRED, station.vector())
         station.publish([HostProgress(*host_id, floor=station.vector(), life=state.life + 1)])
         self._orphaned_at.pop(host, None)
+
+    def _report(self, record: Record, cause: str, *, even_if_empty: bool = False) -> None:
+        """Tell the operator how much of the record's backlog is about to be discarded."""
+        station = self.station
+        messages, size = backlog_size(station, record)
+        logged = max(record.acked_cursor, station.table.first_logged - 1)
+        for pending in pending_entries(station, from_acknowledged(station, record), logged, with_presence=False):
+            messages, size = messages + 1, size + pending[1].size
+        if messages or even_if_empty:
+            name, level = station.name_of(record.host_id[0]), "warning" if messages else "info"
+            station.notice(level, "backlog-discarded", host=name, messages=messages, bytes=size, cause=cause)
 
     # ---- membership ----
 
@@ -148,6 +172,7 @@ class Expiry:
         """End the membership of the record's host at its request."""
         station = self.station
         self._sessions.detach(record)
+        self._report(record, "it has left")
         station.log(MEMBER, *record.host_id, LEFT, station.vector())
         station.write_row(Kind.LEAVE, *record.host_id)
         station.drop(record)
@@ -158,6 +183,9 @@ class Expiry:
         station.revoked.add(number)
         entry = station.hosts.get(number) or HostEntry(number, 0, (0, 0, 0), False)
         if not entry.gone:
+            for record in station.records_of(number):
+                if record.moved_to is None:
+                    self._report(record, "it was revoked")
             station.hosts[number] = replace(entry, gone=True)
             station.log(MEMBER, number, 0, LEFT, ())
             station.persist(PutHost(station.hosts[number]))

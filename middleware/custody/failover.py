@@ -1,13 +1,14 @@
 """Sending hosts to other stations, when this one is stopping or is cut off (docs/internals/failover.md).
 
 With two copies, a station whose entries no peer stores can neither acknowledge nor deliver them, and one that hears no
-peer receives nothing. Its hosts with a resume token are better served elsewhere. The others stay: no station could
-admit them without this one's answer.
+peer receives nothing. Its hosts with a resume token, and new devices, are better served elsewhere. The others stay: no
+station could admit them without this one's answer.
 """
 
 from __future__ import annotations
 
 from roamcast.middleware.custody.admission import Admission
+from roamcast.middleware.custody.attempt import may_fail_over
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.host_frames import VERSION_1_3, Hello, Move, NoSession, UpFrame
 from roamcast.middleware.state.record import Record
@@ -77,7 +78,9 @@ class Failover:
 
     def redirects(self, frame: UpFrame) -> bool:
         """Return whether to answer a host's frame with MOVE."""
-        return self.is_stopping or (self.is_isolated and isinstance(frame, Hello) and frame.token is not None)
+        return self.is_stopping or (
+            self.is_isolated and isinstance(frame, Hello) and may_fail_over(self.station, frame)
+        )
 
     # ---- a planned stop ----
 

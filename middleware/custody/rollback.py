@@ -1,17 +1,40 @@
 """Evidence, in a host's HELLO, that this station's store is an old copy (docs/internals/restore.md).
 
-A station commits a session before its WELCOME, and an entry before any host learns of it. A host that names a later
-state of this station therefore got it from a store that no longer exists.
+A station commits a session before its WELCOME, and an entry before any host learns of it. An honest host that names a
+later state of this station therefore got it from a store that no longer exists. A faulty host can name anything, so a
+*claim* stops the station only with support:
 
-Only a host's first session since the start is examined. A store cannot roll back under a running station, so any later
-claim of this kind is the host's fault.
+- a *proof*, which is the end of the log as this station once stated it to that host, with a MAC;
+- or, if no peer vouches for the store, a store file that was copied into place, or the claim of a second host.
+
+Only a host's first session since the start is examined, because a store cannot roll back under a running station.
 """
 
 from __future__ import annotations
 
-from roamcast.middleware.model.host_frames import Hello
+from enum import Enum, auto
+from hashlib import blake2b
+from hmac import compare_digest
+
+from roamcast.middleware.model.host_frames import VERSION_1_7, Hello
 from roamcast.middleware.model.rows import HostId, entry
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
+
+POSITION_BYTES = 6
+MAC_BYTES = 10
+"""A forger needs one HELLO for each guess."""
+CLAIM_PATIENCE = 60 * SECOND
+"""The time for which a host with an unsupported claim is refused, so that others can confirm it."""
+
+
+class Verdict(Enum):
+    """The consequence of a host's claim."""
+
+    ROLLED_BACK = auto()  # the station must stop
+    UNSUPPORTED = auto()  # the host is refused for now
+    DISMISSED = auto()  # the host must continue as a new incarnation
 
 
 class RollbackEvidence:
@@ -22,8 +45,20 @@ class RollbackEvidence:
         self._last_position = station.table.last_position
         self._last_number = station.table.origins[station.own].stored
         self._served: set[int] = set()
-        self._copied_hosts: frozenset[int] = frozenset()
+        self._copied_hosts: frozenset[int] | None = None
         """The hosts in the store at the start, if it was copied into place."""
+        self._claimed_at: dict[int, int] = {}
+        """The monotonic time of each host's first claim."""
+        self._started_at = 0
+        self._key = b""
+
+    def start(self) -> None:
+        """Note the time of the first tick."""
+        self._started_at = self._station.now
+
+    def set_secret(self, secret: bytes) -> None:
+        """Derive the key of proofs from a secret that every copy of this station's directory has, and no other."""
+        self._key = blake2b(secret, digest_size=32, person=b"roamcast proof").digest()
 
     def store_was_copied(self) -> None:
         """Note, before the first tick, that the store is another file than at the last start."""
@@ -33,16 +68,56 @@ class RollbackEvidence:
         """Note that the host has had a session since the start."""
         self._served.add(host)
 
-    def find(self, host_id: HostId, hello: Hello) -> str | None:
+    def proof(self, record: Record) -> bytes:
+        """Return a proof for the next frame of a session; empty if the agent has the newest or cannot use one."""
+        position = self._station.table.last_position
+        if record.version < VERSION_1_7 or position == record.proven or not self._key:
+            return b""
+        record.proven = position
+        return self._sign(record.host_id[0], position.to_bytes(POSITION_BYTES))
+
+    def _sign(self, host: int, position: bytes) -> bytes:
+        return position + blake2b(position + host.to_bytes(8), digest_size=MAC_BYTES, key=self._key).digest()
+
+    def judge(self, host_id: HostId, hello: Hello) -> tuple[Verdict, str] | None:
+        """Return the verdict on a HELLO that knows more than the store, and what it knows; otherwise None."""
+        host = host_id[0]
+        if host in self._served:
+            return None
+        claim = self._claim(host_id, hello)
+        if self._is_proven(host, hello.proof):
+            return Verdict.ROLLED_BACK, claim or "proof of log entries"
+        if claim is None:
+            return None
+        now = self._station.now
+        claimed_at = self._claimed_at.setdefault(host, now)
+        if self._has_no_witness() and (self._copied_hosts is not None or len(self._claimed_at) > 1):
+            return Verdict.ROLLED_BACK, claim
+        return Verdict.UNSUPPORTED if now - claimed_at < CLAIM_PATIENCE else Verdict.DISMISSED, claim
+
+    def _is_proven(self, host: int, proof: bytes) -> bool:
+        position = proof[:POSITION_BYTES]
+        is_ahead = int.from_bytes(position) > self._last_position
+        return is_ahead and bool(self._key) and compare_digest(proof, self._sign(host, position))
+
+    def _has_no_witness(self) -> bool:
+        """Return whether the station runs although no peer has checked its store."""
+        station = self._station
+        if not station.fifo.peers:
+            return True
+        has_waited = station.now - self._started_at >= station.settings.down_after
+        return station.linked and has_waited and not station.fifo.last_heard
+
+    def _claim(self, host_id: HostId, hello: Hello) -> str | None:
         """Return the part of the HELLO that the store does not know, or None."""
         station = self._station
         host = host_id[0]
-        if hello.last != station.own or not hello.last_epoch or host in self._served:
+        if hello.last != station.own or not hello.last_epoch:
             return None
         if not station.is_current(host_id):
             # The state file of an earlier enrolment looks the same, so this needs the driver's finding too.
             is_unknown = station.bound_order(host_id) is None and not station.records.get(host_id)
-            never_attached = host in self._copied_hosts and station.is_current((host, 0))
+            never_attached = host in (self._copied_hosts or ()) and station.is_current((host, 0))
             return "had a session" if is_unknown and never_attached else None
         record = station.find(host_id, hello.last_epoch)
         if record is None:

@@ -27,14 +27,16 @@ from roamcast.middleware.model.host_frames import (
     VERSION_1_2,
     VERSION_1_3,
     VERSION_1_4,
+    VERSION_1_7,
     DownFrame,
     Grant,
     Hello,
     LinkOptions,
+    NoSession,
     Replaced,
     Welcome,
 )
-from roamcast.middleware.model.host_state import EndedSub, Stage
+from roamcast.middleware.model.host_state import EndedSub, HostProgress, Stage
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
@@ -70,6 +72,7 @@ class Sessions:
         self.arrived: dict[Record, None] = {}
         """The records of hosts that have moved here and confirmed their session. `Progress` empties it."""
         self.evidence = RollbackEvidence(station)
+        self._announced: tuple[int, ...] = ()
 
     def open(self, record: Record, channel: Channel, hello: Hello, writes: Sequence[Write], *, alone: bool) -> None:
         """Open a session: renumber the spool, save the record, and send WELCOME. MSG frames follow at the tick's end.
@@ -122,17 +125,37 @@ class Sessions:
         record.transfer = Transfer(*hello.retained) if record.resumed_sub else None
         record.pages_sent = 0
         record.pages_acked = -PAGES_AHEAD if record.resumed_sub else 0  # the host may still hold earlier pages
-        record.acked = ()
+        record.acked = record.stable = ()
+        record.proven = 0
+        record.lossy = station.view.lossy if station.is_upgraded else ()
         record.last_id = (0, 0)
         station.channels[channel] = record
         self.evidence.served(record.host_id[0])
+
+    def _lacks_loss_notice(self, record: Record) -> bool:
+        """Return whether the session's WELCOME must report a gap for a lost station. The host keeps its backlog."""
+        return not set(record.lossy).issubset(self.station.registry.state(record.host_id[0]).lossy)
+
+    def announce_loss(self) -> None:
+        """Make all hosts attach again if a station has been lost with messages, because only WELCOME reports a gap.
+
+        This precedes the removal's becoming final, and so the delivery of any message that follows a lost one.
+        """
+        station = self.station
+        lossy = station.view.lossy
+        if lossy != self._announced and station.is_upgraded:
+            self._announced = lossy
+            for record in list(station.channels.values()):
+                if record.lossy != lossy:
+                    self.end(record, NoSession(), "a station was lost with messages")
 
     def _ended(self, record: Record, hello: Hello) -> tuple[tuple[int, int, str], ...]:
         """Return the ended subscriptions for WELCOME, and log them."""
         station = self.station
         ends = self.subscriptions.unreported(record, 0)
         if hello.last_epoch and record.join:
-            all_ended = bool(station.topics) or station.topics.presence  # they were lost with the binding entry
+            had_none = hello.token is not None and hello.first_unacked == 1  # others were lost with the binding entry
+            all_ended = not had_none and (bool(station.topics) or station.topics.presence)
         else:
             all_ended = not record.join and hello.last_epoch < station.registry.state(record.host_id[0]).all_ended_in
         if all_ended:
@@ -145,7 +168,7 @@ class Sessions:
         station = self.station
         if hello.token is not None:
             station.log(RESUMED, *record.host_id, hello.epoch, alone, station.view.void(hello.token.acked))
-        log_session(station, record, hello.last_epoch, hello.cursor, record.gap)
+        log_session(station, record, hello.last_epoch, hello.cursor, record.gap or self._lacks_loss_notice(record))
 
     def _welcome(self, record: Record, hello: Hello, ended: tuple[tuple[int, int, str], ...]) -> Welcome:
         station = self.station
@@ -154,22 +177,25 @@ class Sessions:
         base = base_of(station, record)
         incarnation, first_lost, last_lost = state.lost
         reports_loss = incarnation == record.host_id[1] and hello.last in station.view.final
+        lost = range(first_lost, last_lost + 1) if reports_loss else range(0)
         passed = state.floor if record.spool else base
         is_passed_known = hello.token is None and (not record.spool or state.stage is Stage.COMPLETE)
         return Welcome(
             VERSION_1_3 if record.tokens else VERSION_1_2 if hello.version >= VERSION_1_2 else VERSION_1_1,
             hello.epoch,
             station.registry.delivered.get(record.host_id, 0),
-            record.gap,
+            record.gap or self._lacks_loss_notice(record),
             record.base_cursor,
             settings.message_bytes_max,
             settings.window_entries,
             station.stations,
             vector_pairs(station, passed) if is_passed_known else (),
-            tuple(range(first_lost, last_lost + 1)[-ABSENT_MAX:]) if reports_loss else (),
+            tuple(lost[-ABSENT_MAX:]),
             ended,
             self.live.core.read(station.wall),
             Grant(base or (0,), station.vector(), station.hlc) if record.tokens else None,
+            self.evidence.proof(record),
+            first_lost if len(lost) > ABSENT_MAX and hello.version >= VERSION_1_7 else 0,
         )
 
     def confirm(self, record: Record) -> None:
@@ -180,8 +206,9 @@ class Sessions:
         gap, record.gap = record.gap, False
         record.last_epoch = record.session_epoch
         order, record.join = record.join, 0
+        reported_loss = self._lacks_loss_notice(record)
         if order:
-            log_session(station, record, 0, 0, gap)
+            log_session(station, record, 0, 0, gap or reported_loss)
             session = (record.session_epoch, record.base_cursor + record.shift)
             host, incarnation = record.host_id
             rekeys = station.rekeys.get(host, 0)
@@ -191,6 +218,8 @@ class Sessions:
             )
         else:
             station.save(record)
+        if reported_loss and station.may_write:  # otherwise the next WELCOME repeats the gap
+            station.publish([HostProgress(*record.host_id, lossy=record.lossy)])
         station.touched[record] = None
         former, record.former = record.former, 0
         if former:

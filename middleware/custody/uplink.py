@@ -6,7 +6,7 @@ in the host's stream, and a replay gives the same answer.
 
 from __future__ import annotations
 
-from roamcast.middleware.custody.expiry import Expiry
+from roamcast.middleware.custody.expiry import Expiry, has_expired
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
@@ -20,6 +20,7 @@ from roamcast.middleware.model.host_frames import (
     VERSION_1_2,
     VERSION_1_3,
     VERSION_1_6,
+    VERSION_1_7,
     Ack,
     Data,
     DataRun,
@@ -175,9 +176,15 @@ class Uplink:
         is_safe = stable[slot] >= n and covers(stable, record.past)
         safe = station.registry.delivered.get(record.host_id, 0) if is_safe else 0
         sent = self.downlink.sent_to(record)
-        if record.tokens:
-            return Pong(sent, safe, self._passed(record) if not record.acked else (), station.wall, record.pages_sent)
-        return Pong(sent, safe, self._passed(record), pages=record.pages_sent)
+        passed = () if record.tokens and record.acked else self._passed(record)
+        reading = station.wall if record.tokens else 0
+        if record.version < VERSION_1_7:
+            return Pong(sent, safe, passed, reading, record.pages_sent)
+        before, record.stable = record.stable, tuple(stable) if record.tokens else ()
+        ping_max = -(-station.settings.ping_idle_max // SECOND)
+        proof = self.sessions.evidence.proof(record)
+        risen = record.stable if record.stable != before else ()
+        return Pong(sent, safe, passed, reading, record.pages_sent, proof, ping_max, risen)
 
     def _passed(self, record: Record) -> tuple[tuple[int, int], ...]:
         return () if record.spool else vector_pairs(self.station, passed_vector(self.station, record))
@@ -216,7 +223,8 @@ class Uplink:
         for channel, record in self._uack.items():
             if station.channels.get(channel) is record:
                 last_number = station.registry.delivered.get(record.host_id, 0)
-                station.send_to_host(channel, Uack(record.session_epoch, last_number, *record.last_id))
+                proof = self.sessions.evidence.proof(record)
+                station.send_to_host(channel, Uack(record.session_epoch, last_number, *record.last_id, proof))
                 if record.wait_sent_at:  # the agent takes a UACK for the end of the WAIT
                     self.backpressure.send_wait(channel)
         self._uack.clear()
@@ -333,9 +341,11 @@ class Uplink:
             return Kind.REFUSED, record.host_id[0], refusal.reason.encode()
         if frame.to is None:
             return Kind.BROADCAST, 0, frame.body
-        if station.is_member(addressee):
-            return Kind.MAIL, addressee, frame.body  # a direct message
-        return Kind.REFUSED, record.host_id[0], not_a_member(frame.to).encode()
+        if not station.is_member(addressee):
+            return Kind.REFUSED, record.host_id[0], not_a_member(frame.to).encode()
+        if (state := station.registry.states.get(addressee)) is not None and state.has_expired:
+            return Kind.REFUSED, record.host_id[0], has_expired(frame.to).encode()
+        return Kind.MAIL, addressee, frame.body  # a direct message
 
     def _on_topic(self, channel: Channel, record: Record, frame: TopicData) -> tuple[Kind, int, bytes]:
         """Return (kind, addressee, body) of the entry for a frame on a topic, which may be a refusal.

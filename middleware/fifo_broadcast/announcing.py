@@ -216,7 +216,10 @@ class Announcing:
         elif silent := self._silent(state.place.near, now):
             beyond = Beyond(NO_MARK, down=silent)
         group_view = state.view_exchange.report()
-        frame = Claims(full, own[0], own[1], own[2], sent, hlc, want, group_view, beyond)
+        settled = tuple((slot, state.table.origins[slot].settled) for slot in sorted(state.contested))
+        state.contested.clear()
+        lossy = state.view_exchange.view.lossy
+        frame = Claims(full, own[0], own[1], own[2], sent, hlc, want, group_view, beyond, lossy, settled)
         state.dirty = self.full_pending = self._want_all = False
         self._announced_view = group_view
         self._claims_at = now
@@ -230,4 +233,5 @@ class Announcing:
     def full(self, hlc: int, sent: int) -> Claims:
         """Return full CLAIMS for a single far station or non-member, without recording them as sent."""
         stored, stable, reduce = (tuple((k, vector[k]) for k in self._state.origins) for vector in self._own_vectors())
-        return Claims(True, stored, stable, reduce, sent, hlc, (), self._state.view_exchange.report())
+        exchange = self._state.view_exchange
+        return Claims(True, stored, stable, reduce, sent, hlc, (), exchange.report(), lossy=exchange.view.lossy)

@@ -135,7 +135,7 @@ class FifoEntity(PeerState):
         origin = batch.origin
         if origin == self.own or origin not in self._early:
             if origin == self.own and batch.rows and batch.rows[-1].n > self.table.origins[origin].stored:
-                return [], [self._rollback_alarm(sender, batch.rows[-1].n)]
+                return [], [self._rollback_alarm(sender, origin, batch.rows[-1].n)]
             return [], [Reject(sender, "bad-origin", f"DATA of stream {origin}")]
         if origin != sender and not (self._repair.was_asked(sender, origin) or self.place.may_forward(sender, origin)):
             if all(row.n <= self.table.origins[origin].stored for row in batch.rows):
@@ -186,8 +186,8 @@ class FifoEntity(PeerState):
             return f"item of row ({row.slot}, {row.n})"
         return None if is_valid_stamp(row, self._early) else f"stamp of row ({row.slot}, {row.n})"
 
-    def _rollback_alarm(self, peer: int, number: int) -> Effect:
-        stored = self.table.origins[self.own].stored
+    def _rollback_alarm(self, peer: int, origin: int, number: int) -> Effect:
+        stored = self.table.origins[origin].stored
         return Notice("alarm", "store-went-back", {"peer": peer, "peer_knows": number, "stored": stored})
 
     # ---- acknowledgements ----
@@ -204,7 +204,10 @@ class FifoEntity(PeerState):
                 if slot not in self._early:
                     return [Reject(sender, "bad-slot", f"CLAIMS name slot {slot}")]
                 if slot == self.own and value > own_stored:
-                    return [self._rollback_alarm(sender, value)]
+                    return [self._rollback_alarm(sender, slot, value)]
+        for slot, value in claims.settled:
+            if slot in self._early and value > self.table.origins[slot].stored:
+                return [self._rollback_alarm(sender, slot, value)]
         if near := sender in self.accepted.claims:
             self._merge(sender, claims, now)
         for slot, value in claims.stored:

@@ -56,6 +56,8 @@ class PeerState:
         """The stations whose connection has closed since their last frame. They count as down at once."""
         self.copies_at: dict[int, int] = {}
         """The highest of this station's entries that each peer, near or far, has reported as stored."""
+        self.contested: set[int] = set()
+        """The streams of which a peer has requested settled entries since the last CLAIMS frame."""
         self.timing = PeerTiming()
         self.down: dict[int, tuple[int, ...]] = {}
         """For each near gateway, the stations in its clusters that it reports as silent."""

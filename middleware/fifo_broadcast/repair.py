@@ -76,7 +76,8 @@ class Repair:
         if nack.origin not in state.origins or not 1 <= nack.first <= nack.last:
             return [Reject(sender, "bad-nack", f"NACK {nack.origin} {nack.first}..{nack.last}")]
         if nack.first <= state.table.origins[nack.origin].settled:
-            return []  # a delayed request: the sender has delivered these entries since
+            state.contested.add(nack.origin)  # the request was delayed, or its sender has rolled back
+            return []
         last = min(nack.last, nack.first + state.settings.nack_rows_max - 1)
         rows = state.table.unsettled(nack.origin, nack.first, last, state.settings.nack_bytes_max)
         for batch in batches(nack.origin, rows, state.settings):

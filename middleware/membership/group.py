@@ -8,13 +8,19 @@ station; no entry beyond it exists anywhere.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from roamcast.middleware.model.delivery_log import CLOSED
 from roamcast.middleware.model.effects import Halt, SendPeer
+from roamcast.middleware.model.rows import covers
 from roamcast.middleware.model.station_frames import Claims
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.state.station import StationState
+
+
+def _with_lossy(view: View, slots: Iterable[int]) -> View:
+    return replace(view, lossy=tuple(sorted({*view.lossy, *slots})))
 
 
 class Group:
@@ -72,6 +78,7 @@ class Group:
         released = view.released | (set(reported.released) & view.closed.keys())
         if released != view.released:
             view = replace(view, released=released)
+        view = _with_lossy(view, view.closed.keys() & claims.lossy)
         self._set_view(view)
         return sender not in self.station.view.closed
 
@@ -87,7 +94,18 @@ class Group:
         """Return `view` with `slot` closed, merging the successor with earlier reports."""
         if slot in view.final or slot not in view.members or view.closed.get(slot, -1) >= successor:
             return view
-        return replace(view, closed={**view.closed, slot: successor})
+        is_lossy = not successor and self._may_lack_copies(view)
+        return _with_lossy(replace(view, closed={**view.closed, slot: successor}), [slot] if is_lossy else [])
+
+    def _may_lack_copies(self, view: View) -> bool:
+        """Return whether a station may have the only copy of an acknowledged entry.
+
+        That is so with one copy in force, and after an earlier removal until the entries of that time are stable.
+        """
+        fifo = self.station.fifo
+        if fifo.copies < 2 or view.closed.keys() != view.final.keys():
+            return True
+        return not all(covers(fifo.stable, view.void(view.final[slot].floor)) for slot in view.lost)
 
     def _set_view(self, view: View) -> None:
         if view != self.station.view:

@@ -325,6 +325,7 @@ class Attachment:
         self.restart_timeout()
         session = self._session
         last_epoch, cursor = session.freeze_cursor()
+        token = session.inbox.resume.token()
         self._effects.send(
             Hello(
                 version=VERSION_1_1,  # a driver offers its own version instead; see `mh_agent.link.Link.send`
@@ -337,8 +338,10 @@ class Attachment:
                 cursor=cursor,
                 first_unacked=session.outbox.first_unacked,
                 ping_s=self._settings.ping_idle // SECOND,
-                token=session.inbox.resume.token(),
+                token=token,
                 retained=session.inbox.pages.resumption(),
+                proof=session.proof,
+                unchanged_from=0 if token is None else session.outbox.last_change + 1,
             )
         )
 

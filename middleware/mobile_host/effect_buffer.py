@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from roamcast.middleware.mobile_host.effects import AgentEffect, Report, Save, SendLive, SendUp
-from roamcast.middleware.mobile_host.state import AgentImage, Epoch, Fact, OutboxTrimmed
+from roamcast.middleware.mobile_host.state import AgentImage, Epoch, Fact
 from roamcast.middleware.model.host_frames import LiveData, UpFrame
 
 
@@ -15,7 +15,7 @@ class EffectBuffer:
     def __init__(self, image: AgentImage) -> None:
         self._epoch = image.epoch
         self._facts: list[Fact] = []
-        self._lazy: list[Fact] = []
+        self._lazy: dict[type, Fact] = {}
         self._effects: list[AgentEffect] = []
 
     def save(self, *facts: Fact) -> None:
@@ -23,15 +23,16 @@ class EffectBuffer:
         self._facts += facts
 
     def save_lazily(self, fact: Fact) -> None:
-        """Save a fact with the next `Save`, ahead of that tick's facts, without causing a `Save` itself."""
-        if isinstance(fact, OutboxTrimmed) and self._lazy and isinstance(self._lazy[-1], OutboxTrimmed):
-            self._lazy.pop()
-        self._lazy.append(fact)
+        """Save a fact with the next `Save`, ahead of that tick's facts, without causing a `Save` itself.
+
+        It replaces a waiting fact of the same type.
+        """
+        self._lazy[type(fact)] = fact
 
     def save_lazy_facts(self) -> None:
         """Save the facts that wait for the next `Save` in this tick."""
-        self._facts[:0] = self._lazy
-        self._lazy = []
+        self._facts[:0] = self._lazy.values()
+        self._lazy = {}
 
     def emit(self, effect: AgentEffect) -> None:
         """Append an effect."""
@@ -57,7 +58,7 @@ class EffectBuffer:
             self._facts.append(Epoch(epoch))
         if not self._facts:
             return effects
-        facts = (*self._lazy, *self._facts)
-        self._lazy = []
+        facts = (*self._lazy.values(), *self._facts)
+        self._lazy = {}
         self._facts = []
         return [Save(facts), *effects]

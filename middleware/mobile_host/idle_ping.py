@@ -19,12 +19,18 @@ class IdlePing:
     """The interval between pings on an idle connection."""
 
     def __init__(self, settings: AgentSettings) -> None:
-        self.interval = settings.ping_idle
+        self.interval = self._longest = settings.ping_idle
         self._settings = settings
         self._shortest = max(SECOND, min(15 * SECOND, settings.ping_idle // 8))
         self._changed_at = 0
         self._loss: tuple[int, int, int] | None = None
         """The last lost connection: station, time of the loss, and idle time before it."""
+
+    def limit(self, limit: int) -> None:
+        """Keep the interval at or below the group's `limit`; 0 for none."""
+        longest = min(limit or self._settings.ping_idle, self._settings.ping_idle)
+        self.interval = longest if self.interval == self._longest else min(self.interval, longest)
+        self._longest = longest
 
     def connection_lost(self, station: int, now: int, idle: int) -> None:
         """Record that a connection was lost after `idle` microseconds without traffic."""
@@ -47,10 +53,10 @@ class IdlePing:
     def answered(self, now: int) -> None:
         """Record an answered ping."""
         if now - self._changed_at >= RECOVERY:
-            self.interval = min(2 * self.interval, self._settings.ping_idle)
+            self.interval = min(2 * self.interval, self._longest)
             self._changed_at = now
 
     def reset(self) -> None:
         """Return to the configured interval: the host is on another network."""
-        self.interval = self._settings.ping_idle
+        self.interval = self._longest
         self._loss = None

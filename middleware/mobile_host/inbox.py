@@ -48,12 +48,14 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.live_age import LiveAge
+from roamcast.middleware.mobile_host.optional_facts import Sender
+from roamcast.middleware.mobile_host.repeats import Repeats
 from roamcast.middleware.mobile_host.resume_token import TokenTracker
 from roamcast.middleware.mobile_host.retained_pages import RetainedPages, Transfer
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Told, Unfinished
 from roamcast.middleware.model.host_frames import Grant
-from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
+from roamcast.middleware.model.rows import MESSAGE_KINDS, PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 
 PLAIN_KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
 """The frequent kinds, to which no special rule applies."""
@@ -71,6 +73,7 @@ class Entry:
         "pos",
         "retained",
         "retained_entry",
+        "sender",
         "size",
         "slot",
         "token",
@@ -83,7 +86,10 @@ class Entry:
         self.n = n
         self.size = size
         self.number = 0
-        """For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number."""
+        """For the host's own SUB, and with `sender`, its sequence number. For a retained message of a wildcard, its
+        owner's number."""
+        self.sender: Sender | None = None
+        """The sender of a message in a session with a resume token."""
         self.last_epoch = 0
         """The session in which it was last received."""
         self.pos = 0
@@ -176,6 +182,7 @@ class Inbox:
         """The token of the last delivery before the current session."""
         self.resume = TokenTracker(image.token)
         self.pages = RetainedPages(image.unfinished)
+        self.repeats = Repeats(image.senders)
         for slot, n in image.late:
             entry = Entry(slot, n, 0)
             entry.acked = entry.late = True
@@ -266,6 +273,8 @@ class Inbox:
         self._token_at_open = self._token
         self.resume.open(grant, at)
         self.pages.open()
+        if grant is not None:
+            self._find_orphans(grant)
         keep = list(self._late.values())
         if not self.resume.is_valid:
             keep += [entry for entry in self._delivered if isinstance(entry, Entry) and not entry.unrepeatable]
@@ -276,6 +285,10 @@ class Inbox:
             slot: deque(sorted(entries, key=lambda entry: entry.n)) for slot, entries in by_origin.items()
         }
         self._advance_token()
+
+    def _find_orphans(self, grant: Grant) -> None:
+        given = (entry for entry in self._delivered if isinstance(entry, Entry))
+        self.repeats.open(grant.past, [(one.sender, (one.number, one.slot, one.n)) for one in given if one.sender])
 
     def renew(self) -> None:
         """Start a new incarnation, which has no session and has acknowledged nothing."""
@@ -324,7 +337,12 @@ class Inbox:
         entry = self._recall(remembered, item.n) if remembered else None
         if entry is None:
             entry = Entry(item.slot, item.n, len(item.body))
-            if item.kind in PLAIN_KINDS:
+            if self.resume.is_granted and item.kind in MESSAGE_KINDS:
+                entry.sender, entry.number = (item.sender, item.incarnation32), item.number
+                entry.acked = bool(self.repeats.orphans) and self.repeats.is_repeat(item)
+                if not entry.acked:
+                    self._buffer.append((entry, item, own))
+            elif item.kind in PLAIN_KINDS:
                 self._buffer.append((entry, item, own))
             elif item.kind is Kind.REFUSED or (item.kind in SUBSCRIPTION_KINDS and not own):
                 entry.acked = True  # a receipt reports a refusal; the subscription is another incarnation's
@@ -478,6 +496,8 @@ class Inbox:
             if entry.transfer is not None:
                 self.pages.acknowledge(entry.transfer, entry.number if entry.retained else 0, entry.size)
                 has_transfer = True
+            if entry.sender is not None:
+                self.repeats.unsaved[entry.sender] = entry.number, entry.slot, entry.n
             if self.resume.is_valid:
                 if not entry.settled:
                     self.resume.sub_acknowledged(entry.number)

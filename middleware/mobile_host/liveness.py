@@ -89,6 +89,11 @@ class Liveness:
             if self._active:
                 self.ping_at = min(self.ping_at, now + self._ping_active)
 
+    def limit_idle_ping(self, limit: int, now: int) -> None:
+        """Apply the group's limit on the idle interval; 0 for none."""
+        self.idle_ping.limit(limit)
+        self.ping_at = min(self.ping_at, now + self.idle_ping.interval)
+
     def wait(self, frame: Wait, now: int) -> None:
         """Suspend the timeouts: the station sent WAIT."""
         self.waiting = frame

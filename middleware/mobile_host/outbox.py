@@ -15,7 +15,7 @@ from itertools import islice
 
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import AgentImage, leading
+from roamcast.middleware.mobile_host.state import CHANGE_KINDS, AgentImage, leading
 from roamcast.middleware.model.host_frames import STORED_MAX
 from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 from roamcast.middleware.model.payloads import counted_size, has_properties
@@ -45,6 +45,8 @@ class Outbox:
         """The highest number assigned in this incarnation."""
         self.highest_sent = image.highest_sent
         """Messages up to this number may have been sent."""
+        self.last_change = image.last_change
+        """No message after this number is a SUB or UNSUB."""
         self.message_bytes_max = settings.message_bytes_max
         self._settings = settings
         self.entries = {
@@ -84,6 +86,8 @@ class Outbox:
         for number, body in enumerate(bodies, numbers.start):
             self.entries[number] = OutEntry(to, body, cursor, kind)
         self.highest += len(bodies)
+        if kind in CHANGE_KINDS:
+            self.last_change = self.highest
         self._size += size
         return numbers
 
@@ -164,6 +168,7 @@ class Outbox:
         self.entries = dict(enumerate(self.entries.values(), start=1))
         self.highest = len(moved)
         self.highest_sent = 0
+        self.last_change = max((n for n, entry in self.entries.items() if entry.kind in CHANGE_KINDS), default=0)
         return unknown, moved
 
 

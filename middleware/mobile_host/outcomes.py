@@ -1,13 +1,15 @@
 """The outcomes of this host's durable messages, which outlive the process.
 
 Only failures are saved. A message that has left the outbox without one is stored. The state keeps the newest
-`FAILED_MAX` failures; the outcome of a message before those, or of an earlier incarnation, is unknown.
+`FAILED_MAX` failures, and as many ranges of lost messages; the outcome of a message before those, or of an earlier
+incarnation, is unknown.
 """
 
 from __future__ import annotations
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Receipt
+from roamcast.middleware.mobile_host.optional_facts import Lost
 from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.state import FAILED_MAX, AgentImage, Failed, add_failure
 
@@ -21,6 +23,7 @@ class Outcomes:
     def __init__(self, image: AgentImage, outbox: Outbox, effects: EffectBuffer) -> None:
         self.incarnation32 = image.incarnation & 0xFFFFFFFF
         self._failed = dict(image.failed)
+        self._lost = image.lost_ranges
         self._outbox = outbox
         self._effects = effects
 
@@ -28,6 +31,24 @@ class Outcomes:
         """Save and emit a receipt that is refused, lost or unknown."""
         self._save(Failed(self.incarnation32, receipt.number, receipt.state, receipt.reason))
         self._effects.emit(receipt)
+
+    def lose(self, first: int, last: int) -> None:
+        """Save and emit that no station has the messages `first` to `last`, as far as their receipts were `stored`."""
+        lost = Lost(self.incarnation32, first, min(last, self._outbox.first_unacked - 1))
+        numbers = [number for number in range(first, lost.last + 1) if self._is_stored(number)]
+        if numbers:
+            self._lost = (*self._lost, lost)[-FAILED_MAX:]
+            self._effects.save(lost)
+        for number in numbers:
+            self._outbox.unreplicated.pop(number, None)
+            self._effects.emit(Receipt(number, "lost"))
+
+    def _is_stored(self, number: int) -> bool:
+        message = self.incarnation32, number
+        return message not in self._failed and not self._is_lost(message)
+
+    def _is_lost(self, message: Numbered) -> bool:
+        return any(lost.incarnation32 == message[0] and lost.first <= message[1] <= lost.last for lost in self._lost)
 
     def renew(self, incarnation: int, unknown: list[int], moved: list[tuple[int, int]]) -> None:
         """Start a new incarnation. The other arguments are the result of `Outbox.renumber`."""
@@ -45,6 +66,8 @@ class Outcomes:
             if failure.state != "renumbered":
                 return message, failure.state, failure.reason
             message = failure.became[0], failure.became[1]
+        if self._is_lost(message):
+            return message, "lost", ""
         incarnation32, number = message
         if incarnation32 != self.incarnation32 or not 0 < number <= self._outbox.highest:
             return message, "unknown", ""
@@ -57,10 +80,12 @@ class Outcomes:
 
     def not_stored(self) -> list[Numbered]:
         """Return the messages that have failed or are pending, in the order of sending."""
-        order = list(dict.fromkeys(incarnation32 for incarnation32, _ in self._failed))
-        failed = [message for message, failure in self._failed.items() if failure.state != "renumbered"]
-        failed.sort(key=lambda message: (order.index(message[0]), message[1]))
-        return failed + [(self.incarnation32, number) for number in self._outbox.entries]
+        lost = [(one.incarnation32, n) for one in self._lost for n in range(one.first, one.last + 1)[-FAILED_MAX:]]
+        others = [message for message, failure in self._failed.items() if failure.state != "renumbered"]
+        earlier = [incarnation32 for incarnation32, _ in (*self._failed, *lost) if incarnation32 != self.incarnation32]
+        order = list(dict.fromkeys([*earlier, self.incarnation32]))
+        failed = sorted({*lost, *others}, key=lambda message: (order.index(message[0]), message[1]))
+        return failed[-FAILED_MAX:] + [(self.incarnation32, number) for number in self._outbox.entries]
 
     def _save(self, failure: Failed) -> None:
         if self._failed.get((failure.incarnation32, failure.number)) != failure:  # a refusal is reported twice

@@ -11,6 +11,9 @@ the station has sent its whole backlog, or after more messages than a station se
 
 With a resume token, the station's `Grant.past` covers everything that was given, and replaces the doubt. It also
 replaces the marks of unacknowledged messages at another station, which may know a resent message under another id.
+
+If such a message was lost with a station, its sender may resend it at any time. Every message of this run then counts
+as redelivered.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from roamcast.middleware.mobile_host.session import ITEM_OVERHEAD, Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Given
 from roamcast.middleware.model.host_frames import Msg, Pong, Welcome
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.rows import Kind, entry
 
 UNKNOWN_BOOT = "unknown"
 """Stands for a boot that cannot be told from others."""
@@ -57,6 +60,7 @@ class Redelivery:
         self._fresh_sub: tuple[int, int] | None = None
         """The place of the last SUB, if it was given for the first time."""
         self.doubt = stored.doubt or stored.boot == UNKNOWN_BOOT or stored.boot not in ("", boot)
+        self._has_orphans = False
         self._window = 0
         self._entries = 0
         self._bytes = 0
@@ -80,7 +84,7 @@ class Redelivery:
                 self._save()
         if delivery.kind is _SUB:
             self._fresh_sub = None if is_repeated or self.doubt else delivery.place
-        return is_repeated or self.doubt
+        return is_repeated or self.doubt or self._has_orphans
 
     def session_opened(self, frame: Welcome, station: int, joined: bool) -> None:
         """Start a session. `joined` means that the stations know an older incarnation of this host."""
@@ -90,6 +94,10 @@ class Redelivery:
         self._entries = self._bytes = self._quiet_pongs = 0
         self._inherited = self._unacknowledged(self._inherited)
         self.doubt |= joined
+        if frame.grant is not None:
+            for slot in [slot for slot, n in self._inherited.items() if n > entry(frame.grant.past, slot)]:
+                self._has_orphans = True
+                self._inherited[slot] = self._given[slot] = entry(frame.grant.past, slot)
         if frame.grant is not None and (self.doubt or (self._inherited and station != self._last_station)):
             self._last_station = station
             self._end_doubt(dict(enumerate(frame.grant.past)))

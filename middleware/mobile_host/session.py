@@ -19,6 +19,7 @@ from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, Stat
 from roamcast.middleware.mobile_host.inbox import Inbox
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
+from roamcast.middleware.mobile_host.optional_facts import Proof, Stable
 from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.outcomes import Outcomes
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
@@ -54,7 +55,7 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.payloads import MARKER, has_properties
 from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind
-from roamcast.middleware.model.settings import MS
+from roamcast.middleware.model.settings import MS, SECOND
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 _SUB = Kind.SUB  # reading a member of an enum is slow
@@ -83,6 +84,17 @@ SessionFrame = (
 )
 
 
+def _runs(numbers: Sequence[int], start: int) -> list[list[int]]:
+    """Return [first, last] of each run of consecutive `numbers`. The first run begins at `start`, unless that is 0."""
+    runs: list[list[int]] = []
+    for number in sorted(numbers):
+        if runs and runs[-1][1] == number - 1:
+            runs[-1][1] = number
+        else:
+            runs.append([number if runs else start or number, number])
+    return runs
+
+
 class Session:
     """The open session, or the last one. The core sets `now` at the start of each tick."""
 
@@ -101,6 +113,8 @@ class Session:
         self.live_dropped = 0
         self.options: LinkOptions | None = None
         """The options of the current connection; None if its station speaks host link 1.1."""
+        self.proof = image.proof
+        """The newest proof from a station."""
         self._rejected: dict[int, Receipt] = {}
         """Refusals by sequence number, until the UACK that makes them final."""
         self._live_pause = PingBarrier()
@@ -161,7 +175,9 @@ class Session:
             self.inbox.notify(StateLost(0))
         self.outbox.message_bytes_max = frame.message_bytes_max
         absent = frozenset(frame.absent)
-        self._lost(absent)
+        for first, last in _runs(frame.absent, frame.absent_from):
+            self.outcomes.lose(first, last)
+        self._keep(frame.proof)
         self._stored(frame.last_number, None, absent)
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
         self._timestamps = None
@@ -246,6 +262,10 @@ class Session:
                 if self._live_uplink.drain.pending or self._live_pause.pending:
                     self.ping()
                 self.outbox.replicated(safe)
+                self._keep(frame.proof)
+                self.liveness.limit_idle_ping(frame.ping_max * SECOND, self.now)
+                if frame.stable and self.inbox.repeats.forget(stable := Stable(frame.stable)):
+                    self._effects.save_lazily(stable)
                 self._passed(passed)
                 if sent > self.inbox.position or pages > self.inbox.pages.received:
                     return "frame lost"
@@ -370,12 +390,19 @@ class Session:
             return "bad frame"
         self.liveness.record_traffic(self.now)
         self.liveness.data_answered(self.now)
+        self._keep(frame.proof)
         self._accepted(frame.last_number, (frame.slot, frame.n) if frame.n else None)
         if self.liveness.waiting is not None:  # the station accepts messages again, and ignored those sent meanwhile
             self.liveness.stop_waiting()
             self.liveness.progress(self.now, bool(self.outbox))
             self._send_data(self.outbox.entries)
         return None
+
+    def _keep(self, proof: bytes) -> None:
+        """Store a station's proof with the next fact, which may be one that it supports."""
+        if proof:
+            self.proof = proof
+            self._effects.save_lazily(Proof(proof))
 
     def _accepted(self, last_number: int, last_id: tuple[int, int] | None) -> None:
         """Record that the station has stored the messages up to `last_number`, which has the id `last_id`."""
@@ -539,6 +566,8 @@ class Session:
         self._sent_data = False
         if (token := inbox.resume.take_unsaved()) is not None:
             self._effects.save(token)
+        if inbox.repeats.unsaved:
+            self._effects.save(inbox.repeats.take_unsaved())
         if inbox.facts:
             self._effects.save(*inbox.facts)
             inbox.facts = []

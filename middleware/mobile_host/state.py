@@ -23,6 +23,8 @@ reordered.
     Given               a session's first message is delivered; later ones are only written (see redelivery.py)
     Unfinished          the Acked, LateAck or Token that covers its SUB (the same Save)
     Stations            nothing; if it is lost, the previous list is used
+
+optional_facts.py has the facts that earlier releases skip.
 """
 
 from __future__ import annotations
@@ -31,6 +33,16 @@ from collections.abc import Iterable
 from itertools import takewhile
 from typing import Any, Final
 
+from roamcast.middleware.mobile_host import optional_facts
+from roamcast.middleware.mobile_host.optional_facts import (
+    LastChange,
+    Lost,
+    OptionalFact,
+    Proof,
+    Received,
+    Senders,
+    Stable,
+)
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.lazy_dataclass import defaults, field, lazy_dataclass
 from roamcast.middleware.model.rows import Kind, MessageId, Vector
@@ -42,7 +54,8 @@ Station = tuple[str, int, str, bytes]
 SENT_KINDS: Final = (0, Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
 """The valid values of `Queued.kind`."""
 FAILED_MAX: Final = 1_000
-"""The number of `Failed` facts that the state keeps."""
+"""The number of `Failed` facts that the state keeps, and of `Lost` facts."""
+CHANGE_KINDS: Final = (Kind.SUB, Kind.UNSUB)
 
 
 @lazy_dataclass(frozen=True)
@@ -255,6 +268,7 @@ Fact = (
     | Given
     | Failed
     | Unfinished
+    | OptionalFact
 )
 
 
@@ -283,6 +297,7 @@ _FACTS: Final[tuple[type[Any], ...]] = (
 
 _FIELDS: Final = {kind: (tag, list(defaults(kind))) for tag, kind in enumerate(_FACTS)}
 _QUEUED_TAG: Final = _FACTS.index(Queued)
+_ACKED_TAG: Final = _FACTS.index(Acked)
 
 
 def to_plain(fact: Fact) -> list[Any]:
@@ -295,6 +310,8 @@ def to_plain(fact: Fact) -> list[Any]:
         properties, body = payloads.split(fact.body) if fact.body.startswith(payloads.MARKER) else (b"", fact.body)
         plain = [_QUEUED_TAG, fact.number, fact.to, body, fact.sent]
         return [*plain, fact.kind, properties] if properties else [*plain, fact.kind] if fact.kind else plain
+    if isinstance(fact, OptionalFact):
+        return [_ACKED_TAG, *optional_facts.pack(fact)]
     tag, names = _FIELDS[type(fact)]
     return [tag, *[getattr(fact, name) for name in names]]
 
@@ -313,7 +330,8 @@ def from_plain(plain: Any) -> Fact:
     tag, *values = plain
     if _FACTS[tag] is Acked:
         last_epoch, cursor, forget, seen = values
-        return Acked(last_epoch, cursor, _ids(forget), _ids(seen))
+        optional = optional_facts.unpack(cursor, forget) if last_epoch == optional_facts.SESSION else None
+        return optional or Acked(last_epoch, cursor, _ids(forget), _ids(seen))
     if _FACTS[tag] is SubsEnded:
         ended, told, settled = values
         return SubsEnded(tuple((slot, n, topic) for slot, n, topic in ended), _ids(told), _ids(settled))
@@ -393,6 +411,12 @@ class AgentImage:
     given: Given = Given()
     failed: dict[tuple[int, int], Failed] = field(default_factory=dict)
     """The newest failures by incarnation32 and number, oldest first. They outlive an incarnation."""
+    lost_ranges: tuple[Lost, ...] = ()
+    """The newest losses, oldest first. They outlive an incarnation."""
+    proof: bytes = b""
+    last_change: int = 0
+    """See `LastChange`."""
+    senders: Senders = field(default_factory=dict)
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -403,6 +427,8 @@ class AgentImage:
                     self.highest = fact.number
                 if fact.sent and fact.number > self.highest_sent:
                     self.highest_sent = fact.number
+                if fact.kind in CHANGE_KINDS and fact.number > self.last_change:
+                    self.last_change = fact.number
             case Acked():
                 if fact.last_epoch == self.last_epoch:
                     self.cursor = fact.cursor
@@ -415,6 +441,16 @@ class AgentImage:
                 self._trim(fact.upto)
             case Token():
                 self.token = fact
+            case Proof():
+                self.proof = fact.proof
+            case Received():
+                optional_facts.remember(self.senders, fact)
+            case Stable():
+                optional_facts.forget(self.senders, fact)
+            case Lost():
+                self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
+            case LastChange(number):
+                self.last_change = number
             case Failed():
                 add_failure(self.failed, fact)
             case Unfinished():
@@ -448,7 +484,7 @@ class AgentImage:
             case NewIncarnation(incarnation, last, lost):
                 self.incarnation = incarnation
                 self.last = last
-                self.last_epoch = self.cursor = self.highest = self.highest_sent = 0
+                self.last_epoch = self.cursor = self.highest = self.highest_sent = self.last_change = 0
                 self.lost = self.lost or lost
                 self.outbox = {}
                 self.seen = {}
@@ -488,9 +524,13 @@ class AgentImage:
             (stamped, self.timestamps),
             (self.given, self.given != Given()),
             (self.unfinished, self.unfinished.number),
+            (Proof(self.proof), self.proof),
+            (LastChange(self.last_change), self.last_change != self.highest),
+            (optional_facts.received(self.senders), self.senders),
         ]
         used = [fact for fact, content in optional if content]
-        return (head, *queued, *late, *parked, acked, Stations(self.stations), *used, *self.failed.values())
+        used += [*self.failed.values(), *self.lost_ranges]
+        return (head, *queued, *late, *parked, acked, Stations(self.stations), *used)
 
     def _restore(self, checkpoint: Checkpoint) -> None:
         self.incarnation = checkpoint.incarnation
@@ -510,6 +550,10 @@ class AgentImage:
         self.parked = {}
         self.given = Given()
         self.failed = {}
+        self.lost_ranges = ()
+        self.proof = b""
+        self.last_change = checkpoint.highest
+        self.senders = {}
         self.unfinished = Unfinished()
         self.token = Token((), ())
         self.timestamps = {}

@@ -41,6 +41,10 @@ VERSION_1_6 = (1, 6)
 """The version with wildcard subscriptions, and so with RETAINED_PAGE and RETAINED_ACK. An agent offers it in HELLO, and
 a station accepts it by accepting a SUB to a wildcard."""
 
+VERSION_1_7 = (1, 7)
+"""The version with a station's `proof` of its state, and with the fields that recover from a lost station. It adds no
+frame, and each side skips the fields that it does not know, so there is nothing to accept."""
+
 PROTOCOL_VERSION = VERSION_1_1
 """The version that every agent and station supports. A station answers another major version with REFUSED."""
 
@@ -99,6 +103,10 @@ class Hello:
     retained: tuple[int, int] = (0, 0)
     """The sequence number of a delivered SUB to a wildcard whose last page is missing, and the owner of the last
     retained message that the host has of it. The remaining pages then follow the first RETAINED_ACK."""
+    proof: bytes = b""
+    """The newest `proof` from any station; see `Welcome`."""
+    unchanged_from: int = 0
+    """With a token: no message from this sequence number on is a SUB or UNSUB. 0 if that is not stated."""
 
 
 @lazy_dataclass(frozen=True)
@@ -236,6 +244,8 @@ class LiveData:
 
 LIVE_BYTES_MAX = 64 << 10
 """The largest body of a live message, in bytes."""
+PROOF_BYTES_MAX = 64
+"""The size limit of a `proof`."""
 STORED_MAX = 1_000
 """The most sequence numbers in `Seen.stored`."""
 
@@ -286,6 +296,11 @@ class Welcome:
     """The station's clock, as in `LiveMsg.at`; 0 if not reported."""
     grant: Grant | None = None
     """Set if the session's frames carry the resume token."""
+    proof: bytes = b""
+    """The station's authenticated statement of how far its log reaches. The agent stores and returns it, so that the
+    station can tell a rollback of its store from a false claim. Empty if there is no new one."""
+    absent_from: int = 0
+    """The first number that disappeared, if `absent` lists only the last ones; otherwise 0."""
 
 
 @lazy_dataclass(frozen=True)
@@ -317,6 +332,8 @@ class Uack:
     """The sequence number up to which the host's messages are durable. That message has the id (`slot`, `n`)."""
     slot: int
     n: int
+    proof: bytes = b""
+    """As in `Welcome`."""
 
 
 @lazy_dataclass(frozen=True)
@@ -333,6 +350,12 @@ class Pong:
     """As in `Welcome`."""
     pages: int = 0
     """The number of RETAINED_PAGE frames sent in this session. If the agent has received fewer, one was lost."""
+    proof: bytes = b""
+    """As in `Welcome`."""
+    ping_max: int = 0
+    """The longest interval between pings that the group allows, in seconds; 0 for no limit."""
+    stable: Vector = ()
+    """The entries that every station has stored, which no loss of a station can undo. Empty if it has not changed."""
 
 
 @lazy_dataclass(frozen=True)

@@ -101,6 +101,8 @@ class HostState:
     """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
     rekeys: int = 0
     """The number of times that the host had been given a new key when its newest incarnation was bound."""
+    lossy: tuple[int, ...] = ()
+    """The stations of `View.lossy` for which the host has been notified of a gap, or which predate its enrolment."""
 
     @property
     def has_expired(self) -> bool:
@@ -135,6 +137,8 @@ class HostProgress(NamedTuple):
     """In a BIND or JOIN entry: raises `HostState.rekeys`."""
     inherited: tuple[int, ...] = ()
     """In a JOIN entry: (topic, slot, n) of each subscription that the incarnation starts with."""
+    lossy: tuple[int, ...] = ()
+    """Extends `HostState.lossy`. Only stations with station link 2.1 can read an entry that has it."""
 
 
 def pack_progress(updates: Sequence[HostProgress]) -> bytes:
@@ -186,6 +190,7 @@ def _progress(plain: Any) -> HostProgress:
         migrated,
         plain.rekeys,
         inherited,
+        _integers(plain.lossy),
     )
 
 
@@ -210,7 +215,7 @@ def pack_state(state: HostState) -> bytes:
             state.refused,
             state.numbers,
             state.lost,
-            *([state.rekeys] if state.rekeys else []),
+            *([state.rekeys, state.lossy] if state.lossy else [state.rekeys] if state.rekeys else []),
         ]
     )
 
@@ -223,7 +228,7 @@ def unpack_state(data: bytes) -> HostState:
     """
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data)
-        subs, changes, ended, all_ended_in, refused, numbers, lost, *rekeys = rest
+        subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
         _integers((number, life, epoch, cursor, home, since, all_ended_in))
         gap_slot, gap_n = _integers(gap_entry)
         lost_incarnation, lost_first, lost_last = _integers(lost)
@@ -245,7 +250,8 @@ def unpack_state(data: bytes) -> HostState:
             _integers(refused),
             tuple((incarnation, highest) for incarnation, highest in map(_integers, numbers)),
             (lost_incarnation, lost_first, lost_last),
-            max(_integers(rekeys), default=0),
+            max(_integers(added[:1]), default=0),
+            _integers(*added[1:] or [()]),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

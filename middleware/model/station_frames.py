@@ -66,7 +66,7 @@ class LiveCast:
     body: bytes
 
 
-LINK_VERSION = (2, 0)
+LINK_VERSION = (2, 1)
 """Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
 
 
@@ -208,6 +208,11 @@ class Claims:
     """The sender's view of the group; None only in a frame that a driver passes to its own core."""
     beyond: Beyond | None = None
     """A gateway's report for its clusters, or another station's list of silent stations."""
+    lossy: tuple[int, ...] = ()
+    """The sender's `View.lossy`."""
+    settled: tuple[tuple[int, int], ...] = ()
+    """(slot, n) pairs: every station has delivered that stream up to n, yet one has asked for such an entry. Either
+    that NACK was delayed, or its sender has less than n and has therefore rolled back."""
 
 
 @dataclass(slots=True, frozen=True)

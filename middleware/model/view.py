@@ -78,6 +78,9 @@ class View:
     restored: int = 0
     """The slot of the last station that continued from an old copy of a store; 0 if there is none. Anything that the
     stations in lower slots did after that copy is lost."""
+    lossy: tuple[int, ...] = ()
+    """The lost stations that may have had the only copy of an acknowledged entry, ascending. No station knows whom such
+    entries were meant for, so every host is notified of a gap."""
 
     @property
     def living(self) -> tuple[int, ...]:

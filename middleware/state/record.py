@@ -99,6 +99,12 @@ class Record:
     """The number of ACKs since the last PING or PROGRESS."""
     version: tuple[int, int] = (0, 0)
     """The host link version that the agent has offered."""
+    proven: int = 0
+    """The log position in the session's last proof."""
+    stable: Vector = ()
+    """The last `Pong.stable` of the session."""
+    lossy: tuple[int, ...] = ()
+    """The lost stations of whose gap the host knows once it has the newest WELCOME."""
     stations: tuple[tuple[str, int, str, bytes], ...] = ()
     """The stations that the session's WELCOME has listed."""
     ping_us: int = 0

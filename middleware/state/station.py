@@ -62,6 +62,8 @@ HLC_LIMIT = 1 << 53
 
 PROGRESS_BYTES_MAX = 64 << 10
 """The payload size beyond which the progress of several hosts is split into two entries."""
+REKEYS_RANKED = 400
+"""The most rekeys of a host that raise its join order. More would overflow the order."""
 REPLACED_KEPT = 16
 """The number of replaced incarnations that are remembered for each host name."""
 
@@ -143,6 +145,8 @@ class StationState:
         """(id, slot, endpoint, key) of the stations that serve hosts, for WELCOME and MOVE."""
         self.replacements: Mapping[int, int] = {}
         """By the slot of a lost station, the newest station that hosts reach with the same key."""
+        self.outdated: frozenset[int] = frozenset()
+        """The slots of the stations that still run a release with station link 2.0."""
         self.held: dict[RecordKey, tuple[int, Record]] = {}
         """(retiring station, record) for each record that becomes this station's when that retirement is final."""
         for key, (origin, held_image) in sorted(image.held.items()):
@@ -204,6 +208,11 @@ class StationState:
         self.table.widen(max(view.members) + 1)
         self.fifo.follow(view)
         return self.causal.follow(view)
+
+    @property
+    def is_upgraded(self) -> bool:
+        """Whether every remaining station has station link 2.1, so that the rules which need all of them apply."""
+        return self.outdated.isdisjoint(self.view.living)
 
     # ---- records ----
 
@@ -344,7 +353,7 @@ class StationState:
     # ---- join orders and this station's stream ----
 
     def next_join_order(self) -> int:
-        """Assign the next join order. For each host name, only one station at a time assigns them.
+        """Assign the next join order. A host's enrolling station assigns them, unless it is down or lost.
 
         An order is a hybrid clock value within a *generation*, the number of final removals. A station that stands in
         for a removed one does not know how far that station's clock had advanced; the new generation places its orders
@@ -354,6 +363,16 @@ class StationState:
         self.persist(PutClock(self.hlc))
         generation = len(self.view.final)
         return generation * HLC_LIMIT + min(self.hlc, HLC_LIMIT - 1)
+
+    def rank(self, host: int, order: int) -> int:
+        """Return the join order with which an incarnation is admitted, given the one that was assigned to it.
+
+        Stations that cannot reach each other may assign orders at the same time. An incarnation with a newer key then
+        wins, because each rekey counts as a generation, and so does one that has joined after the other was delivered.
+        """
+        entry = self.hosts.get(host)
+        rekeys = min(self.rekeys.get(host, 0), REKEYS_RANKED) if self.is_upgraded else 0
+        return max(order + rekeys * HLC_LIMIT, 0 if entry is None else entry.stamp[0] + 1)
 
     def can_order_joins(self, host: int) -> bool:
         """Return whether this station may assign a join order for `host` now.

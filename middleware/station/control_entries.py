@@ -67,7 +67,7 @@ class ControlEntries:
         if row.host not in station.registry.states:
             state = self._provisional(row.host)
             for update in self._updates(row):
-                state = replace(state, floor=update.floor, stage=Stage.COMPLETE)
+                state = replace(state, floor=update.floor, stage=Stage.COMPLETE, lossy=update.lossy)
             writes.append(station.registry.put(state))
         station.persist(*writes)
 
@@ -81,6 +81,8 @@ class ControlEntries:
         is_new = entry.incarnation == row.incarnation and not was_current
         if is_new:
             state = after_new_incarnation(state, row, update.inherited)
+        elif was_current and row.sender_cursor[0] > state.epoch:  # two stations have bound it, unaware of each other
+            state = replace(state, epoch=row.sender_cursor[0], cursor=row.sender_cursor[1], home=row.slot)
         state = replace(state, rekeys=max(state.rekeys, update.rekeys))
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         station.raise_join_order(row.number)
@@ -90,7 +92,8 @@ class ControlEntries:
                 station.touched[record] = None  # it may have to be published now
             is_bound_elsewhere = record.host_id == host_id and record.session_epoch < row.sender_cursor[0]
             is_overtaken = record.join and record.channel is None and record.join < row.number
-            if is_bound_elsewhere or is_overtaken:
+            is_enrolment = not record.host_id[1] and record.legacy is None
+            if is_bound_elsewhere or is_overtaken or is_enrolment:
                 self._sessions.discard(record)
             elif record.channel is not None:
                 self._sessions.downlink.serve(record.channel)
@@ -125,6 +128,8 @@ class ControlEntries:
             if update.migrated or update.lost:
                 number = update.lost[1] if update.lost else update.migrated[0]
                 state = station.registry.with_number(state, update.incarnation, number)
+            if update.lossy:
+                state = replace(state, lossy=tuple(sorted({*state.lossy, *update.lossy})))
             if update.lost:
                 state = replace(state, lost=(update.incarnation, update.lost[0], update.lost[1]))
             writes.append(station.registry.put(state))

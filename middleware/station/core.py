@@ -157,6 +157,7 @@ class StationCore:
         station.clock_jumped_at = now
         self.live.start()
         self.failover.start()
+        self.sessions.evidence.start()
         if self.joining_station is not None:
             return
         if self._unused_items:
@@ -242,7 +243,9 @@ class StationCore:
             if rows:
                 self._delivery.run(frame.origin)
         elif isinstance(frame, sf.Claims):
-            if self.group.learn(slot, frame):
+            is_member = self.group.learn(slot, frame)
+            self.sessions.announce_loss()
+            if is_member:
                 station.out += station.fifo.receive_claims(slot, frame, station.now)
         elif isinstance(frame, sf.Nack):
             station.out += self.live.tagged(station.fifo.receive_nack(slot, frame))
@@ -338,9 +341,8 @@ class StationCore:
         record = Record((number, 0), 0, base=base, away_since=station.wall, away_from=station.now)
         station.add(record)
         log_enrolled(station, record)
-        station.write_row(
-            Kind.ENROL, number, 0, PutRecord(record.image()), body=pack_progress([HostProgress(number, 0, base)])
-        )
+        first = HostProgress(number, 0, base, lossy=station.view.lossy if station.is_upgraded else ())
+        station.write_row(Kind.ENROL, number, 0, PutRecord(record.image()), body=pack_progress([first]))
         self._delivery.run(station.own)
 
     def revoke(self, number: int) -> None:
@@ -373,6 +375,14 @@ class StationCore:
     def store_was_copied(self) -> None:
         """Note that the store was copied into place since the last start, so that it may be an old copy."""
         self.sessions.evidence.store_was_copied()
+
+    def set_secret(self, secret: bytes) -> None:
+        """Set the secret behind the proofs that hosts get. Every copy of this station's directory must have it."""
+        self.sessions.evidence.set_secret(secret)
+
+    def set_outdated(self, slots: Collection[int]) -> None:
+        """Set the stations that have not been upgraded to station link 2.1."""
+        self.station.outdated = frozenset(slots)
 
     def peer_clock(self, slot: int, ahead: int) -> None:
         """Record a measurement: the clock of station `slot` is `ahead` microseconds ahead of the local one."""
@@ -413,6 +423,7 @@ class StationCore:
             self.joining_station.ended.add(slot)
         elif slot in self.station.view.members:
             self.group.close(slot, heir)
+            self.sessions.announce_loss()
 
     def release_station(self, slot: int) -> None:
         """Let the hosts of the lost station `slot` expire, unless they have attached elsewhere."""
@@ -422,6 +433,7 @@ class StationCore:
         """Finalize the ended stations that can be finalized."""
         station, group = self.station, self.group
         if len(station.view.members) > 1:
+            self.sessions.announce_loss()
             for slot in group.advance():
                 ending = station.view.final[slot]
                 self._ended(slot)

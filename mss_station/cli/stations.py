@@ -32,7 +32,8 @@ Its hosts resume at other stations and receive each remaining message once. A ho
 
 # By the number of copies that were in force.
 LOST_MESSAGES: Final = {
-    1: "Messages stored only on {id} are lost: senders get a `lost` receipt, and recipients a `Discontinuity`.",
+    1: "Messages stored only on {id} are lost, and their senders get a `lost` receipt when they attach.\n"
+    "Every host gets a `Discontinuity`, provided that all remaining stations run release 0.3.0 or later.",
     2: "Every message that was acknowledged with two copies in force is also stored on another station.",
 }
 

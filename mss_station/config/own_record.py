@@ -9,6 +9,7 @@ from pathlib import Path
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.middleware.model.view import View
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config import schema
@@ -49,7 +50,7 @@ def _ended_text(own: StationInfo, state: str) -> str:
 
 
 def wanted_record(path: Path, own: StationInfo, record: StationRecord | None) -> StationRecord:
-    """Return `record` updated with the addresses and keys in the station directory `path`.
+    """Return `record` updated with the link version, and the addresses and keys in the station directory `path`.
 
     Raises:
         KeyFileError: A key file cannot be read.
@@ -58,7 +59,7 @@ def wanted_record(path: Path, own: StationInfo, record: StationRecord | None) ->
     if record is None:
         keys, signing = (own.key,), (own.signing_key,)
         record = StationRecord(own.id, own.slot, own.generation, own.hosts, own.stations, keys, signing)
-    moved = replace(record, hosts=own.hosts, stations=own.stations, host_key=host_key)
+    moved = replace(record, hosts=own.hosts, stations=own.stations, host_key=host_key, link=LINK_VERSION[1])
     return rotation.announced(moved, own, rotation.pending(path))
 
 

@@ -74,6 +74,8 @@ class StationRecord:
     """True if messages are not kept for the hosts of this lost station."""
     host_key: str | None = None
     """CURVE public key that the station presents to hosts, or None if that is the newest of `keys`."""
+    link: int | None = None
+    """The minor version of the station link that the station runs; None for 0."""
 
     @property
     def key_for_hosts(self) -> str:
@@ -246,6 +248,7 @@ def read_station(key: str, value: bytes) -> StationRecord:
         _text(key, values, "heir", NAME, NAME_WANTED) if values.get("heir") is not None else None,
         values.get("released") is True or None,
         _curve_key(key, values, "host-key") if values.get("host-key") is not None else None,
+        _integer(key, values, "link", 1, INT64_MAX) if values.get("link") is not None else None,
     )
 
 

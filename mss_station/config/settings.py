@@ -274,8 +274,8 @@ SETTINGS: Final = {
         _core(
             "away-max",
             Kind.DURATION,
-            "Time that a host may be absent before it expires: its subscriptions end, and its waiting and later "
-            "messages are discarded until it returns and gets a Discontinuity.",
+            "Time that a message may wait for an absent host. The host then expires: its subscriptions end, its "
+            "backlog is discarded, and direct messages to it are refused until it returns and gets a Discontinuity.",
             SECOND,
             YEAR,
         ),

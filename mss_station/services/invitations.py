@@ -186,9 +186,8 @@ def refusal(join: Join, stations: Iterable[StationRecord]) -> JoinRefused | None
 def record_of(join: Join, slot: int) -> StationRecord:
     """Return the station record of an admitted station."""
     keys, signing = (join.key,), (join.signing_key,)
-    return StationRecord(
-        join.id, slot, join.generation, join.hosts, join.stations, keys, signing, host_key=join.host_key
-    )
+    record = StationRecord(join.id, slot, join.generation, join.hosts, join.stations, keys, signing)
+    return replace(record, host_key=join.host_key, link=join.version[1] or None)
 
 
 def _identity(join: Join) -> JoiningIdentity:

@@ -134,7 +134,8 @@ class Sponsor:
             return JoinRefused("running", text, False)
         lost = replace(old, state=schema.LOST, heir=None)
         others = [record for record in self._registry.members() if record != old]
-        if refused := self._unable() or malformed(request.join) or refusal(request.join, [*others, lost]):
+        unfit = self._unable() or self._too_old(request.join) or malformed(request.join)
+        if refused := unfit or refusal(request.join, [*others, lost]):
             return refused
         key = schema.station_key(old.id)
         try:
@@ -171,7 +172,14 @@ class Sponsor:
 
     def _refusal(self, request: JoinRequest) -> JoinRefused | None:
         refused = self._unable() or self._invitations.check(request.key, request.join, self._engine.clock.wall())
-        return refused or refusal(request.join, self._registry.members())
+        return refused or self._too_old(request.join) or refusal(request.join, self._registry.members())
+
+    def _too_old(self, join: Join) -> JoinRefused | None:
+        """Refuse a station of an earlier release once the group may have written entries that it cannot read."""
+        remaining = (record for record in self._registry.members() if record.state not in schema.ENDED)
+        if join.version[1] >= min((record.link or 0 for record in remaining), default=0):
+            return None
+        return JoinRefused("version", "the group runs a newer release; upgrade the joining station first", False)
 
     def _unable(self) -> JoinRefused | None:
         committer = self._engine.committer

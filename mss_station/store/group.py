@@ -51,11 +51,13 @@ def _view_text(view: View) -> str:
     closed = sorted(view.closed.items())
     final = [[slot, end.successor, end.cut, end.floor] for slot, end in sorted(view.final.items())]
     sets = [view.members, closed, final, sorted(view.released)]
-    return json.dumps([*sets, view.serving, view.sponsor, view.retiring, view.handing_over, view.restored])
+    scalars = [view.serving, view.sponsor, view.retiring, view.handing_over, view.restored]
+    return json.dumps([*sets, *scalars, *([view.lossy] if view.lossy else [])])
 
 
 def _view(text: str) -> View:
     members, closed, final, released, *rest = json.loads(text)
+    rest = [tuple(value) if isinstance(value, list) else value for value in rest]
     return View(
         tuple(members),
         dict(closed),

@@ -92,7 +92,7 @@ KILLS = (
     Kill("hole", "mixed", 3, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
-    Kill("disk:PutRow", "mixed", 2, "lost", WHOLE),
+    Kill("disk:PutRow", "mixed", 2, "false rollback", WHOLE),
     Kill("late:PutRow", "mixed", 19, "rows differ", WHOLE),
     Kill("disk:PlaceRow", "mixed", 2, "logs do not drain", WHOLE),
     Kill("disk:PutRecord", "mixed", 19, "state lost", WHOLE),
@@ -101,7 +101,7 @@ KILLS = (
     Kill("disk:SpoolAdd", "failover", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 44, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
     Kill("late:PlaceRow", "mixed", 1, "quiescence lost", {**WHOLE, "crashes_count": 10}),
-    Kill("split:PutRecord", "mixed", 3, "no quiescence", {**WHOLE, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("split:PutRecord", "mixed", 19, "state lost", {**WHOLE, "crash_per_effect": 0.05, "wipes_count": 4}),
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
     Kill("agent-disk:Queued", "mixed", 19, "order", WHOLE),
     Kill("agent-late:Queued", "mixed", 19, "order", WHOLE),
@@ -130,12 +130,12 @@ KILLS = (
     # Stations that join, are drained or are lost.
     Kill("late_member", "group", 4, "logs do not drain", WHOLE),
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),
-    Kill("no_taken", "group", 3, "lost", {**LOSSES, "wired_loss": 0.0}),
+    Kill("no_taken", "group", 3, "false rollback", {**LOSSES, "wired_loss": 0.0}),
     Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
     Kill("no_shift", "group", 16, "order", DRAINS),
     # Views, snapshots and records in handover are durable.
     Kill("disk:PutView", "group", 2, "not quiet", WHOLE),
-    Kill("disk:PutStreams", "group", 29, "logs do not drain", WHOLE),
+    Kill("disk:PutStreams", "group", 29, "false rollback", WHOLE),
     Kill("disk:DropHeld", "group", 3, "no quiescence", {**DRAINS, "crash_per_effect": 0.02}),
     # Stations in clusters.
     Kill("own_for_all", "composite", 1, "not stable"),

@@ -33,6 +33,7 @@ from roamcast.transport.wire.properties import decode_properties, encode_propert
 FOLDER = Path(__file__).parent
 KEY = b"Yne@$w-vo<fVvi]a<NY6T1ed:M$fCG*[IaLV{hID"
 BIG = (1 << 63) - 1
+PROOF = bytes(range(16))
 
 BROADCAST = Item(3, 70_000, "anna", 0xDEADBEEF, 41, Kind.BROADCAST, b"good morning")
 MAIL = Item(0, 1, "zo\u00eb-\u96ea", 0, 1, Kind.MAIL, b"")
@@ -152,6 +153,7 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "live-flow": hf.LiveFlow(paused=True),
     "data-run": hf.DataRun(7, 41, 1_000, "bob", (b"one", b"", b"three")),
     "topic-run": hf.TopicRun(7, 41, 1_000, "news", ((b"one", 0), (b"two", 1_700_000_000_000_000))),
+    "hello-proof": hf.Hello((1, 7), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, proof=PROOF, unchanged_from=40),
     "hello-retained": hf.Hello(
         (1, 6), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, hf.ResumeToken(ACKED, GIVEN, PAST), (40, HOST_ID[0])
     ),
@@ -205,6 +207,9 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     ),
     "msg-skipped": hf.Msg(70_000, 70_003, (), ((70_003, 3, 70_002),)),
     "msg-clock": hf.Msg(70_000, 70_001, ((70_001, BROADCAST),), (), WALL),
+    "welcome-proof": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, absent=(39, 40), proof=PROOF, absent_from=7),
+    "uack-proof": hf.Uack(9, 41, 3, 70_000, PROOF),
+    "pong-proof": hf.Pong(123_456, 37, (), 86_400_000_000, 0, PROOF, 30, ACKED),
     "pong-pages": hf.Pong(123_456, 37, (), 86_400_000_000, 3),
     "retained-page": hf.RetainedPage(3, ((HOST_ID[0], replace(VALUE, topic="pos.anna")),), False),
     "retained-page-last": hf.RetainedPage(4, (), True),
@@ -285,6 +290,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         False, ((0, 9), (3, 70_000)), ((3, 69_999),), (), 70_000, 1_795_000_000_000_000, (), GroupView((1, 3, 5))
     ),
     "claims-full": sf.Claims(True, ((0, 9),), ((0, 9),), ((0, 8),), 0, 0, (1, 4), GroupView((1, 4, 9), serving=False)),
+    "claims-lossy": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 70_000),)),
     "claims-closing": sf.Claims(False, (), (), (), 0, 0, (), CLOSING),
     "claims-gateway": sf.Claims(
         False,

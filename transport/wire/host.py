@@ -217,6 +217,7 @@ _RUN_BODIES = array(_RUN_BODY, frames.RUN_MESSAGES_MAX)
 _RUN_STAMPED_BODIES = array(group(_RUN_BODY, NATURAL), frames.RUN_MESSAGES_MAX)
 _PAGE_ENTRIES = array(group(NATURAL, Field(read_item, plain_item)), limits.MSG_ENTRIES_MAX)
 _DATA_KIND = Field(_read_data_kind, int)
+_PROOF = octets(0, frames.PROOF_BYTES_MAX)
 _TOKEN = optional(record(frames.ResumeToken, VECTOR, VECTOR, VECTOR))
 _GRANT = optional(record(frames.Grant, VECTOR, VECTOR, NATURAL))
 
@@ -235,7 +236,7 @@ UP: Final[Link[frames.UpFrame]] = Link(
         POSITION,
         NATURAL,
         _PING_S,
-        added=(_TOKEN, group(NATURAL, NATURAL)),
+        added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL),
     ),
     Layout(2, frames.Ack, NATURAL, POSITION, added=(VECTOR,)),
     MessageLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY),
@@ -270,11 +271,11 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
         _ABSENT,
         _ENDED,
         NATURAL,
-        added=(_GRANT,),
+        added=(_GRANT, _PROOF, NATURAL),
     ),
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
-    Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER),
-    Layout(11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL, NATURAL)),
+    Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),
+    Layout(11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL, NATURAL, _PROOF, _PING_S, VECTOR)),
     Layout(12, frames.Wait, _TEXT, SLOT, NATURAL, added=(NATURAL,)),
     Layout(13, frames.Reset, NATURAL),
     Layout(14, frames.Stale, NATURAL),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import fields
 from itertools import pairwise
 from operator import attrgetter, itemgetter
 from typing import Any, Final
@@ -142,11 +143,13 @@ def _read_slot_set(reader: Reader) -> frozenset[int]:
 _SLOT_SET = Field(_read_slot_set, SLOTS.plain)
 _CLOSED = _by_slot(SLOT)
 _FINAL = _by_slot(record(Ending, SLOT, COUNTER, VECTOR))
-_VIEW = record(View, SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT)
+_VIEW = group(SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT)
+_VIEW_FIELDS = attrgetter(*[field.name for field in fields(View) if field.name != "lossy"])
+"""A joining station learns `lossy` from CLAIMS, before it serves hosts."""
 
 
 def _read_durable_view(reader: Reader) -> View:
-    view: View = _VIEW.read(reader)
+    view = View(*_VIEW.read(reader))
     _check_nested(reader, view.members, view.closed, view.final)
     _check_nested(reader, view.closed, view.released)
     return view
@@ -163,7 +166,7 @@ def _read_taken(reader: Reader) -> tuple[tuple[int, int], ...]:
 
 
 _RANGES = array(group(NATURAL, NATURAL), limits.TAKEN_MAX)
-_DURABLE_VIEW = Field(_read_durable_view, _VIEW.plain)
+_DURABLE_VIEW = Field(_read_durable_view, lambda view: _VIEW.plain(_VIEW_FIELDS(view)))
 _REPLACED = array(UINT64, limits.REPLACED_MAX)
 _HOST = record(HostEntry, NATURAL, UINT64, group(NATURAL, SLOT, COUNTER), FLAG, _REPLACED, Field(_read_taken))
 _ROWS = ascending(Field(_read_placed, _plain_placed), limits.ROWS_MAX, itemgetter(0))

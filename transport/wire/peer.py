@@ -95,12 +95,13 @@ def _plain_rows(rows: tuple[Row, ...]) -> list[Any]:
 
 
 _ROWS = Field(lambda reader: (), _plain_rows)  # read by _BatchLayout
-_WANT = array(SLOT, limits.STATIONS_MAX)
+_SLOT_LIST = array(SLOT, limits.STATIONS_MAX)
 _BEYOND = optional(record(Beyond, integer(1, MARK_MAX), PAIRS, PAIRS, PAIRS, SLOTS))
 _AUDIENCES = ascending(integer(0, limits.UINT32_MAX), AUDIENCES_MAX, int)
 _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE = sentence(limits.CODE_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
+
 
 PEER: Final[Link[frames.StationFrame]] = Link(
     limits.PEER_FRAME_BYTES_MAX,
@@ -112,7 +113,18 @@ PEER: Final[Link[frames.StationFrame]] = Link(
     Layout(37, Publish, UINT64, integer(1, limits.PORT_MAX), _AUDIENCES),
     Layout(38, Hearing, UINT64, _AUDIENCES),
     _BatchLayout(40, frames.DataBatch, SLOT, _ROWS, LIVE_TAGS),
-    Layout(41, frames.Claims, FLAG, PAIRS, PAIRS, PAIRS, COUNTER, NATURAL, _WANT, GROUP_VIEW, _BEYOND),
+    Layout(
+        41,
+        frames.Claims,
+        FLAG,
+        *3 * (PAIRS,),
+        COUNTER,
+        NATURAL,
+        _SLOT_LIST,
+        GROUP_VIEW,
+        _BEYOND,
+        added=(_SLOT_LIST, PAIRS),
+    ),
     Layout(42, frames.Nack, SLOT, COUNTER, COUNTER),
     Layout(43, frames.Pull, SLOT, NATURAL, NUMBERS),
     _BodyLayout(44, frames.Body, SLOT, NATURAL, _PLAIN_BODIES, NUMBERS),

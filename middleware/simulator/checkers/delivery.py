@@ -41,6 +41,10 @@ class DeliveryChecker:
         self._settled: dict[str, int] = {}
         """By host: the length of the prefix of `messages` that needs no further action there."""
         self._gaps_allowed = gaps_allowed
+        self._warned: set[str] = set()
+        """The hosts that have been notified of a gap or a lost state, or that were enrolled after a loss."""
+        self.has_expired: Callable[[str], bool] = lambda host: False
+        """Returns whether a host has ever expired."""
         self.losses = losses
         self.resends: Resends | None = None
         """The record of messages that entered the log twice, if hosts can fail over in this run."""
@@ -70,6 +74,8 @@ class DeliveryChecker:
 
     def _member(self, time: int, host: str) -> None:
         self._open(host, time, frozenset())
+        if self.losses is not None and self.losses.is_any_lost:
+            self._warned.add(host)
 
     def _open(self, host: str, excused_before: int, inherited: frozenset[str]) -> Identity:
         identity = Identity(host, len(self.identities), excused_before, inherited=inherited)
@@ -88,6 +94,7 @@ class DeliveryChecker:
         inherited = old.inherited | {label for label, acked in old.delivered.items() if acked}
         identity = self._open(host, old.excused_before if old.first else time, frozenset(inherited))
         identity.first = False
+        self._warned.add(host)
         identity.delivered = {label: False for label, acked in old.delivered.items() if not acked}
         identity.delivered_at = dict(old.delivered_at)
         for label in carried:
@@ -201,7 +208,8 @@ class DeliveryChecker:
         if label not in self.by_label:
             raise Violation("never sent", [f"{host} received {label}, which nobody has sent"])
         identity = self.current[host]
-        if label in identity.delivered and not self._was_resent_after_loss(label):
+        is_old_agent = self.losses is not None and self.losses.is_old_agent(host)
+        if label in identity.delivered and not (is_old_agent and self._was_resent_after_loss(label, host)):
             how = "acknowledged" if identity.delivered[label] else "not acknowledged"
             first = f"{host} had received {label} at {identity.delivered_at[label]} us (since {how})"
             raise Violation("twice", [first, f"{host} received it again at {time} us"])
@@ -223,6 +231,9 @@ class DeliveryChecker:
                     ):
                         if self._must_receive(before, identity) and not self.is_gone(before):
                             self._out_of_order(identity, before, message)
+                        if self._is_unnoticed(before, identity):
+                            skipped = f"{identity.host} received {message.label} without {before.label} or a gap"
+                            raise Violation("loss not reported", [skipped, "only a lost station had it"])
                         identity.skipped[before.label] = message.label
                 passed[sender] = count
 
@@ -247,11 +258,18 @@ class DeliveryChecker:
             return message.label in self.losses.bodies
         return unreported or self.losses.gone(message.label)
 
-    def _was_resent_after_loss(self, label: str) -> bool:
-        """Return whether the message was resent and its first entry is lost, so that no station knows of both."""
+    def _is_unnoticed(self, message: Sent, identity: Identity) -> bool:
+        """Return whether a stored message for this identity went with a lost station, and the host was not notified."""
+        if self.losses is None or identity.host in self._warned or not message.stored or message.refused:
+            return False
+        is_due = message.label not in identity.delivered and self._must_receive(message, identity)
+        return is_due and self.losses.gone(message.label) and self.is_gone(message) and not self._is_disputed(message)
+
+    def _was_resent_after_loss(self, label: str, host: str) -> bool:
+        """Return whether the message was resent, its first entry is lost, and `host` has been notified of a gap."""
         if self.resends is None or self.losses is None or not self.losses.may_lose_delivered:
             return False
-        return self.resends.was_resent(label) and self.losses.gone(label)
+        return host in self._warned and self.resends.was_resent(label) and self.losses.gone(label)
 
     def _is_disputed(self, message: Sent) -> bool:
         return self.resends is not None and self.resends.is_disputed(message.label)
@@ -265,6 +283,8 @@ class DeliveryChecker:
             )
         if message.kind not in ("send", "retain"):
             return  # a refused subscription is also delivered in order, and checked there
+        if message.known and message.to is not None and message.topic is None and self.has_expired(message.to):
+            message.known = None
         mistaken = message.known is True if message.topic is None else not self.topics.refused(message)
         if mistaken or (message.to is None and message.topic is None):
             to = message.to or message.topic or "all"
@@ -281,7 +301,10 @@ class DeliveryChecker:
     def _gap(self, time: int, host: str) -> None:
         identity = self.current[host]
         excused = self.losses is not None and self.losses.may_have_gap(host)
+        self._warned.add(host)
         if not self._gaps_allowed and identity.first and host not in self.gone and not excused:
+            if self.losses is not None and self.losses.may_notify_all:
+                return  # the host keeps its backlog and its subscriptions, so nothing else is excused
             reported = f"{host} was notified of a gap at {time} us"
             raise Violation("gap without cause", [reported, "nothing can expire in this run"])
         self.topics.gap(identity)
@@ -384,8 +407,11 @@ class DeliveryChecker:
         )
 
     def unreported(self, hosts: Sequence[str]) -> str | None:
-        """Describe the first unreported loss of a message whose sender holds the receipt, or return None."""
+        """Describe the first loss that its recipient or the holder of its receipt was not told of, or return None."""
         for message in self.messages:
+            for host in hosts:
+                if self._is_unnoticed(message, self.current[host]):
+                    return f"{host} has received neither {message.label} nor a gap"
             ours = self.identities[message.sender] is self.current[message.host] and message.host in hosts
             bodies = set() if self.losses is None else self.losses.bodies
             reported = message.forgotten or message.lost or message.label in bodies or self._is_disputed(message)
@@ -395,7 +421,7 @@ class DeliveryChecker:
 
     def _out_of_order(self, identity: Identity, first: Sent, second: Sent) -> None:
         """Raise the violation that `second` came before `first`, unless the entry that it depended on is lost."""
-        if self._was_resent_after_loss(first.label):
+        if self._was_resent_after_loss(first.label, identity.host):
             return
         steps = chain(self.identities, self.by_label, first, second)
         if first.label in identity.delivered:

@@ -31,6 +31,21 @@ class Losses:
         has_shrunk = self._copies == AUTO_COPIES and len(group.ended) > 1
         return self._copies == 1 or len(group.lost) > 1 or has_shrunk
 
+    @property
+    def is_any_lost(self) -> bool:
+        """Whether a station has been declared lost."""
+        return bool(self._group.lost)
+
+    @property
+    def may_notify_all(self) -> bool:
+        """Whether every host may be notified of a gap: a loss met one copy, or the removal of another station."""
+        group = self._group
+        return self.is_any_lost and (self._copies == 1 or len(group.ended) > 1)
+
+    def is_old_agent(self, host: str) -> bool:
+        """Return whether the host's agent has no resume token, so that it cannot recognise a resent message."""
+        return not self._group.named[host].offers_token
+
     def _cut(self, slot: int) -> int | None:
         """Return the last surviving number of a lost station's stream, or None if no station has settled it yet."""
         views = [self._group.stations[living].disk.state.view for living in self._group.slots]

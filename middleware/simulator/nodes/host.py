@@ -28,7 +28,7 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, NewIncarnation
-from roamcast.middleware.model.host_frames import VERSION_1_3, VERSION_1_6, DownFrame, Hello, UpFrame
+from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Hello, UpFrame
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
@@ -73,9 +73,9 @@ class HostNode:
         self.vanished = False
         self.left = False
         self.offers_token = False
-        """Whether the agent offers host link 1.3. Otherwise it behaves like one of release 0.1.0."""
+        """Whether the agent supports the resume token. Otherwise it behaves like one of release 0.1.0."""
         self.offers_wildcards = False
-        """Whether the agent offers host link 1.6."""
+        """Whether the agent supports wildcards. With either, it offers the current host link."""
         self.kill_in: int | None = None
         """If set, the process is killed after this many more effects."""
         self.behaviour = behaviour
@@ -410,7 +410,7 @@ class HostNode:
 
     def _send(self, frame: UpFrame) -> None:
         if (self.offers_token or self.offers_wildcards) and isinstance(frame, Hello):
-            frame = replace(frame, version=VERSION_1_6 if self.offers_wildcards else VERSION_1_3)
+            frame = replace(frame, version=VERSION_1_7)
         if self.connection is not None:
             self._radio.send_up(self.connection, frame)
 

@@ -36,6 +36,7 @@ from roamcast.middleware.model.writes import DurableState, PutStart
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
 from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item
 from roamcast.middleware.simulator.engine.links import Connection, HostSide, RadioNet, WiredNet, has_lapsed, on_the_wire
+from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.station_faults import Crash, DiskFull, Halted, StationFaults
 from roamcast.middleware.state.locations import Placement
@@ -151,6 +152,7 @@ class StationNode:
             encode_item=encode_item,
             placement=self.placement,
         )
+        self.core.set_secret(b"%d" % self.slot)
         self.put("set_topics", self._topics[1])
         for number, name in self.known.items():
             self.put("learn_host", number, name)
@@ -430,6 +432,8 @@ class StationNode:
                 self._trace.note("reject", self.slot, code, text)
             case SlotGiven() | HandedOver() | Notice(_, "body-lost"):
                 self.on_group_effect(self, effect)
+            case Notice(_, "store-went-back" | "unproven-claim" as event, fields):
+                raise Violation("false rollback", [f"station {self.slot} reports {event}: {fields}"])
             case Notice(level, event):
                 self._trace.note("notice", self.slot, level, event)
             case Halt(text):

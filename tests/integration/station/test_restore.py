@@ -256,7 +256,7 @@ def check_bob_is_served_by_the_new_station(group, agent):
     until(lambda: group.running["s1"].call(is_serving), "s1 knows that s2.2 serves")
     until(lambda: group.running["s1"].status()["group"]["told_to_hosts"] == ["s1", "s2.2"], "s2.2 is listed")
     bob = agent("bob")
-    assert read(bob, b"after the backup") == [b"after the backup"]
+    assert read(bob, b"after the backup") == [GAP, b"after the backup"], "one copy was in force"
     move(bob, "s2.2")
     assert store(bob, "bob", b"m")[0][0] == 3
     assert read(bob, b"m") == [b"m"]

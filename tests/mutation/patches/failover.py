@@ -73,7 +73,7 @@ MUTANTS = (
         Edit(
             "middleware/custody/admission.py",
             "Admission.hello",
-            "frame.token is not None and station.settings.failover",
+            "may_fail_over(station, frame)",
             "frame.token is not None",
         ),
     ),
@@ -103,7 +103,7 @@ MUTANTS = (
         Edit(
             "middleware/custody/admission.py",
             "Admission._send_wait",
-            "attempt.hello.token is not None and station.settings.failover",
+            "may_fail_over(station, attempt.hello)",
             "False",
         ),
     ),

@@ -19,8 +19,8 @@ MUTANTS = (
         Edit(
             "middleware/station/control_entries.py",
             "ControlEntries._bind",
-            "is_bound_elsewhere or is_overtaken",
-            "False",
+            "is_bound_elsewhere or is_overtaken or is_enrolment",
+            "is_enrolment",
         ),
     ),
     Mutant(

@@ -71,6 +71,7 @@ class Net:
             image=copy_state(self.disks[slot]),
             encode_item=encode_item,
         )
+        self.cores[slot].set_secret(b"%d" % slot)
         calls = [lambda core, h=host: core.learn_host(h.number, h.name) for host in self.hosts.values()]
         if linked:
             calls.append(StationCore.set_linked)

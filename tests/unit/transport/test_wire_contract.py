@@ -95,7 +95,7 @@ def boundary_values(kind: str) -> tuple[list[Any], list[Any]]:
 
 def complete_vector(rule: str) -> list[Any]:
     """Return the plain form of a rule's golden vector, with all optional elements."""
-    newest = (f"-{field}" for field in ("properties", "retained", "pages") if f"? {field}" in RULES[rule])
+    newest = (f"-{field}" for field in ("properties", "proof", "lossy") if f"? {field}" in RULES[rule])
     name = rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain
@@ -187,8 +187,8 @@ NESTED = {
 def test_labels_within_frames_are_the_fields_of_what_they_carry(rule: str, kind: type) -> None:
     *_, array = RULES[rule].partition("[")
     parts = elements("[" + array)
-    assert len(parts) == len(fields(kind))
-    for part, field in zip(parts, fields(kind), strict=True):
+    carried = [field for field in fields(kind) if (kind, field.name) != (View, "lossy")]  # that is in CLAIMS
+    for part, field in zip(parts, carried, strict=True):
         if ":" in part.split("[")[0]:
             assert part.split(":")[0].replace("-", "_") == field.name
 

@@ -160,6 +160,8 @@ class Options(RunOptions):
     """Probability that a host's agent does not support the resume token."""
     stops_count: int
     """Orderly restarts of a station."""
+    new_devices: float
+    """Probability that a host is reinstalled during the outage. If it is not 0, a new host also starts then."""
     outage: str
     """One of `OUTAGES`: the way in which one station is taken out after the fault phase; empty for none."""
 
@@ -265,7 +267,14 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     return source.build(drawn | (_draw_failover(drawn, source) if is_failover else _NO_FAILOVER))
 
 
-_NO_FAILOVER = {"failover": False, "failover_late": False, "old_agents": 1.0, "stops_count": 0, "outage": ""}
+_NO_FAILOVER = {
+    "failover": False,
+    "failover_late": False,
+    "old_agents": 1.0,
+    "stops_count": 0,
+    "new_devices": 0.0,
+    "outage": "",
+}
 
 
 def _draw_failover(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str, Any]:
@@ -280,6 +289,7 @@ def _draw_failover(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str,
         "freezes_count": pick("failover freezes", 0, 2, 4),
         "partitions_count": pick("failover partitions", 0, 2, 6),
         "heartbeat": pick("failover heartbeat", 80 * MS, 250 * MS),
+        "new_devices": pick("new_devices", 0.0, 0.2, 0.6),
         "outage": pick("outage", *OUTAGES),
     }
 

@@ -32,6 +32,7 @@ from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
 from roamcast.middleware.simulator.scenarios.runner import Run, play
 from roamcast.middleware.simulator.scenarios.stations.deployment import Deployment
 from roamcast.middleware.simulator.scenarios.stations.faults import Adversary
+from roamcast.middleware.simulator.scenarios.stations.new_devices import NewDevices
 from roamcast.middleware.simulator.scenarios.stations.operators import Operators
 from roamcast.middleware.simulator.scenarios.stations.options import Options, draw
 from roamcast.middleware.simulator.scenarios.stations.outage import Outage
@@ -68,6 +69,7 @@ class Simulation(Run[Options]):
         self.permissions = self.deployment.permissions
         self.checker.topics.permissions = self.permissions
         self.checker.resends = self.deployment.resends
+        self.checker.has_expired = self._has_expired
         self.operators = Operators(seed, self.deployment, losses)
         self._seed = seed
         self._outages = 0
@@ -152,13 +154,19 @@ class Simulation(Run[Options]):
         self._wait("no tokens", AWAY_MAX, lambda: self.operators.unfinished() or outage.unprepared(hosts))
         if not outage.is_survivable():
             return
+        devices = NewDevices(stream(self._seed, "new devices"), self.deployment)
+        if self.options.new_devices:
+            devices.enrol()
+            self.advance_by(STEP)
+            self._wait("no tokens", AWAY_MAX, lambda: outage.unprepared(hosts))
         duration = self.options.duration // 2
         adversary.begin_load(duration)
         outage.schedule(hosts, duration)
         self.advance_by(duration)
         outage.wake_sleepers()
+        devices.start(hosts)
         names = [host.name for host in hosts if host.offers_token]
-        self._wait("stalled by an outage", OUTAGE_MAX, lambda: self._missing(names))
+        self._wait("stalled by an outage", OUTAGE_MAX, lambda: devices.waiting() or self._missing(names))
         self.checker.reset_missing()
         outage.end()
         self._outages += 1
@@ -253,6 +261,11 @@ class Simulation(Run[Options]):
             raise Violation("quiescence lost", left)
 
     # ---- conditions ----
+
+    def _has_expired(self, name: str) -> bool:
+        number = self.group.named[name].number
+        states = (station.disk.state.host_states.get(number) for station in self.stations.values())
+        return any(state is not None and state.life for state in states)
 
     def _leftovers(self, living: list[LiveHost]) -> list[str]:
         return undrained(self.group) + self.operators.unfinished() + unsettled(self.group, living)

@@ -42,6 +42,7 @@ def test_expiry_of_an_unconfirmed_record_whose_host_names_the_old_session(net, p
     a.hello(2)
     net.deliver()
     a.cut()
+    b.write(b"waits")
     b.busy(60)
     assert has_expired(net, a)
     a.misses = ()
@@ -57,11 +58,24 @@ def test_expiry_of_an_unconfirmed_record_whose_host_names_the_new_session(net, p
     a, b = pair
     a.attach(2)
     a.cut()
+    b.write(b"waits")
     b.busy(60)
     assert a.attach(2).gap
     a.ack()
     b.busy(200)
     assert len(net.records(2, a)) == 1 and not net.records(1, a)
+
+
+@pytest.mark.rules(**EXPIRY)
+def test_a_host_expires_only_when_a_message_has_waited_for_the_limit(net, pair):
+    a, b = pair
+    a.cut()
+    b.busy(100)
+    b.write(b"waits", to="a")
+    b.busy(16)
+    assert not has_expired(net, a)
+    b.busy(16)
+    assert has_expired(net, a)
 
 
 @pytest.mark.rules(**EXPIRY)
@@ -90,6 +104,7 @@ def test_an_expired_host_causes_no_traffic(net, pair):
     a.hello(2)
     net.deliver()
     a.cut()
+    b.write(b"waits")
     b.busy(40)
     assert has_expired(net, a)
     net.run(20 * SECOND)
@@ -140,6 +155,7 @@ def test_nothing_from_before_the_return_comes_after_the_gap(net, pair):
     """All messages sent after the expiry are skipped, even those still in the log."""
     a, b = pair
     a.cut()
+    b.write(b"waits")
     b.busy(40)
     assert has_expired(net, a)
     b.send(b"m")

@@ -69,7 +69,9 @@ def test_a_growing_backlog_is_checked_out_of_turn():
 
 
 def test_hosts_that_are_due_together_expire_together():
-    net, _, _, absent = fleet(100, away_max=60 * SECOND, clock_settle=SECOND)
+    net, writer, reader, absent = fleet(100, away_max=60 * SECOND, clock_settle=SECOND)
+    writer.write(b"waits")
+    reader.ack()
     net.run(80 * SECOND)
     assert len(net.cores[1].status()["expired_hosts"]) == len(absent)
 

@@ -114,7 +114,7 @@ def test_no_host_expires_in_the_first_hour_after_a_start(duo):
     """A station that was switched off for longer than the limit waits for its hosts first."""
     net, a, w = duo(**SLOW)
     a.cut()
-    write(w)
+    write(w, to="a")
     net.crash(1)
     net.run(15 * HOUR)
     net.start(1)
@@ -142,6 +142,7 @@ def test_expiry_by_size(duo):
 def test_an_expired_host_can_return_at_any_later_time(duo):
     net, a, w = duo(**SLOW)
     a.cut()
+    write(w, to="a")
     net.run(11 * HOUR)
     write(w)
     assert has_expired(net, a) and not net.records(1, a)

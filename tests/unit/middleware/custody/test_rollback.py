@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from roamcast.middleware.custody.rollback import CLAIM_PATIENCE
 from roamcast.middleware.membership.restore import NUMBERS_SINCE, numbers_skipped
 from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.host_frames import Refused, Reset
@@ -20,9 +21,11 @@ def lone(make_net):
     return net, a, b
 
 
-def roll_back(net, copy):
+def roll_back(net, copy, *, is_copied=True):
     net.disks[1] = copy
     net.restart(1)
+    if is_copied:
+        net.tick(1, lambda core: core.store_was_copied())
 
 
 def evidence(net):
@@ -67,13 +70,35 @@ def test_an_unknown_first_session_counts_only_in_a_copied_store(make_net, was_co
     a = net.enrol("a")
     copy = copy_state(net.disks[1])
     a.arrive(1)
-    roll_back(net, copy)
-    if was_copied:
-        net.tick(1, lambda core: core.store_was_copied())
+    roll_back(net, copy, is_copied=was_copied)
     answers = a.hello(1)
     net.deliver()
     assert evidence(net) == ([("a", "had a session")] if was_copied else [])
     assert bool(a.frames(Reset)) is not was_copied, answers
+
+
+def test_without_a_proof_one_host_is_refused_and_a_second_stops_a_lone_station(lone):
+    net, a, b = lone
+    copy = copy_state(net.disks[1])
+    a.arrive(1)
+    b.arrive(1)
+    roll_back(net, copy, is_copied=False)
+    for _ in range(2):
+        (answer,) = a.hello(1)
+        assert (answer.code, evidence(net)) == ("bad-claim", [])
+    assert b.hello(1) == []
+    assert evidence(net) == [("b", "had a session")]
+
+
+def test_a_claim_that_nothing_confirms_ends_in_a_reset(lone):
+    net, a, _ = lone
+    copy = copy_state(net.disks[1])
+    a.arrive(1)
+    roll_back(net, copy, is_copied=False)
+    a.hello(1)
+    net.run(CLAIM_PATIENCE)
+    (answer,) = a.hello(1)
+    assert isinstance(answer, Reset) and evidence(net) == []
 
 
 def test_a_restart_is_no_evidence(lone):

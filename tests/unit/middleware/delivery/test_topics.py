@@ -369,7 +369,10 @@ def test_an_expired_host_is_notified_that_it_must_subscribe_again(make_net):
     subscribe(net, a)
     a.ack()
     a.cut()
-    net.run(70 * SECOND)
+    w = net.enrol("w")
+    w.arrive(1)
+    w.write(b"waits")
+    net.run(130 * SECOND)
     a.attach(2)
     assert a.got == [b"+t", b"<gap>", b"~"]
 

@@ -12,7 +12,7 @@ from roamcast.middleware.mobile_host import effects as fx
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import VERSION_1_6, DownFrame, Hello, UpFrame
+from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Hello, UpFrame
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 
@@ -185,5 +185,5 @@ class Device:
             return
         if isinstance(frame, Hello):
             self.hellos.append(self.net.links[channel][0])
-            frame = frame if self.is_old else replace(frame, version=VERSION_1_6)
+            frame = frame if self.is_old else replace(frame, version=VERSION_1_7)
         self.net.radio.append(lambda: self.net.up(channel, frame))

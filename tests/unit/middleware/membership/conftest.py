@@ -14,12 +14,20 @@ from roamcast.middleware.model.writes import DurableState
 
 
 class Membership:
-    """A mixin for `Net` that handles membership effects and performs operators' commands."""
+    """A mixin for `Net` that handles membership effects and performs operators' commands.
+
+    A loss is not announced to all hosts, as in a group that still has a station of release 0.2.0. A gap therefore
+    shows that this host's backlog was discarded. ../failover/test_losses.py and the simulator cover the announcement.
+    """
 
     def __init__(self, *slots: int, **options: Any) -> None:
         self.groups: list[tuple[int, fx.GroupEffect]] = []
         """(slot, effect) of all membership effects so far."""
         super().__init__(*slots, **options)
+
+    def start(self, slot: int, linked: bool = True) -> None:
+        super().start(slot, linked)
+        self.cores[slot].set_outdated([slot])
 
     def _perform(self, slot: int, effect: fx.Effect) -> None:
         if not isinstance(effect, fx.GroupEffect):

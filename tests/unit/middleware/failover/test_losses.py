@@ -1,0 +1,107 @@
+"""What applications see when a station is lost with the only copy of a message, or returns with an old store."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.model.host_frames import Hello, Msg, Uack
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.simulator.engine.disk import copy_state
+from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
+
+
+def lose(net, slot):
+    net.crash(slot)
+    net.lose = nothing
+    for other in net.cores:
+        net.tick(other, lambda core: core.close_station(slot, 0))
+    net.run(20 * SECOND)
+
+
+def events(net):
+    return [getattr(fault, "event", "") for fault in net.faults]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_message_that_is_resent_after_the_loss_of_its_only_copy_is_not_repeated(restarts):
+    net = Group(1, 2)
+    ada, bob, cy = net.attach(ada=1, bob=1, cy=2)
+    net.lose = entries(of=1)
+    ada.misses = (Uack, Msg)
+    ada.send("question")
+    ada.suspend()
+    assert bob.got == ["question"]
+    lose(net, 1)
+    if restarts:
+        bob.boot(2)
+    bob.send("answer")
+    ada.misses = ()
+    ada.move(2)
+    ada.send("thanks")
+    net.run(COLLECTED)
+    assert bob.got == ["question", "Discontinuity", "answer", "thanks"]
+    assert cy.got == ["Discontinuity", "answer", "question", "thanks"]
+
+
+def test_with_two_copies_a_loss_is_no_discontinuity():
+    net = Group(1, 2, 3)
+    ada, cy = net.attach(ada=1, cy=2)
+    ada.send("before", to="cy")
+    lose(net, 1)
+    ada.send("after", to="cy")
+    net.run(SECOND)
+    assert (ada.got, cy.got) == ([], ["before", "after"])
+
+
+def test_a_loss_is_reported_once_and_not_to_later_hosts():
+    net = Group(1, 2, 3, copies=1)
+    (cy,) = net.attach(cy=2)
+    lose(net, 1)
+    (late,) = net.attach(late=2)
+    for slot in (3, 2):
+        for host in (cy, late):
+            host.move(slot)
+        net.run(COLLECTED)
+    assert (cy.got, late.got) == (["Discontinuity"], [])
+
+
+def test_a_loss_is_reported_when_the_last_station_has_been_upgraded():
+    net = Group(1, 2, 3, copies=1)
+    (cy,) = net.attach(cy=2)
+    net.tick(2, lambda core: core.set_outdated([3]))
+    lose(net, 1)
+    assert cy.got == []
+    net.tick(2, lambda core: core.set_outdated([]))
+    net.wait_for(lambda: cy.got == ["Discontinuity"])
+
+
+def test_a_quiet_station_notices_that_it_lacks_entries_which_it_has_acknowledged():
+    net = Group(1, 2, 3)
+    (ada,) = net.attach(ada=1)
+    net.run(COLLECTED)
+    copy = copy_state(net.disks[3])
+    ada.send("m")
+    net.run(COLLECTED)
+    net.disks[3] = copy
+    net.restart(3)
+    net.wait_for(lambda: "store-went-back" in events(net))
+
+
+@pytest.mark.parametrize("owner", ["ada", "bob"])
+def test_a_proof_stops_a_station_that_its_peers_vouch_for_unless_it_is_another_hosts(owner):
+    net = Group(1, 2, 3, copies=1)
+    ada, bob = net.attach(ada=1, bob=1)
+    copy = copy_state(net.disks[1])
+    net.lose = lambda source, target, frame: source == 1
+    ada.send("only at 1", to="ada")
+    for host in (ada, bob):
+        host.suspend()
+    proof = ada.disk.proof
+    net.disks[1] = copy
+    net.restart(1)
+    host = net.hosts[owner]
+    hello = Hello((1, 7), owner, host.disk.incarnation, False, 9, 1, 1, 0, 1, 240)
+    net.up(net.connect(host, 1), replace(hello, proof=proof))
+    assert ("store-went-back" in events(net)) == (owner == "ada")

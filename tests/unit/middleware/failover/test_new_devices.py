@@ -1,0 +1,75 @@
+"""Devices without a state start while the station that enrolled them is down, once all stations are upgraded."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.failover.device import Device
+from tests.unit.middleware.failover.group import COLLECTED, PROMISED
+
+
+def enrol(net, name):
+    """Enrol a host at station 1, without starting it."""
+    number = 1 << 32 | len(net.hosts) + 1
+    for slot in net.cores:
+        net.tick(slot, lambda core: core.learn_host(number, name))
+    net.tick(1, lambda core: core.enrol(number, name))
+    net.run(SECOND)
+    return Device(net, name, number, is_old=False)
+
+
+def switch_on(net, device):
+    net.hosts[device.name] = device
+    device.boot(1)
+
+
+@pytest.mark.parametrize("fault", ["kill", "freeze"])
+def test_a_new_device_gets_what_has_waited_for_it(net, fault):
+    (office,) = net.attach(office=2)
+    phone = enrol(net, "phone")
+    office.send("welcome", to="phone")
+    getattr(net, fault)(1)
+    switch_on(net, phone)
+    net.wait_for(lambda: phone.got == ["welcome"], 2 * PROMISED)
+    phone.send("thanks", to="office")
+    (net.start if fault == "kill" else net.thaw)(1)
+    net.run(COLLECTED)
+    phone.move(1)
+    office.send("again", to="phone")
+    net.drain()
+    assert (phone.got, office.got) == (["welcome", "again"], ["thanks"])
+
+
+def test_a_reinstalled_device_replaces_the_old_one(net):
+    office, phone = net.attach(office=2, phone=1)
+    phone.suspend()
+    net.kill(1)
+    office.send("job", to="phone")
+    phone.disk = AgentImage()
+    phone.boot(1)
+    net.wait_for(lambda: phone.got == ["StateLost", "job"])
+    net.start(1)
+    net.drain()
+
+
+def test_a_new_device_waits_while_a_station_of_an_earlier_release_remains(net):
+    phone = enrol(net, "phone")
+    for slot in net.cores:
+        net.tick(slot, lambda core: core.set_outdated([1]))
+    net.kill(1)
+    switch_on(net, phone)
+    net.run(3 * PROMISED)
+    assert phone.station is None
+    net.start(1)
+    net.wait_for(lambda: phone.station, 6 * PROMISED)
+
+
+@pytest.mark.rules(ping_idle_max=5 * SECOND)
+def test_an_idle_host_notices_a_silent_station_within_the_groups_limit(net):
+    office, backend = net.attach(office=2, backend=1)
+    net.run(60 * SECOND)
+    net.freeze(1)
+    office.send("job", to="backend")
+    net.wait_for(lambda: backend.got == ["job"], 5 * SECOND + PROMISED)
