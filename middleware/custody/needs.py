@@ -7,7 +7,7 @@ from itertools import chain, islice
 
 from roamcast.middleware.custody.floors import FloorCache, lowest
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
-from roamcast.middleware.model.host_state import HostState
+from roamcast.middleware.model.host_state import Change, HostState
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, Row, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.station import StationState
 
@@ -32,6 +32,8 @@ class Needs:
         """The limit of all topics, which the hosts with unknown subscriptions lower."""
         self._released: set[MessageId] = set()
         """The entries that `check_aliases` has found to be unneeded."""
+        self._changes: dict[int, tuple[tuple[Change, ...], set[int]]] = {}
+        """By host, the subscription changes that were read last, and their positions."""
 
     def compute(self, cache: FloorCache) -> Iterator[int]:
         """Compute the limits of broadcasts and topics, yielding the cost of each step."""
@@ -88,8 +90,15 @@ class Needs:
         if state is None:
             return False
         if row.kind in SUBSCRIPTION_KINDS:
-            return any(change.position == row.position for change in state.changes)
+            return row.position in self._change_positions(state)
         return not self._station.duplicates.covers(state.floor, row)
+
+    def _change_positions(self, state: HostState) -> set[int]:
+        """Return the log positions of the host's subscription changes, which are read only once for each state."""
+        known = self._changes.get(state.number)
+        if known is None or known[0] is not state.changes:
+            known = self._changes[state.number] = state.changes, {change.position for change in state.changes}
+        return known[1]
 
     def check_aliases(self, row: Row, audience: int) -> Iterator[int]:
         """Release `row` if some floors cover it and all others cover an alias, which no common limit can show.

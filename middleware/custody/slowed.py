@@ -15,7 +15,7 @@ from itertools import count
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import VERSION_1_2, Data, Leave, Progress, TopicData, Wait
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, Kind
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.middleware.state.quotas import BURST, Quotas
 from roamcast.middleware.state.record import Record
@@ -171,6 +171,8 @@ class SlowedSenders:
 
     def _cause_of_delay(self, record: Record, frame: Data | TopicData) -> str | None:
         kind = frame.kind if isinstance(frame, TopicData) else Kind.BROADCAST if frame.to is None else Kind.MAIL
+        if kind in SUBSCRIPTION_KINDS and self._quotas.has_too_many_changes(record.host_id):
+            return "subscription-changes-max"
         return self._quotas.cause_of_delay(record.host_id[0], kind, len(frame.body))
 
     def _queue_of(self, channel: Channel) -> _Queue | None:

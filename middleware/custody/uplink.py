@@ -45,6 +45,7 @@ from roamcast.middleware.model.payloads import body_of, counted_size
 from roamcast.middleware.model.rows import (
     FAMILIES_FROM,
     PRESENCE,
+    SUBSCRIPTION_KINDS,
     TOPIC_KINDS,
     Kind,
     Row,
@@ -274,7 +275,8 @@ class Uplink:
 
     def _admit(self, channel: Channel, record: Record, frame: Data | TopicData) -> None:
         """Accept a message now, unless a quota delays it."""
-        if not (self.quotas.is_on or self.slowed.queues) or not self.slowed.holds(channel, record, frame):
+        is_change = isinstance(frame, TopicData) and frame.kind in SUBSCRIPTION_KINDS
+        if not (self.quotas.is_on or self.slowed.queues or is_change) or not self.slowed.holds(channel, record, frame):
             self._data(channel, record, frame)
 
     def _accept_slowed(self, channel: Channel, record: Record, frame: Data | TopicData | Leave) -> None:

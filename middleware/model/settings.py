@@ -68,6 +68,8 @@ class Settings:
     """The silence after which a peer counts as down."""
     topics_max: int = 1_000
     """The most subscriptions of one host."""
+    subscription_changes_max: int = 2_000
+    """The most changes of one host's subscriptions that its floor does not cover. A further one waits."""
     presence_grace: int = 10 * SECOND
     """The time without a connection after which a host's presence becomes offline."""
     spool_grace: int = 10 * SECOND

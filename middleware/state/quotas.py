@@ -99,6 +99,15 @@ class Quotas:
         is_undecided = not station.queues.has_counted or station.table.bytes_of(host) > room
         return "sender-backlog-max" if room >= 0 and is_undecided else None
 
+    def has_too_many_changes(self, sender: HostId) -> bool:
+        """Return whether a change of the host's subscriptions must wait until it has acknowledged earlier ones.
+
+        Every station keeps them in the host's state, so no host is exempt. Any undelivered entry may be one more.
+        """
+        registry = self.station.registry
+        undelivered = registry.accepted(sender) - registry.delivered.get(sender, 0)
+        return len(registry.state(sender[0]).changes) + undelivered >= self._settings.subscription_changes_max
+
     def _is_exempt(self, host: int) -> bool:
         return self.station.topics.senders.is_exempt(host)
 

@@ -18,6 +18,11 @@ def _topics(state: HostState) -> set[int]:
     return {*state.subs, *(change.topic for change in state.changes if change.subscribes)}
 
 
+def _has_one_more_change(state: HostState, old: HostState) -> bool:
+    """Return whether the subscriptions of `state` differ from those of `old` only by a new last change."""
+    return state.subs is old.subs and len(state.changes) == len(old.changes) + 1 and state.changes[:-1] == old.changes
+
+
 class Registry:
     """The `HostState` and the sequence numbers of every host. Methods that change a state return its write."""
 
@@ -67,7 +72,10 @@ class Registry:
         if old is None or old.numbers is not state.numbers:
             for incarnation, number in state.numbers:
                 self.delivered[host, incarnation] = max(number, self.delivered.get((host, incarnation), 0))
-        if old is None or old.subs is not state.subs or old.changes is not state.changes:
+        if old is not None and _has_one_more_change(state, old):
+            if (change := state.changes[-1]).subscribes:
+                self.subscribers.setdefault(change.topic, set()).add(host)
+        elif old is None or old.subs is not state.subs or old.changes is not state.changes:
             before = set() if old is None else _topics(old)
             after = _topics(state)
             for topic in after - before:

@@ -264,6 +264,13 @@ SETTINGS: Final = {
             "With 0, there is no limit.",
             0,
         ),
+        _core(
+            "subscription-changes-max",
+            Kind.COUNT,
+            "Maximum number of Subscription events that one host has caused and not yet acknowledged. A further "
+            "subscribe or unsubscribe waits, and so do the host's later messages.",
+            100,
+        ),
         Setting(
             "quota-exempt",
             Kind.HOSTS,
