@@ -112,9 +112,11 @@ class Subscription(_Acknowledgeable):
             - `unsubscribed`: `Agent.unsubscribe` has taken effect.
             - `refused`: the station refused the subscription; see `reason`.
             - `ended`: the permission was revoked or the topic removed. All subscriptions end when this host's station
-              is lost, or the host was away for too long. Subscribe again if you still need them.
+              is lost, or the host was away for too long. Subscribe again if you still need them. Messages that had
+              not yet arrived are discarded, even if their sender has the receipt `stored`.
 
-        reason: The station's explanation of a refusal; otherwise empty.
+        reason: The station's explanation of a refusal. For `ended`, a note that messages may have been discarded.
+            Otherwise empty.
         redelivered: As in `Message`.
     """
 
@@ -203,6 +205,8 @@ class StateLost(_Notice):
 Event = Message | Live | Subscription | Presence | Discontinuity | StateLost
 """Any event that `Agent.receive` returns. Every event has the method `ack` and the attribute `redelivered`."""
 
+_ENDED_REASON = "any messages that had not yet arrived are discarded"
+
 
 def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable[[int], None]) -> Event:
     """Convert a delivery of the core to an event, whose `ack` calls `acknowledge` with the delivery's token."""
@@ -213,7 +217,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
         return _unpacked(live) if live.body.startswith(MARKER) else live
     if not isinstance(delivery, Delivered):
         if isinstance(delivery, effects.SubscriptionEnded):
-            return Subscription(acknowledge, token, delivery.topic, "ended")
+            return Subscription(acknowledge, token, delivery.topic, "ended", _ENDED_REASON)
         return (Discontinuity if isinstance(delivery, effects.Discontinuity) else StateLost)(acknowledge, token)
     kind = delivery.kind
     sender = delivery.sender

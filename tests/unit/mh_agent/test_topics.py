@@ -108,9 +108,10 @@ def test_a_refusal_is_an_event_in_its_place_and_on_the_receipt(make_agent, stati
 def test_an_ended_subscription_is_delivered_until_it_is_acknowledged(make_agent, station):
     agent = make_agent(acknowledge="manual")
     station.welcome(ended=((1, 5, "weather"),))
-    assert agent.receive(10) == Subscription(None, 0, "weather", "ended")
+    reason = "any messages that had not yet arrived are discarded"
+    assert agent.receive(10) == Subscription(None, 0, "weather", "ended", reason)
     station.send(Unsubscribed(1, ((0, 0, ""), (1, 5, "weather"))))
-    assert agent.receive(10) == Subscription(None, 0, "", "ended")
+    assert agent.receive(10) == Subscription(None, 0, "", "ended", reason)
     agent.close()
     agent = make_agent(acknowledge="manual")
     assert [agent.receive(10).topic for _ in range(2)] == ["weather", ""]
@@ -217,9 +218,10 @@ def test_command_listen_output(credential, station):
     ]
     assert listener.stderr.readline() == "mh-agent: $presence/bob: refused: no such topic\n"
     station.send(Unsubscribed(1, ((1, 5, "t"),)))
-    assert listener.stderr.readline() == "mh-agent: t: ended\n"
+    discarded = "any messages that had not yet arrived are discarded"
+    assert listener.stderr.readline() == f"mh-agent: t: ended: {discarded}\n"
     station.send(Unsubscribed(1, ((0, 0, ""),)))
-    assert listener.stderr.readline() == "mh-agent: all topics: ended\n"
+    assert listener.stderr.readline() == f"mh-agent: all topics: ended: {discarded}\n"
     assert [station.expect(TopicData).number for _ in range(2)] == [3, 4], "asked for again"
     listener.terminate()
     listener.communicate()
