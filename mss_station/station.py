@@ -387,6 +387,7 @@ class Station:
             remember=state.peers_seen.remember,
             live=live,
             pubsub=pubsub,
+            guard=listeners.guards[STATIONS],
         )
         hosts = HostPort(
             socket=listeners.hosts,
@@ -395,6 +396,7 @@ class Station:
             number_of=auth.number_of,
             ban=auth.ban,
             budget=live.budget,
+            guard=listeners.guards[HOSTS],
         )
         loop.every_second(peers.maintain)
         return _Network(listeners, hosts, peers)

@@ -14,6 +14,7 @@ import logging
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final
 
 import zmq
@@ -40,6 +41,16 @@ HANDSHAKE_INTERVAL: Final = SECOND
 
 Without it, a client could exhaust the file descriptors, or advance libzmq's routing ids to a value that it wants.
 """
+
+
+class Standing(Enum):
+    """What the configuration now says about the User-Id of an open connection."""
+
+    TRUSTED = auto()
+    """An active peer."""
+    LIMITED = auto()
+    INVALID = auto()
+    """A host whose key was revoked or replaced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +130,13 @@ class Authenticator:
         """Return the slot of the active peer with the id `station`, or None."""
         record = self._registry.peer(station)
         return None if record is None else record.slot
+
+    def standing(self, user: str) -> Standing:
+        """Return the standing of a whole User-Id."""
+        kind, _, name = user.partition(":")
+        if kind == "host" and self.number_of(name) is None:
+            return Standing.INVALID
+        return Standing.TRUSTED if kind == "station" and self.slot_of(name) is not None else Standing.LIMITED
 
     def dismissal_of(self, station: str) -> str | None:
         """Return the refusal text for a station whose membership has ended, or None for any other id."""

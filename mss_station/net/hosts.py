@@ -52,6 +52,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.net.auth import Owner, has_chosen_id, user_id, user_of
+from roamcast.mss_station.net.guard import PortGuard
 from roamcast.mss_station.net.host_streams import SNDMORE_NOBLOCK, HostStreams
 from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.live_queues import FairQueues, LiveOutput
@@ -159,6 +160,7 @@ class HostPort:
         number_of: Returns the number of the host with this User-Id, or None if its key is no longer valid.
         ban: Makes authentication refuse the named host until the given time.
         budget: The budget for work on live messages.
+        guard: The guard of the socket's TCP connections, if it has any.
     """
 
     def __init__(
@@ -169,6 +171,7 @@ class HostPort:
         number_of: Callable[[str], int | None],
         ban: Callable[[str, int], None],
         budget: LiveBudget,
+        guard: PortGuard | None = None,
     ) -> None:
         self.socket = socket
         self.dropped = DropList()
@@ -186,6 +189,7 @@ class HostPort:
         self._number_of = number_of
         self._ban = ban
         self._budget = budget
+        self._guard = guard
         self._known: dict[bytes, Owner] = {}
         self._bad_frames: dict[bytes, int] = {}
         self._attachments = Buckets()
@@ -218,10 +222,10 @@ class HostPort:
                 self._is_behind = False
                 break
             count += 1
-            part = recv(0, False)
+            part = self._next_part(channel)
             surplus = part.more
             if surplus:
-                self._skip_parts()
+                self._skip_parts(channel)
             owner = known.get(channel)
             if owner is None or user_id(part) != owner.user:
                 owner = self._identify(channel, part, now)
@@ -352,8 +356,14 @@ class HostPort:
             self._busy[channel] = now + SECOND
             self.send(channel, BUSY)
 
-    def _skip_parts(self) -> None:
-        while self.socket.recv(0, False).more:
+    def _next_part(self, channel: bytes) -> zmq.Frame:
+        part = self.socket.recv(0, False)
+        if self._guard is not None:
+            self._guard.received(channel, part)
+        return part
+
+    def _skip_parts(self, channel: bytes) -> None:
+        while self._next_part(channel).more:
             pass
 
     def _identify(self, channel: bytes, part: zmq.Frame, now: int) -> Owner | None:
@@ -425,6 +435,8 @@ class HostPort:
 
     def _close_and_ban(self, channel: bytes, name: str, now: int) -> None:
         self._ban(name, now + BAN_US)
+        if self._guard is not None:
+            self._guard.ban(channel)
         self.close(channel, answer=False)
 
     # ---- sending ----
@@ -567,6 +579,8 @@ class HostPort:
 
     def disconnect(self, number: int) -> None:
         """End all connections of a host whose key has changed, and report them to the core as lost."""
+        if self._guard is not None:
+            self._guard.keys_changed()
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
             self.send(channel, NoSession())  # the agent then reconnects at once, and reports that its key is refused
             self.close(channel, answer=False)
@@ -574,6 +588,8 @@ class HostPort:
 
     def forget(self, number: int) -> None:
         """Drop all state of a revoked host. Its next frame then fails the lookup of its name."""
+        if self._guard is not None:
+            self._guard.keys_changed()
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
             del self._known[channel]
             self._streams.close(channel)

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 import zmq
 
 from roamcast.mss_station.config.registry import Directory
 from roamcast.mss_station.net.auth import Authenticator
+from roamcast.mss_station.net.guard import GuardSchedule, PortGuard
 from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
@@ -22,6 +24,7 @@ from roamcast.transport.sockets.station import (
     HandshakeMonitor,
     bind_hosts,
     bind_stations,
+    copy_received_frames,
     raise_limits,
     seed_ids,
 )
@@ -39,6 +42,8 @@ class Listeners:
     stations: Listener
     handshakes: Mapping[str, HandshakeMonitor]
     """The handshake counters, by ZAP domain."""
+    guards: Mapping[str, PortGuard]
+    """By ZAP domain. The reader of a socket must pass every part to its guard."""
 
 
 @contextmanager
@@ -64,13 +69,27 @@ def open_listeners(
     with ExitStack() as stack:
         context = new_context()
         stack.callback(context.destroy, 0)
+        copy_received_frames(context)
         authenticator = Authenticator(registry, raise_limits(context), metrics, loop.clock.now, is_invited)
         zap = stack.enter_context(closing(ZapResponder(context, authenticator.allow, authenticator.report)))
         loop.add_reader(zap.socket, zap.answer)
-        hosts = stack.enter_context(bind_hosts(context, config.bind_hosts, host_keys))
-        stations = stack.enter_context(bind_stations(context, config.bind_stations, config.keys))
-        handshakes = {}
-        for domain, listener in ((HOSTS, hosts), (STATIONS, stations)):
-            monitor = handshakes[domain] = stack.enter_context(closing(HandshakeMonitor(listener)))
+        guards: dict[str, PortGuard] = {}
+
+        def guard(domain: str, listener: Listener) -> Callable[[], None]:
+            guards[domain] = PortGuard(listener, domain, authenticator.standing, metrics, loop.clock.now)
+            return guards[domain].close
+
+        hosts = stack.enter_context(bind_hosts(context, config.bind_hosts, host_keys, partial(guard, HOSTS)))
+        stack.callback(guards[HOSTS].close)
+        stations = stack.enter_context(
+            bind_stations(context, config.bind_stations, config.keys, partial(guard, STATIONS))
+        )
+        stack.callback(guards[STATIONS].close)
+        handshakes = {domain: each.monitor for domain, each in guards.items()}
+        for monitor in handshakes.values():
             loop.add_reader(monitor.socket, monitor.count)
-        yield Listeners(context, authenticator, zap, hosts, stations, handshakes)
+        schedule = GuardSchedule(list(guards.values()), loop.clock.now)
+        loop.after_poll(schedule.check)
+        loop.add_deadline(schedule.next_deadline)
+        loop.every_second(schedule.patrol)
+        yield Listeners(context, authenticator, zap, hosts, stations, handshakes, guards)

@@ -41,6 +41,7 @@ from roamcast.middleware.peer_link.effects import Answer, Linked, LinkEffect, Re
 from roamcast.middleware.peer_link.in_transit import Keys
 from roamcast.middleware.peer_link.publication import Audience
 from roamcast.mss_station.net.auth import has_chosen_id, kind_and_name
+from roamcast.mss_station.net.guard import PortGuard
 from roamcast.mss_station.net.join import JoinPort
 from roamcast.mss_station.net.live import LIVE_CAST, CastAfterGap, ClockOffset, LivePort
 from roamcast.mss_station.net.peer_sender import PeerSender, write
@@ -74,6 +75,7 @@ class PeerPort:
         remember: Stores the newest boot seen of a peer.
         live: The connections for live messages.
         pubsub: The PUB/SUB transport for broadcasts.
+        guard: The guard of the socket's TCP connections, if it has any.
     """
 
     def __init__(
@@ -87,6 +89,7 @@ class PeerPort:
         remember: Callable[[int, Seen], None],
         live: LivePort,
         pubsub: PublishPort,
+        guard: PortGuard | None = None,
     ) -> None:
         self.socket = socket
         self.links = links
@@ -111,6 +114,7 @@ class PeerPort:
         """The reason to stop, once a peer has reported that this station's membership has ended."""
 
         self._metrics = metrics
+        self._guard = guard
         self._slot_of = slot_of
         self._dismissal_of = dismissal_of
         self._remember = remember
@@ -186,9 +190,9 @@ class PeerPort:
                 channel = recv(NOBLOCK)
             except zmq.Again:
                 return count
-            part = recv(0, False)
+            part = self._next_part(channel)
             surplus = part.more
-            while surplus and recv(0, False).more:
+            while surplus and self._next_part(channel).more:
                 pass
             kind, name = kind_and_name(part)
             if kind == "join":
@@ -232,6 +236,12 @@ class PeerPort:
                 if whole is not None:
                     self._dispatch(slot, whole, feed)
         return limit
+
+    def _next_part(self, channel: bytes) -> zmq.Frame:
+        part = self.socket.recv(0, False)
+        if self._guard is not None:
+            self._guard.received(channel, part)
+        return part
 
     def _reassemble(self, slot: int, channel: bytes, fragment: Fragment) -> StationFrame | None:
         """Return the frame that `fragment` completes. A frame with a gap is dropped; its protocol retransmits it."""

@@ -1,4 +1,4 @@
-"""Returning freed memory to the operating system.
+"""Measuring the process's memory, and returning freed memory to the operating system.
 
 libzmq allocates about 100 KiB per connection. glibc keeps that memory when the connections end, so a station would
 stay at the size of its largest wave of reconnections.
@@ -8,12 +8,22 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import mmap
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
 INTERVAL_S: Final = 10.0
+
+
+def resident_bytes() -> int:
+    """Return the resident memory of this process, or 0 if the system does not tell."""
+    try:
+        with open("/proc/self/statm", "rb", buffering=0) as file:
+            return int(file.read(128).split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return 0
 
 
 def collect_frozen() -> None:

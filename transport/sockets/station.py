@@ -12,7 +12,8 @@ import itertools
 import resource
 import secrets
 import time
-from contextlib import ExitStack, closing
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
 from typing import Final
 
 import zmq
@@ -31,6 +32,9 @@ STATIONS: Final = "stations"
 """ZAP domains."""
 
 HANDSHAKES_MAX: Final = 512
+EVENTS_QUEUED_MAX: Final = 2_048
+ZERO_COPY_RECV: Final = 10
+"""A context option of libzmq that pyzmq does not name in every build."""
 REASONS: Final[dict[int, str]] = {
     zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "wrong station key, or no CURVE",
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "handshake not finished",
@@ -58,6 +62,9 @@ PEER_KEEPALIVE: Final = (
 )
 """TCP keepalive detects a dead peer in 20 s. ZMTP heartbeats stay off: they can abort libzmq 4.3.5 (its issue 4364)."""
 
+Prepare = Callable[[Listener], Callable[[], None]]
+"""Starts to monitor a socket before its first connection. Returns a function that stops this, should binding fail."""
+
 
 def seed_ids() -> None:
     """Randomise libzmq's first automatic routing id. Call this before the process creates a socket.
@@ -84,8 +91,20 @@ def raise_limits(context: zmq.Context[zmq.Socket[bytes]]) -> int:
     return files
 
 
+def copy_received_frames(context: zmq.Context[zmq.Socket[bytes]]) -> None:
+    """Make a small frame take only its own size, instead of keeping a whole receive buffer. Call this first."""
+    with suppress(zmq.ZMQError):
+        context.set(ZERO_COPY_RECV, 0)
+
+
 def _bind_router(
-    context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, domain: str, frame_bytes: int, queue: int
+    context: zmq.Context[zmq.Socket[bytes]],
+    endpoint: str,
+    keys: CurveKeys,
+    domain: str,
+    frame_bytes: int,
+    queue: int,
+    prepare: Prepare | None,
 ) -> Listener:
     socket = new_listener(context, zmq.ROUTER)
     socket.curve_server = True
@@ -104,9 +123,12 @@ def _bind_router(
         *KEEPALIVE,
     ):
         socket.setsockopt(option, value)
+    release = None if prepare is None else prepare(socket)
     try:
         socket.listen(bind_candidates(endpoint))
     except (zmq.ZMQError, CannotBind) as error:
+        if release is not None:
+            release()
         socket.close()
         raise CannotBind(printable(f"{endpoint} for {domain}: {_bind_failure(error, endpoint, domain)}")) from error
     return socket
@@ -126,14 +148,18 @@ def _bind_failure(error: zmq.ZMQError | CannotBind, endpoint: str, domain: str) 
     return f"{cause}. Check {domain} and bind-{domain} in station.toml"
 
 
-def bind_hosts(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> Listener:
+def bind_hosts(
+    context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, prepare: Prepare | None = None
+) -> Listener:
     """Bind the ROUTER that hosts connect to. Raises CannotBind."""
-    return _bind_router(context, endpoint, keys, HOSTS, UP_FRAME_BYTES_MAX, HOST_QUEUE_FRAMES)
+    return _bind_router(context, endpoint, keys, HOSTS, UP_FRAME_BYTES_MAX, HOST_QUEUE_FRAMES, prepare)
 
 
-def bind_stations(context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys) -> Listener:
+def bind_stations(
+    context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, prepare: Prepare | None = None
+) -> Listener:
     """Bind the ROUTER that peers connect to. Raises CannotBind."""
-    return _bind_router(context, endpoint, keys, STATIONS, PEER_FRAME_BYTES_MAX, PEER_QUEUE_FRAMES)
+    return _bind_router(context, endpoint, keys, STATIONS, PEER_FRAME_BYTES_MAX, PEER_QUEUE_FRAMES, prepare)
 
 
 def rekey_router(socket: Listener, keys: CurveKeys) -> None:
@@ -166,10 +192,22 @@ def _bind_when_free(socket: Listener, endpoint: str) -> None:
 
 
 class HandshakeMonitor(Monitor):
-    """Counters for a bound socket: handshakes that failed for reasons other than ZAP, and closed connections."""
+    """Counters for a bound socket: handshakes that failed for reasons other than ZAP, and closed connections.
 
-    def __init__(self, watched: zmq.Socket[bytes]) -> None:
-        super().__init__(watched, sum(REASONS) | zmq.EVENT_DISCONNECTED)
+    Args:
+        on_accepted: called with the descriptor of each new connection.
+        on_ended: called with the descriptor of each connection that has ended.
+    """
+
+    def __init__(
+        self,
+        watched: zmq.Socket[bytes],
+        on_accepted: Callable[[int], None] = lambda descriptor: None,
+        on_ended: Callable[[int], None] = lambda descriptor: None,
+    ) -> None:
+        super().__init__(watched, sum(REASONS) | zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
+        self._on_accepted = on_accepted
+        self._on_ended = on_ended
         self.ended = 0
         """Includes those that libzmq dropped for an oversize frame; it does not report why a connection ended."""
         self.failed: dict[str, int] = {}
@@ -178,13 +216,23 @@ class HandshakeMonitor(Monitor):
     def count(self) -> int:
         """Count the events since the last call. Return the number of failed handshakes among them."""
         failures = 0
-        for event, _ in itertools.islice(self.events(), HANDSHAKES_MAX):
-            if event == zmq.EVENT_DISCONNECTED:
+        for event, value in itertools.islice(self.events(), HANDSHAKES_MAX):
+            if event == zmq.EVENT_ACCEPTED:
+                self._on_accepted(value)
+            elif event == zmq.EVENT_DISCONNECTED:
                 self.ended += 1
-                continue
-            failures += 1
-            self.failed[REASONS[event]] = self.failed.get(REASONS[event], 0) + 1
+                self._on_ended(value)
+            else:
+                failures += 1
+                self.failed[REASONS[event]] = self.failed.get(REASONS[event], 0) + 1
         return failures
+
+    def catch_up(self) -> None:
+        """Count all events that have happened so far, but return even if new ones keep coming."""
+        for _ in range(EVENTS_QUEUED_MAX // HANDSHAKES_MAX):
+            if not self.socket.poll(0):
+                return
+            self.count()
 
 
 def connect_peer(

@@ -56,6 +56,10 @@ class RawHost:
         self._socket.setsockopt(zmq.SNDTIMEO, int(1_000 * PATIENCE_S))
         self._socket.send(data)
 
+    def send_parts(self, parts: list[bytes]) -> None:
+        self._socket.setsockopt(zmq.SNDTIMEO, int(1_000 * PATIENCE_S))
+        self._socket.send_multipart(parts, copy=False)
+
     def hello(
         self,
         e: int = 1,

@@ -1,0 +1,204 @@
+"""A station ends the connections that would fill its memory or whose key is gone, says why, and serves the others."""
+
+from __future__ import annotations
+
+import logging
+import select
+import socket
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.model.host_frames import Data, NoSession, Ping, Pong, Refused
+from roamcast.middleware.model.settings import MS
+from roamcast.mss_station import Admin
+from roamcast.mss_station.net import guard
+from roamcast.mss_station.net.hosts import BAD_FRAMES_MAX
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.system.files import read_station
+from roamcast.transport.sockets.monitor import CLOSED, UP
+from roamcast.transport.sockets.station import HOST_QUEUE_FRAMES
+from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, Running, until
+
+pytestmark = pytest.mark.usefixtures("short_timers")
+linux = pytest.mark.skipif(sys.platform != "linux", reason="needs the byte counts of Linux")
+GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x01CURVE" + bytes(47)
+PART = bytes(256 << 10)
+
+
+@pytest.fixture
+def group(make_group: Callable[[int], Group], caplog: pytest.LogCaptureFixture) -> Group:
+    caplog.set_level(logging.INFO, "roamcast")
+    return make_group(1)
+
+
+def closed(station: Running) -> dict[str, int]:
+    counters = station.status()["counters"]
+    return {name.partition(".")[2]: n for name, n in counters.items() if name.startswith("connections_closed.")}
+
+
+def wait_closed(host: RawHost) -> None:
+    until(lambda: CLOSED in host.monitor.changes())
+
+
+def assert_served(host: RawHost, epoch: int = 1) -> None:
+    host.send(Ping(epoch, 0))
+    host.receive(Pong)
+
+
+def dial(endpoint: str) -> socket.socket:
+    return socket.create_connection(("127.0.0.1", int(endpoint.rpartition(":")[2])), timeout=PATIENCE_S)
+
+
+@contextmanager
+def truncating(endpoint: str, limit: int) -> Iterator[str]:
+    """Yield the endpoint of a proxy for one connection, which discards what the client sends after `limit` bytes."""
+    done = threading.Event()
+
+    def forward() -> None:
+        left = limit
+        with suppress(OSError), server.accept()[0] as client, dial(endpoint) as station:
+            while not done.is_set():
+                for source in select.select([client, station], [], [], 0.1)[0]:
+                    if not (data := source.recv(1 << 16)):
+                        return
+                    if source is station:
+                        client.sendall(data)
+                    else:
+                        station.sendall(data[:left])
+                        left = max(0, left - len(data))
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(PATIENCE_S)
+        thread = threading.Thread(target=forward)
+        thread.start()
+        try:
+            yield f"tcp://127.0.0.1:{server.getsockname()[1]}"
+        finally:
+            done.set()
+            thread.join()
+
+
+@linux
+@pytest.mark.parametrize(
+    ("attaches", "sent", "client"),
+    [(True, 21 << 20, "host 'eve'"), (False, 2 << 20, "an unidentified client")],
+    ids=["attached", "first-frame"],
+)
+def test_an_unfinished_message_ends_its_connection(
+    group: Group, caplog: pytest.LogCaptureFixture, attaches: bool, sent: int, client: str
+) -> None:
+    credential, ann = group.enrol("eve"), group.enrol("ann")
+    station, info = group.start("s1"), read_station(group.path("s1")).info
+    other = group.host(ann, 1)
+    other.attach()
+    with truncating(info.hosts, sent) as endpoint:
+        eve = group.host(credential, 1, replace(info, hosts=endpoint))
+        if attaches:
+            eve.attach()
+        eve.send_parts([PART] * 100)
+        wait_closed(eve)
+    assert closed(station) == {"unfinished": 1}
+    assert f"{client} at 127.0.0.1, on the port for hosts: it sent too much without finishing" in caplog.text
+    assert_served(other)
+
+
+@linux
+@pytest.mark.parametrize("port", ["hosts", "stations"])
+def test_a_large_handshake_ends_its_connection(group: Group, caplog: pytest.LogCaptureFixture, port: str) -> None:
+    station = group.start("s1")
+    with dial(getattr(read_station(group.path("s1")).info, port)) as raw:
+        raw.sendall(GREETING + b"\x06" + len(PART).to_bytes(8) + bytes(2 * guard.HANDSHAKE_BYTES_MAX))
+        until(lambda: closed(station) == {"handshake": 1})
+        with suppress(ConnectionResetError):
+            while raw.recv(1_024):
+                pass
+    assert f"on the port for {port}: it sent more than 8 KiB before it was authenticated" in caplog.text
+
+
+@linux
+def test_a_full_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
+    """The station is held up, and is measured before it reads on. Frames that it has read count no longer."""
+    credential = group.enrol("ann")
+    station = group.start("s1")
+    ann = group.host(credential, 1)
+    ann.attach()
+
+    def stall(engine: Engine) -> None:
+        port = engine.hosts._guard
+        (connection,) = port._open.values()
+        for number in range(100):
+            ann.send(Data(1, number + 1, 0, "nobody", PART))
+        until(lambda: connection.tcp.intake().taken - connection.read >= (HOST_QUEUE_FRAMES - 2) * len(PART))
+        port.measure()
+
+    def unread(engine: Engine) -> int:
+        (connection,) = engine.hosts._guard._open.values()
+        return connection.tcp.intake().taken - connection.read
+
+    handshake = station.call(unread)
+    station.call(stall)
+    assert_served(ann)
+    assert station.call(unread) == handshake < 1_024
+    assert closed(station) == {}
+
+
+@pytest.mark.parametrize(("change", "farewell"), [("revoke", Refused), ("rekey", NoSession)])
+def test_the_end_of_a_key_closes_its_connections(
+    group: Group, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, change: str, farewell: type
+) -> None:
+    monkeypatch.setattr(guard, "FAREWELL", 1_000 * MS)
+    credential, ann = group.enrol("eve"), group.enrol("ann")
+    station = group.start("s1")
+    eve, late, other = group.host(credential, 1), group.host(credential, 1), group.host(ann, 1)
+    eve.attach()
+    other.attach()
+    until(lambda: UP in late.monitor.changes())
+    options = {"out": credential.with_name("new.toml")} if change == "rekey" else {}
+    getattr(Admin(group.path("s1")).hosts, change)("eve", **options)
+    eve.receive(farewell)
+    wait_closed(eve)
+    late.hello(2)
+    wait_closed(late)
+    assert closed(station) == {"key": 2}
+    assert "host 'eve' at 127.0.0.1, on the port for hosts: its key was revoked or replaced" in caplog.text
+    assert_served(other)
+
+
+def test_a_key_keeps_its_newest_connections(group: Group) -> None:
+    credential = group.enrol("ann")
+    station = group.start("s1")
+    hosts = [group.host(credential, 1) for _ in range(guard.CONNECTIONS_PER_KEY_MAX + 1)]
+    for host in hosts:
+        host.send(Ping(1, 0))
+        host.receive(NoSession)
+    wait_closed(hosts[0])
+    hosts[-1].attach()
+    assert closed(station) == {"surplus": 1}
+
+
+def test_a_connection_without_a_frame_is_closed(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
+    credential = group.enrol("ann")
+    station = group.start("s1")
+    ann, silent = group.host(credential, 1), group.host(credential, 1)
+    ann.attach()
+    until(lambda: UP in silent.monitor.changes())
+    monkeypatch.setattr(guard, "FIRST_FRAME_WAIT", 0)
+    wait_closed(silent)
+    assert closed(station) == {"silent": 1}
+    assert_served(ann)
+
+
+def test_a_banned_host_loses_its_connection(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(guard, "FAREWELL", 0)
+    credential = group.enrol("eve")
+    station = group.start("s1")
+    eve = group.host(credential, 1)
+    for _ in range(BAD_FRAMES_MAX):
+        eve.send_bytes(b"\xff")
+    wait_closed(eve)
+    assert closed(station) == {"banned": 1}

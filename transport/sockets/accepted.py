@@ -1,0 +1,91 @@
+"""Measure and end the TCP connections that libzmq has accepted, for which it offers no interface.
+
+libzmq owns the descriptors, and may close one at any time, after which its number can mean another file. Every use
+therefore checks the inode first. A descriptor is never duplicated: closing the duplicate of a reused number could
+release the process's locks on the store.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import socket
+import struct
+import sys
+import termios
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+TCP_COUNTS: Final = struct.Struct("=120xQQ")
+"""`tcpi_bytes_acked` and `tcpi_bytes_received` in Linux's `struct tcp_info`."""
+UNAUTHENTICATED_SENT_MAX: Final = 270
+"""A CURVE server sends 234 bytes before it knows the client's key. A refusal adds 12, and READY more than 50."""
+CURVE_MESSAGE_BYTES: Final = 33
+
+
+def wire_bytes(size: int) -> int:
+    """Return the bytes that a message part of `size` bytes takes on a connection with CURVE."""
+    size += CURVE_MESSAGE_BYTES
+    return size + (2 if size < 256 else 9)
+
+
+class Intake(NamedTuple):
+    """What the kernel knows about a connection."""
+
+    taken: int
+    """The bytes that libzmq has read from it, including the handshake."""
+    is_authenticated: bool
+
+
+@contextmanager
+def _borrowed(descriptor: int) -> Iterator[socket.socket]:
+    connection = socket.socket(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)
+    try:
+        yield connection
+    finally:
+        connection.detach()
+
+
+@dataclass(frozen=True, slots=True)
+class Accepted:
+    """One accepted connection. `address` is the client's."""
+
+    descriptor: int
+    inode: int
+    address: str
+
+    @classmethod
+    def find(cls, descriptor: int, port: int) -> Accepted | None:
+        """Return the connection to the local `port` that has this descriptor, or None if it has ended."""
+        with suppress(OSError), _borrowed(descriptor) as connection:
+            inode, local = os.fstat(descriptor).st_ino, connection.getsockname()
+            if isinstance(local, tuple) and local[1] == port:
+                return cls(descriptor, inode, connection.getpeername()[0].removeprefix("::ffff:"))
+        return None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the descriptor still belongs to this connection."""
+        try:
+            return os.fstat(self.descriptor).st_ino == self.inode
+        except OSError:
+            return False
+
+    def intake(self) -> Intake | None:
+        """Return the kernel's counts, or None if the connection has ended or the system is not Linux."""
+        if sys.platform == "linux":
+            with suppress(OSError, struct.error), _borrowed(self.descriptor) as connection:
+                info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size)
+                sent, received = TCP_COUNTS.unpack(info)
+                (waiting,) = struct.unpack("i", fcntl.ioctl(self.descriptor, termios.FIONREAD, bytes(4)))
+                if self.is_open:
+                    return Intake(received - waiting, sent > UNAUTHENTICATED_SENT_MAX)
+        return None
+
+    def shut_down(self) -> None:
+        """End the connection. libzmq then discards its unfinished message, and closes the descriptor."""
+        with suppress(OSError), _borrowed(self.descriptor) as connection:
+            if self.is_open:
+                connection.shutdown(socket.SHUT_RDWR)
