@@ -33,7 +33,9 @@ ROUTER_ID_BYTES: Final = 5
 FILES_SPARE: Final = 64
 """File descriptors kept for the store, peers and commands. Hosts are refused before these are used up."""
 COUNT_INTERVAL: Final = 100 * MS
-"""The minimum time between two counts of the open files."""
+"""The time between two counts of the open files near the limit."""
+RELAXED_COUNT_INTERVAL: Final = 10 * SECOND
+"""The same far from it, because a count takes milliseconds in a large fleet."""
 
 HANDSHAKES_BURST: Final = 20
 HANDSHAKE_INTERVAL: Final = SECOND
@@ -100,6 +102,7 @@ class Authenticator:
         files_max: The process's limit on open files, which includes connections.
         now: The monotonic clock, in microseconds.
         invited: Returns whether a key belongs to an open invitation.
+        connections: Returns the number of accepted connections that are open.
     """
 
     def __init__(
@@ -109,6 +112,7 @@ class Authenticator:
         metrics: Metrics,
         now: Callable[[], int],
         invited: Callable[[str], bool],
+        connections: Callable[[], int] = lambda: 0,
     ) -> None:
         self._registry = registry
         self._invited = invited
@@ -117,8 +121,10 @@ class Authenticator:
         self._now = now
         self._bans: dict[str, int] = {}
         self._handshakes = Buckets()
-        self._files = 0
-        self._counted_at = -COUNT_INTERVAL
+        self._connections = connections
+        self._other_files = 0
+        """The open files other than accepted connections, at the last count."""
+        self._counted_at = -RELAXED_COUNT_INTERVAL
 
     def number_of(self, user: str) -> int | None:
         """Return the number of the host with the User-Id "host:`user`", or None if its key is no longer valid."""
@@ -198,13 +204,13 @@ class Authenticator:
         self._metrics.line(logging.WARNING, "keys_refused", text, domain)
 
     def _out_of_files(self) -> bool:
-        now = self._now()
-        if now - self._counted_at >= COUNT_INTERVAL:
+        now, connections = self._now(), self._connections()
+        is_near = self._other_files + connections + 2 * FILES_SPARE >= self._files_max
+        if now - self._counted_at >= (COUNT_INTERVAL if is_near else RELAXED_COUNT_INTERVAL):
             self._counted_at = now
             try:
-                self._files = len(os.listdir("/dev/fd"))
+                files = len(os.listdir("/dev/fd"))
             except OSError:  # the platform has no /dev/fd, or no descriptor is left to list it
-                self._files = self._files_max if os.path.isdir("/dev/fd") else 0
-        else:
-            self._files += 1
-        return self._files + FILES_SPARE >= self._files_max
+                files = self._files_max if os.path.isdir("/dev/fd") else 0
+            self._other_files = files - connections
+        return self._other_files + connections + FILES_SPARE >= self._files_max

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
+from typing import Final
 
 import zmq
 
@@ -30,6 +31,11 @@ from roamcast.transport.sockets.station import (
 )
 from roamcast.transport.sockets.zap import ZapResponder
 
+ADMISSIONS: Final = 8
+"""The hosts' handshakes that complete in one turn of the loop. A turn reads several times as many frames."""
+ADMISSIONS_WHEN_BEHIND: Final = 1
+"""The same while frames of hosts are unread. It is not zero, or one flooding host would shut out all others."""
+
 
 @dataclass(frozen=True, slots=True)
 class Listeners:
@@ -44,6 +50,16 @@ class Listeners:
     """The handshake counters, by ZAP domain."""
     guards: Mapping[str, PortGuard]
     """By ZAP domain. The reader of a socket must pass every part to its guard."""
+
+
+def admit_hosts(zap: ZapResponder, hosts: zmq.Socket[bytes]) -> None:
+    """Complete handshakes of hosts no faster than their HELLOs are read. Call this after reading `hosts`.
+
+    An agent waits long for a handshake, but only briefly for the answer to HELLO. If a whole fleet were admitted at
+    once, its HELLOs would wait for longer than that, and every host would start again.
+    """
+    if zap.waiting:
+        zap.admit(ADMISSIONS_WHEN_BEHIND if hosts.poll(0) else ADMISSIONS)
 
 
 @contextmanager
@@ -70,10 +86,14 @@ def open_listeners(
         context = new_context()
         stack.callback(context.destroy, 0)
         copy_received_frames(context)
-        authenticator = Authenticator(registry, raise_limits(context), metrics, loop.clock.now, is_invited)
-        zap = stack.enter_context(closing(ZapResponder(context, authenticator.allow, authenticator.report)))
-        loop.add_reader(zap.socket, zap.answer)
         guards: dict[str, PortGuard] = {}
+        authenticator = Authenticator(
+            registry, raise_limits(context), metrics, loop.clock.now, is_invited, lambda: sum(map(len, guards.values()))
+        )
+        zap = stack.enter_context(
+            closing(ZapResponder(context, authenticator.allow, authenticator.report, paced=HOSTS))
+        )
+        loop.add_reader(zap.socket, zap.answer)
 
         def guard(domain: str, listener: Listener) -> Callable[[], None]:
             guards[domain] = PortGuard(listener, domain, authenticator.standing, metrics, loop.clock.now)
@@ -88,6 +108,8 @@ def open_listeners(
         handshakes = {domain: each.monitor for domain, each in guards.items()}
         for monitor in handshakes.values():
             loop.add_reader(monitor.socket, monitor.count)
+        loop.after_poll(partial(admit_hosts, zap, hosts))
+        loop.add_deadline(lambda: 0 if zap.waiting else None)
         schedule = GuardSchedule(list(guards.values()), loop.clock.now)
         loop.after_poll(schedule.check)
         loop.add_deadline(schedule.next_deadline)

@@ -15,11 +15,14 @@ from __future__ import annotations
 import secrets
 import struct
 import time
+from collections import deque
 from collections.abc import Callable
 from typing import Final
 
 import zmq
 from zmq.utils import z85
+
+from roamcast.transport.sockets.context import HANDSHAKE_MS
 
 ENDPOINT: Final = "inproc://zeromq.zap.01"
 VERSION: Final = b"1.0"
@@ -46,6 +49,7 @@ class ZapResponder:
         allow: decides on each key.
         report: notified of refusals, at most once in ten seconds for each domain.
         clock: returns monotonic seconds.
+        paced: the domain whose requests wait for `admit`, if any.
     """
 
     def __init__(
@@ -54,7 +58,11 @@ class ZapResponder:
         allow: Allow,
         report: Report,
         clock: Callable[[], float] = time.monotonic,
+        paced: str | None = None,
     ) -> None:
+        self._paced = None if paced is None else paced.encode()
+        self.waiting: deque[tuple[float, list[bytes]]] = deque()
+        """The requests of the paced domain with their times of arrival, oldest first."""
         self._allow = allow
         self._report = report
         self._clock = clock
@@ -67,7 +75,7 @@ class ZapResponder:
         self.socket.bind(ENDPOINT)
 
     def answer(self) -> int:
-        """Answer up to ANSWERS_MAX pending requests. Return the number of requests read."""
+        """Read up to ANSWERS_MAX requests, and answer those that are not paced. Return the number read."""
         replies: list[list[bytes]] = []
         requests = 0
         while requests < ANSWERS_MAX:
@@ -76,13 +84,32 @@ class ZapResponder:
             except zmq.Again:
                 break
             requests += 1
-            if len(parts) >= 4 and parts[1] == b"":
-                replies.append([parts[0], b"", VERSION, parts[3], *_reply_fields(self._user(parts[2:]))])
+            if len(parts) > 4 and parts[1] == b"" and parts[4] == self._paced:
+                self.waiting.append((self._clock(), parts))
+            elif len(parts) >= 4 and parts[1] == b"":
+                replies.append(self._reply(parts))
+        self._send(replies)
+        return requests
+
+    def admit(self, count: int) -> None:
+        """Answer waiting requests in order until `count` are accepted. Drop those whose handshake has timed out."""
+        replies: list[list[bytes]] = []
+        oldest = self._clock() - HANDSHAKE_MS / 1_000
+        while self.waiting and count > 0 and len(replies) < ANSWERS_MAX:
+            arrived, parts = self.waiting.popleft()
+            if arrived > oldest:
+                replies.append(self._reply(parts))
+                count -= replies[-1][4] == b"200"
+        self._send(replies)
+
+    def _reply(self, parts: list[bytes]) -> list[bytes]:
+        return [parts[0], b"", VERSION, parts[3], *_reply_fields(self._user(parts[2:]))]
+
+    def _send(self, replies: list[list[bytes]]) -> None:
         if any(reply[4] == b"200" for reply in replies):
             time.sleep(REPLY_DELAY_S)
         for reply in replies:
             self.socket.send_multipart(reply, zmq.NOBLOCK)
-        return requests
 
     def close(self) -> None:
         """Close the handler. No handshake succeeds afterwards."""
