@@ -37,6 +37,7 @@ from benchmarks import (
     log_cost,
     mail_rate,
     publish,
+    restart,
     startup,
     tables,
     topic_costs,
@@ -108,6 +109,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--publish": "broadcasts between stations over DEALER sockets and over PUB/SUB",
         "--clusters": "load per station in a flat group and in composite clusters",
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
+        "--restart": "the return of 3,000 hosts to a restarted station that gets a tenth of a core",
         "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
     }.items():
         modes.add_argument(flag, action="store_true", help=description)
@@ -198,6 +200,9 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
         return cluster_load.measure, cluster_tables.report, lambda results: True
     if args.failover:
         return failover.measure, failover.report, failover.passed
+    if args.restart:
+        hosts = restart.QUICK_HOSTS if args.quick else restart.HOSTS
+        return lambda workdir, plan: restart.measure(workdir, hosts), restart.report, restart.passed
     if args.startup:
         return lambda workdir, plan: startup.measure(workdir), startup.report, startup.passed
     if args.audit is not None:
@@ -268,6 +273,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.topics or args.live or args.headers or args.clusters or args.failover or args.peers is not None
+    long = long or args.restart
     signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
