@@ -14,7 +14,7 @@ from roamcast.middleware.peer_link.core import SKEW_MAX
 from roamcast.mss_station.config import cluster_syntax, topic_schema, topic_updates
 from roamcast.mss_station.config.settings import SETTINGS, Kind
 from roamcast.mss_station.monitoring import server
-from roamcast.mss_station.net import hosts, live_queues
+from roamcast.mss_station.net import guard, hosts, live_queues
 from roamcast.mss_station.services import invitations
 from roamcast.mss_station.system import control, datadir
 from roamcast.transport import limits
@@ -27,6 +27,11 @@ PAGE = (Path(__file__).resolve().parents[2] / "docs/operations/limits.md").read_
 ROWS = [[cell.strip() for cell in line.split("|")[1:-1]] for line in PAGE.splitlines() if line.startswith("| ")]
 
 FIXED = {
+    "Bytes from a client before it is authenticated": guard.HANDSHAKE_BYTES_MAX,
+    "Bytes from a client before its first frame is read": guard.FIRST_FRAME_BYTES_MAX,
+    "Unread bytes of a host, such as an unfinished multipart message": guard.UNREAD_BYTES_MAX,
+    "Time until a connection's first frame": guard.FIRST_FRAME_WAIT,
+    "Connections of one host that have sent a frame": guard.CONNECTIONS_PER_KEY_MAX,
     "Slowed messages in a station's memory, for one sender": slowed.SESSION_BYTES_MAX,
     "Slowed messages in a station's memory, for all senders": slowed.STATION_BYTES_MAX,
     "Stations, including retired and lost ones": limits.SLOT_MAX,
