@@ -36,6 +36,10 @@ class CoreStatus:
         """Return the totals and the state of all hosts."""
         return {**self.totals(), **self.hosts(self.host_numbers())}
 
+    def streams(self) -> list[dict[str, int]]:
+        """Return the counters of each station's stream."""
+        return [_stream(self.station, origin) for origin in self.station.fifo.origins]
+
     def totals(self) -> dict[str, Any]:
         """Return the state of streams, garbage collection and live messages. The cost is independent of the hosts."""
         station, failover = self.station, self.failover
@@ -45,7 +49,7 @@ class CoreStatus:
             "position": table.last_position,
             "hlc": station.hlc,
             "uplinks": self.backpressure_reason or (ISOLATED if failover.is_isolated else "open"),
-            "streams": [_stream(station, origin) for origin in fifo.origins],
+            "streams": self.streams(),
             "oldest_undelivered": _oldest_undelivered(station),
             "rows": table.rows_total,
             "row_bytes": table.bytes_total,

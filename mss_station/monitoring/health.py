@@ -54,6 +54,7 @@ class ProblemKind(StrEnum):
     LIVE_REFUSED = "live_refused"
     CLUSTERS_PARTED = "clusters_parted"
     SENDERS_LIMITED = "senders_limited"
+    STREAM_STALLED = "stream_stalled"
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +145,11 @@ def _problems(snapshot: Snapshot) -> Iterator[Problem]:
         yield Problem(
             ProblemKind.SENDERS_LIMITED, f"a quota or permission limits {senders}; `mss-station status` has the names"
         )
+    names = {peer.slot: peer.id for peer in snapshot.peers}
+    for slot in faults.stalled_streams:
+        origin = names.get(slot, f"slot {slot}")
+        text = f"messages of {origin} are missing and do not arrive; check the stations that have them, and this disk"
+        yield Problem(ProblemKind.STREAM_STALLED, text)
 
 
 def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:

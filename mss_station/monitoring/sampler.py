@@ -20,6 +20,7 @@ from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.monitoring.health import Health, assess
 from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
+from roamcast.mss_station.monitoring.stalls import Stalls
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.clusters import ClusterMonitor
@@ -72,7 +73,9 @@ class Sampler:
         self._metrics = metrics
         self._observers = observers
         self._published: Snapshot | None = None
+        self._stalls = Stalls()
         engine.on_commit(self._count_messages)
+        engine.loop.every_second(lambda: self._stalls.observe(engine.core.inspect().streams(), engine.clock.now()))
         if observers:
             engine.loop.every_second(self._publish)
 
@@ -163,6 +166,7 @@ class Sampler:
             live=totals["live_refused"],
             parted_clusters=() if clusters is None else tuple(map(tuple, clusters["parted"])),
             limited_senders=len({limit["host"] for limit in self._engine.core.limited_senders()}),
+            stalled_streams=self._stalls.slots(self._engine.clock.now()),
         )
 
     def _peers(self, totals: Json, mail: Json) -> tuple[Peer, ...]:

@@ -107,6 +107,8 @@ class Faults:
     parted_clusters: tuple[tuple[str, ...], ...] = ()
     limited_senders: int = 0
     """The senders that a quota has slowed or refused in the last minute, counted up to 100."""
+    stalled_streams: tuple[int, ...] = ()
+    """The slots of the stations whose entries are known to exist, but have stopped arriving."""
 
 
 @dataclass(frozen=True, slots=True)

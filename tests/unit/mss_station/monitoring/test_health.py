@@ -47,7 +47,7 @@ def test_no_snapshot_means_starting_and_an_old_one_stuck() -> None:
 
 
 def test_every_kind_of_problem_leaves_the_station_ready() -> None:
-    faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3)
+    faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3, (2,))
     health = assess(snapshot(faults=faults, peers=(SOUTH_DOWN,)), 0)
     assert health.ready and [problem.kind for problem in health.problems] == list(ProblemKind)
 
