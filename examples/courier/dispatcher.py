@@ -136,7 +136,8 @@ async def open_dispatcher(admin: Admin, folder: Path) -> AsyncIterator[Dispatche
     if all(topic.name != POSITIONS for topic in admin.topics.list()):
         admin.topics.add(POSITIONS, receive=[DISPATCHER])  # couriers cannot follow each other
     with closing(JobBook(folder / "jobs.db")) as book:
-        async with AsyncAgent(credential, acknowledge="manual") as agent, asyncio.TaskGroup() as group:
+        # A backend has no battery to save, and a short ping lets it notice a silent station while it is idle.
+        async with AsyncAgent(credential, acknowledge="manual", ping_idle=5) as agent, asyncio.TaskGroup() as group:
             dispatcher = Dispatcher(admin, agent, book)
             dispatcher.couriers.update({host.name: Courier() for host in admin.hosts.list() if host.name != DISPATCHER})
             tasks = [group.create_task(dispatcher.follow()), group.create_task(dispatcher.watch_sleepers())]
