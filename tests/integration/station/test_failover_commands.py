@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.mh_agent import Agent, Message
+from roamcast.mh_agent import Agent, Discontinuity, Message
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.station.status import ISOLATED
 from roamcast.mss_station.cli import main
@@ -58,6 +58,7 @@ def test_a_refreshed_credential_recovers_a_host_whose_only_known_station_is_dest
 
     assert "lists the stations s2;" in run("hosts", "refresh", second.path, sleeper)
     with Agent(sleeper) as ann:
+        assert isinstance(ann.receive(timeout=20), Discontinuity), "one copy was in force"
         message = ann.receive(timeout=20)
         assert isinstance(message, Message) and message.body == b"while you slept"
         assert ann.status["station"] == "s2"

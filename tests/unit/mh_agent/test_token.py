@@ -12,7 +12,7 @@ from roamcast.mh_agent import AgentClosed, StateWriteError
 from roamcast.mh_agent.state_file import encode
 from roamcast.mh_agent.state_log import StateLog
 from roamcast.middleware.mobile_host.state import Acked, NewIncarnation, Queued, Token, Welcomed
-from roamcast.middleware.model.host_frames import VERSION_1_6, Ack, Data, Grant, Hello, Msg, Reset, TopicData
+from roamcast.middleware.model.host_frames import VERSION_1_7, Ack, Data, Grant, Hello, Msg, Reset, TopicData
 from roamcast.middleware.model.rows import Item, Kind
 from tests.unit.mh_agent.stores import RepairableStore, Store
 
@@ -41,7 +41,7 @@ def deliver(station, *bodies):
 def test_the_agent_offers_the_token_and_returns_it_after_a_restart(make_agent, station):
     agent = make_agent()
     hello = grant(station)
-    assert (hello.version, hello.token) == (VERSION_1_6, None)
+    assert (hello.version, hello.token) == (VERSION_1_7, None)
     deliver(station, b"read", b"unread")
     agent.receive(10).ack()
     agent.close()

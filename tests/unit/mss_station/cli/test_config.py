@@ -107,7 +107,7 @@ def test_all_settings_are_listed_with_their_description(operator: Operator) -> N
     listed = {one["name"]: one for one in operator.json("config list", "--settings")}
     assert listed["away-max"]["value"] == 14 * DAY and listed["away-max"]["default"] == 30 * DAY
     assert all(one["about"] and one["effect"] and one["wanted"] for one in listed.values())
-    assert "Time that a host may be absent" in operator.output("config list", "--settings")
+    assert "Time that a message may wait" in operator.output("config list", "--settings")
 
 
 @pytest.mark.parametrize(
