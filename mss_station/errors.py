@@ -19,6 +19,14 @@ class NotFound(SchemaError):
     """The configuration has no host, group, topic or entry of this name."""
 
 
+class NameTaken(SchemaError):
+    """A host or a topic of this name exists already. `Hosts.rekey` gives an enrolled host a new key."""
+
+
+class HostRevoked(NameTaken):
+    """The host of this name was revoked. It can neither be enrolled again nor get a new key."""
+
+
 class InvalidHosts(UsageError):
     """Some hosts of a list cannot be enrolled. The message names the first ones."""
 
@@ -37,6 +45,19 @@ class InvalidHosts(UsageError):
 
 class NotNow(Error):
     """The station cannot make the change at present, and has changed nothing. A later attempt may succeed."""
+
+
+class StationStarting(NotNow):
+    """The station has just started, and waits for a peer to answer."""
+
+
+class NotReplicated(Error):
+    """Some stations have not confirmed this station's changes in time. The changes stay, and reach them later."""
+
+    def __init__(self, text: str, stations: Sequence[str] = ()) -> None:
+        super().__init__(text)
+        self.stations = tuple(stations)
+        """The ids of these stations."""
 
 
 class OutcomeUnknown(Error):

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from roamcast.mss_station.admin.client import check_answer
+from roamcast.mss_station.admin.client import check_answer, confirmations
 from roamcast.mss_station.admin.configuration import Config
+from roamcast.mss_station.admin.entries import as_names
 from roamcast.mss_station.admin.groups import Groups
 from roamcast.mss_station.admin.hosts import Hosts
 from roamcast.mss_station.admin.settings import Settings
 from roamcast.mss_station.admin.topics import Topics
-from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.stored import read_part
+from roamcast.mss_station.errors import NotReplicated, UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ask_health
 from roamcast.mss_station.system.control import NotRunning, ask
 from roamcast.mss_station.system.files import STATION_FILE
@@ -35,9 +39,12 @@ class Status:
 class Admin:
     """Administer the group of a station on this machine. The station may be running or stopped.
 
-    A change is durable at this station when the call returns, and reaches the others in the background. An `Admin`
-    holds no connection and no cache, so it need not be closed and threads may share it. The process needs the
-    permissions of the station's user.
+    A change is durable at this station when the call returns. If the group keeps two copies, the call also waits up
+    to 5 seconds for a second station to store it; otherwise its result has `single_copy` set, and a warning. `sync`
+    waits for all stations. A change waits up to 15 seconds for a station that is restarting.
+
+    An `Admin` holds no connection and no cache, so it need not be closed and threads may share it. The process needs
+    the permissions of the station's user.
 
     Example:
         ```python
@@ -69,6 +76,38 @@ class Admin:
         """The group's settings."""
         self.config: Config = Config(self.path)
         """The underlying configuration entries and their history."""
+
+    def sync(self, timeout: float = 10.0, *, stations: Iterable[str] | None = None) -> None:
+        """Wait until the other stations have stored and applied every change made at this station so far.
+
+        Call this before you tell a host to use a new topic or permission, because it may be at another station.
+
+        Args:
+            timeout: The seconds to wait.
+            stations: The ids of the stations to wait for. By default these are all, including those that are down.
+
+        Raises:
+            NotReplicated: The time has passed. The error's `stations` lists those that have not confirmed.
+            NotFound: One of `stations` is not an active station.
+        """
+        wanted = None if stations is None else as_names(stations)
+        missing = None
+        for answer in confirmations(self.path, {"stations": wanted}, timeout):
+            if answer is not None:
+                missing = answer["missing"]
+            elif missing is None and not self._peers(wanted):
+                return
+            if missing == []:
+                return
+        cause = "check the links with `mss-station stations list`"
+        if missing is None:
+            missing, cause = self._peers(wanted), "this station is stopped or does not answer"
+        text = f"{', '.join(missing)} did not confirm this station's changes within {timeout:g} s; {cause}"
+        raise NotReplicated(text, missing)
+
+    def _peers(self, wanted: list[str] | None) -> list[str]:
+        peers = read_part(self.path, [schema.STATIONS]).stations()
+        return [peer.id for peer in peers if wanted is None or peer.id in wanted]
 
     def health(self, timeout: float = ANSWER_TIMEOUT_S) -> Health:
         """Return whether the station accepts messages, and if not, why. The cost does not depend on the fleet.

@@ -13,7 +13,7 @@ from typing import Final
 from roamcast.mss_station.admin.client import Session, batches, session
 from roamcast.mss_station.admin.credential_folder import credential_path, credential_writer, file_names
 from roamcast.mss_station.admin.credentials import Issued, Issuer
-from roamcast.mss_station.admin.entries import as_names, case_warnings
+from roamcast.mss_station.admin.entries import as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.config.host_updates import check_host
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -53,7 +53,9 @@ class BatchResult:
     skipped: tuple[str, ...]
     """The hosts that `skip_enrolled` has left out."""
     warnings: tuple[str, ...]
-    """Remarks on existing hosts whose names differ only in case, and on those that are not in their listed groups."""
+    """Remarks on names that differ only in case, hosts that are not in their listed groups, and a single copy."""
+    single_copy: bool = False
+    """Whether the group keeps two copies, but no other station has confirmed the enrolments yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +95,7 @@ class BatchEnrolment:
         """Check and enrol the hosts."""
         rows = self._check_locally(hosts)
         answers: list[Json] = []
+        replies: list[Json] = []
         if_unanswered = f"some hosts may be enrolled; their keys are in {self._folder}: run the same command again"
         with session(self._path, if_unanswered) as station:
             self._check_keys(station, rows)
@@ -101,7 +104,8 @@ class BatchEnrolment:
             progress(0, len(rows))
             with closing(self._prepared(list(rows.values()))) as prepared:
                 for batch in prepared:
-                    answers += _insist(station, {"command": "hosts enrol-many", "hosts": batch})["hosts"]
+                    replies.append(_insist(station, {"command": "hosts enrol-many", "hosts": batch}))
+                    answers += replies[-1]["hosts"]
                     progress(len(answers), len(rows))
         new = {answer["host"]["name"]: answer["similar"] for answer in answers if answer["new"]}
         similar_names = [text for name, similar in new.items() for text in case_warnings("host", name, similar)]
@@ -109,7 +113,13 @@ class BatchEnrolment:
             tuple(new),
             tuple(answer["host"]["name"] for answer in answers if not answer["new"]),
             tuple(self._skipped),
-            (*similar_names, *membership_warnings(self._path, self._groups_of_enrolled)),
+            (
+                *similar_names,
+                *new_group_warnings(replies),
+                *membership_warnings(self._path, self._groups_of_enrolled),
+                *station.warnings,
+            ),
+            station.single_copy,
         )
 
     # ---- checks ----

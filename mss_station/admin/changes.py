@@ -9,6 +9,7 @@ from functools import partial
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.enrolment import Enroller
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.topic_schema import is_family, member_name
 from roamcast.mss_station.config.topic_updates import NewVersions
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import SchemaError
@@ -40,6 +41,12 @@ def change_commands(
             raise SchemaError(f"host {name!r} has left the group for good; enrol the device under a new name")
         return {"host": asdict(updates.hosts.rekey(name, str(request["key"])))}
 
+    def add_topic(request: Json) -> Json:
+        answer, name = _with_versions(updates.topics.commands["topics add"], request), request["name"]
+        matching = registry.topic_names.starting_with(member_name(name, "")) if is_family(name) else []
+        overlapping = [other for other in matching if not is_family(other)]
+        return answer | {"similar": registry.topic_names.similar(name), "overlapping": overlapping}
+
     lists = updates.topics.commands | updates.groups.commands
     return {
         **Enroller(slot, registry, updates, core).commands,
@@ -48,6 +55,7 @@ def change_commands(
         "config set": lambda request: {"version": list(updates.set(str(request["key"]), str(request["text"])))},
         "config delete": lambda request: {"version": list(updates.delete(str(request["key"])))},
         **{command: partial(_with_versions, change) for command, change in lists.items()},
+        "topics add": add_topic,
     }
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -10,12 +11,45 @@ from typing import Final, TypeVar
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.offline import StoppedStation, stopped_station
-from roamcast.mss_station.errors import NotFound, NotNow, OutcomeUnknown, UsageError
-from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Json, NotRunning, ask
+from roamcast.mss_station.errors import (
+    DirectoryInUse,
+    HostRevoked,
+    NameTaken,
+    NotFound,
+    NotNow,
+    OutcomeUnknown,
+    StationStarting,
+    UsageError,
+)
+from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Crowded, Json, NotRunning, Unread, ask
 from roamcast.transport.errors import KeyFileError
 
 BATCH: Final = 50
 """The most hosts in one request. The station handles a request within one tick, so this bounds the tick's length."""
+
+START_WAIT_S: Final = 15.0
+"""The time for which a change waits for a station that is starting, stopping or locked by another command."""
+COPY_WAIT_S: Final = 5.0
+"""The time for which a change waits for a peer to confirm it."""
+LAST_ANSWER_S: Final = 1.0
+"""The least time that a station gets to tell which peers have confirmed, even at the end of a wait."""
+FIRST_PAUSE_S: Final = 0.002
+PAUSE_MAX_S: Final = 0.05
+
+SINGLE_COPY: Final = (
+    "only this station is known to have the change, because {cause}; the others get it once they are linked to it, and "
+    "it is lost if this station is lost first. To wait for them: mss-station config sync {path}"
+)
+
+_REFUSALS: Final[dict[str, type[Error]]] = {
+    "not_found": NotFound,
+    "revoked": HostRevoked,
+    "taken": NameTaken,
+    "starting": StationStarting,
+    "not_now": NotNow,
+    "wrong_use": UsageError,
+}
+"""The errors by their flag in an answer. Each precedes its base class."""
 
 T = TypeVar("T")
 
@@ -31,22 +65,101 @@ class Session:
         self._path = path
         self._stack = stack
         self._stopped: StoppedStation | None = None
+        self._mark: Json | None = None
+        """The point in the running station's changes that a peer should confirm (see `replication`)."""
+        self._has_changed_stopped = False
+        self.warnings: tuple[str, ...] = ()
+        """After the session, a warning if its changes lack the second copy that the group keeps."""
+
+    @property
+    def single_copy(self) -> bool:
+        """After the session, whether its changes lack the second copy that the group keeps."""
+        return bool(self.warnings)
 
     def request(self, request: Json, offline: Callable[[], Json] | None = None) -> Json:
         """Make one change and return the answer. If that is a refusal, raise it; nothing has changed then.
+
+        A station that is starting or stopping, or that another command has locked, is awaited for `START_WAIT_S`.
 
         Args:
             request: The control request.
             offline: Makes the change at a stopped station, if the request is not one of `change_commands`.
         """
-        if self._stopped is None:
+        pauses = _pauses(START_WAIT_S)
+        while self._stopped is None:
             try:
-                with _CONNECTIONS:
-                    return check_answer(ask(self._path, request))
-            except NotRunning:
-                self._stack.enter_context(_STOPPED)
-                self._stopped = self._stack.enter_context(stopped_station(self._path))
-        return self._stopped.perform(request) if offline is None else offline()
+                if (answer := self._ask_or_lock(request)) is not None:
+                    return answer
+            except (DirectoryInUse, StationStarting, Unread):
+                if not next(pauses, False):
+                    raise
+        if offline is not None:
+            return offline()
+        self._has_changed_stopped = True
+        return self._stopped.perform(request)
+
+    def _ask_or_lock(self, request: Json) -> Json | None:
+        """Return the answer of the running station, or else lock the stopped one and return None."""
+        try:
+            answer = _ask(self._path, request)
+        except NotRunning:
+            with ExitStack() as stack:
+                stack.enter_context(_STOPPED)
+                self._stopped = stack.enter_context(stopped_station(self._path))
+                self._stack.push(stack.pop_all())
+            return None
+        if (mark := answer.get("mark")) is not None:
+            if self._mark is not None:
+                mark["inherited"] |= self._mark["inherited"] or self._mark["run"] != mark["run"]
+            self._mark = mark
+        return answer
+
+    def await_second_copy(self) -> None:
+        """Wait until a peer has the committed changes, if the group keeps two copies. Otherwise set `warnings`."""
+        if self._stopped is not None:
+            if self._has_changed_stopped and self._stopped.wants_second_copy:
+                self.warnings = (SINGLE_COPY.format(cause="it is stopped", path=self._path),)
+        elif self._mark is not None:
+            for answer in confirmations(self._path, {"mark": self._mark}, COPY_WAIT_S):
+                if answer is not None and answer["confirmed"]:
+                    return
+                if answer is not None and not answer["may_answer"]:
+                    break
+            self.warnings = (SINGLE_COPY.format(cause="no other station has confirmed it", path=self._path),)
+
+
+def confirmations(path: Path, question: Json, seconds: float) -> Iterator[Json | None]:
+    """Ask the station repeatedly for `seconds` which peers have its changes. Yield None while it does not answer.
+
+    Raises:
+        NotFound: The question names a station that does not exist.
+    """
+    request, pauses = {"command": "config confirmed", **question}, _pauses(seconds)
+    end = time.monotonic() + seconds
+    while True:
+        try:
+            answer = _ask(path, request, max(end - time.monotonic(), LAST_ANSWER_S))
+        except (ControlError, Crowded):
+            yield None
+        else:
+            request["mark"] = answer["mark"]
+            yield answer
+        if not next(pauses, False):
+            return
+
+
+def _ask(path: Path, request: Json, timeout_s: float | None = None) -> Json:
+    with _CONNECTIONS:
+        return check_answer(ask(path, request, timeout_s))
+
+
+def _pauses(seconds: float) -> Iterator[bool]:
+    """Sleep a little longer before each item, and end `seconds` after the first."""
+    end, pause = time.monotonic() + seconds, FIRST_PAUSE_S
+    while (left := end - time.monotonic()) > 0:
+        time.sleep(min(pause, left))
+        pause = min(2 * pause, PAUSE_MAX_S)
+        yield True
 
 
 @contextmanager
@@ -54,6 +167,7 @@ def session(path: Path, if_unanswered: str) -> Iterator[Session]:
     """Yield a session with the station in `path`. Its changes are durable when the block ends without an error.
 
     A running station commits each request. A stopped one stays locked, and commits all requests at the end.
+    If the group keeps two copies, the end of the block waits for a peer; `Session.warnings` then tells the outcome.
 
     Args:
         path: The station's directory.
@@ -65,7 +179,9 @@ def session(path: Path, if_unanswered: str) -> Iterator[Session]:
     """
     try:
         with ExitStack() as stack:
-            yield Session(path, stack)
+            station = Session(path, stack)
+            yield station
+        station.await_second_copy()
     except ControlError as error:
         raise OutcomeUnknown(f"{error}: {if_unanswered}") from error
     except KeyboardInterrupt as interrupt:
@@ -80,14 +196,12 @@ def batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
 
 def refusal(error: Error) -> Json:
     """Return the answer that reports `error` to the client."""
-    kinds = {"not_found": NotFound, "not_now": NotNow}
     answer = {"ok": False, "error": str(error), "wrong_use": isinstance(error, KeyFileError | UsageError)}
-    return answer | {flag: True for flag, kind in kinds.items() if isinstance(error, kind)}
+    return answer | {flag: True for flag, kind in _REFUSALS.items() if isinstance(error, kind)}
 
 
 def check_answer(answer: Json) -> Json:
     """Return a station's answer. If it is a `refusal`, raise the error."""
     if not answer["ok"]:
-        kinds = {"not_found": NotFound, "not_now": NotNow, "wrong_use": UsageError}
-        raise next((kind for flag, kind in kinds.items() if answer.get(flag)), Error)(answer["error"])
+        raise next((kind for flag, kind in _REFUSALS.items() if answer.get(flag)), Error)(answer["error"])
     return answer

@@ -14,7 +14,15 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.settings import SETTINGS, host_lists
 from roamcast.mss_station.config.stored import read_part
-from roamcast.mss_station.config.topic_schema import GROUPS, check_group, check_names, format_names, parse_names
+from roamcast.mss_station.config.topic_schema import (
+    GROUPS,
+    TOPICS,
+    check_group,
+    check_names,
+    format_names,
+    parse_names,
+    split_topic,
+)
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.store import read_entries, read_found, read_history, read_lan
 from roamcast.mss_station.system.control import Json, ask
@@ -80,14 +88,19 @@ class Config:
 
     def set(self, key: str, text: str) -> Change:
         """Write an entry, given as the text that `mss-station config set` takes."""
-        keep = check_names(key, parse_names(key, text)) if key.startswith(GROUPS) else ()
+        is_list = key.startswith(GROUPS) or (key.startswith(TOPICS) and split_topic(key)[1])
+        keep = check_names(key, parse_names(key, text)) if is_list else ()
+        if key.removeprefix(schema.SETTINGS) in SETTINGS:  # a list that is far too long would not fit into a request
+            config_text.read_value(key, text, None)
         change = self._change({"command": "config set", "key": key, "text": text}, keep)
         warnings = [config_text.value_warning(key, text)]
         if key in (schema.setting_key("copies"), schema.FAILOVER_KEY):
             settings = read_part(self._path, [schema.SETTINGS]).settings()
             warnings.append(ONE_COPY if settings.failover and settings.copies == 1 else None)
         unknown = unknown_names(self._path, _listed_names(change.writes[0].entry))
-        return replace(change, unknown={key: unknown} if unknown else {}, warnings=tuple(filter(None, warnings)))
+        return replace(
+            change, unknown={key: unknown} if unknown else {}, warnings=(*filter(None, warnings), *change.warnings)
+        )
 
     def delete(self, key: str) -> Change:
         """Delete a setting, a permission list, a group, or a topic without permission lists."""
@@ -115,7 +128,7 @@ class Config:
             for step in before:
                 station.request(step)
             version = station.request(request)["version"]
-        return Change((key,), (read_write(path, key, version),))
+        return Change((key,), (read_write(path, key, version),), {}, station.warnings, station.single_copy)
 
 
 def _listed_names(entry: ConfigEntry) -> Sequence[str]:

@@ -35,7 +35,7 @@ class Enroller:
         self.commands: dict[str, Callable[[Json], Json]] = {
             "hosts check": self._check,
             "hosts enrol": self._enrol_one,
-            "hosts enrol-many": lambda request: {"hosts": self._enrol(request["hosts"])},
+            "hosts enrol-many": self._enrol_many,
         }
 
     def _check(self, request: Json) -> Json:
@@ -53,6 +53,14 @@ class Enroller:
         if self._registry.named(name := str(request["name"])) is not None:
             raise already_enrolled(name)
         return self._enrol([request])[0]
+
+    def _enrol_many(self, request: Json) -> Json:
+        """Enrol hosts. The answer names the groups that this creates, each with those that differ only in case."""
+        rows, registry = request["hosts"], self._registry
+        hosts = self._enrol(rows)
+        named = (row.get("groups", ()) for row, host in zip(rows, hosts, strict=True) if host["new"])
+        new = [group for groups in named for group in groups if group not in registry.topic_registry.host_groups]
+        return {"hosts": hosts, "new_groups": {group: registry.group_names.similar(group) for group in new}}
 
     def _enrol(self, rows: Sequence[Json]) -> list[Json]:
         """Enrol all hosts or none.

@@ -42,7 +42,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """The result of a change, which is durable at this station. The other stations receive it in the background."""
+    """The result of a change, which is durable at this station. `Admin.sync` waits until all stations have it."""
 
     keys: tuple[str, ...] = ()
     """The keys of the changed settings, topics, permissions and groups; none if nothing had to change."""
@@ -51,7 +51,9 @@ class Change:
     unknown: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """By key, the listed names that match no host or group yet. They are allowed, but often typing errors."""
     warnings: tuple[str, ...] = ()
-    """Remarks on a change that may not be what was meant."""
+    """Remarks on a change that may not be what was meant, or that no other station has."""
+    single_copy: bool = False
+    """Whether the group keeps two copies, but no other station has confirmed the change yet."""
 
 
 def config_entry(entry: Entry) -> ConfigEntry:
@@ -84,6 +86,19 @@ def case_warnings(kind: str, name: str, existing: Iterable[str]) -> tuple[str, .
         for other in existing
         if other != name and other.lower() == name.lower()
     )
+
+
+def new_group_warnings(answers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
+    """Return the `case_warnings` for the groups that the answered enrolment requests have created."""
+    warnings: list[str] = []
+    created: dict[str, list[str]] = {}
+    for answer in answers:
+        for name, similar in answer.get("new_groups", {}).items():  # absent if the station runs an earlier release
+            spellings = created.setdefault(name.lower(), [])
+            if name not in spellings:
+                warnings += case_warnings("group", name, dict.fromkeys([*similar, *spellings]))
+                spellings.append(name)
+    return tuple(warnings)
 
 
 def as_names(names: str | Iterable[str]) -> list[str]:

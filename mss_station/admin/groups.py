@@ -97,11 +97,12 @@ class Groups:
             for request in requests:
                 versions |= station.request(request)["versions"]
         if not versions:
-            return Change()
+            return Change(warnings=station.warnings, single_copy=station.single_copy)
         unknown = unknown_names(path, added)
         others = read_part(path, [GROUPS]).topic_registry.host_groups.names() if is_new else ()
         writes = (read_write(path, key, versions[key]),) if key in versions else ()
-        return Change((key,), writes, {key: unknown} if unknown else {}, case_warnings("group", name, others))
+        warnings = (*case_warnings("group", name, others), *station.warnings)
+        return Change((key,), writes, {key: unknown} if unknown else {}, warnings, station.single_copy)
 
 
 def drop_requests(path: Path, name: str, keep: Iterable[str] = ()) -> list[Json]:

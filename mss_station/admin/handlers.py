@@ -5,18 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.changes import Handler, change_commands
 from roamcast.mss_station.admin.client import refusal
+from roamcast.mss_station.admin.replication import Replication
 from roamcast.mss_station.admin.retirement import Retirement
 from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
-from roamcast.mss_station.errors import NotNow, StoreNotCommitted
+from roamcast.mss_station.errors import NotNow, StationStarting, StoreNotCommitted
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
@@ -25,6 +28,9 @@ from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.system.control import Client, Json
 from roamcast.transport.wire.invitation import utc
+
+STARTING: Final = 10 * SECOND
+"""The time after its start during which a station asks clients to wait for its peers' answer."""
 
 
 class CommandHandlers:
@@ -57,10 +63,13 @@ class CommandHandlers:
         updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
         changes = change_commands(slot, registry, updates, self._core_for_enrolment, self._has_left)
         self._retirement = Retirement(slot, registry, engine, self._put)
+        self._replication = Replication(slot, registry, engine)
+        self._started_at = engine.clock.now()
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
+            "config confirmed": self._replication.report,
             "declare-fresh": self._declare_fresh,
-            "stations retire": self._retire,
+            "stations retire": partial(self._change, self._retire),
             "invite": self._invite,
             "keys rotate": self._rotate,
             **{command: partial(self._change, handler) for command, handler in changes.items()},
@@ -91,13 +100,18 @@ class CommandHandlers:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
     def _change(self, handler: Handler, client: Client, request: Json) -> None:
-        answer_when_durable(self._engine, client, handler(request))
+        writes = self._replication.writes
+        answer = handler(request)
+        if request["command"] != "hosts check":
+            answer |= self._replication.mark_since(writes)
+        answer_when_durable(self._engine, client, answer)
 
     def _core_for_enrolment(self) -> StationCore:
         core = self._engine.core
         reason = core.backpressure_reason() or self._engine.committer.reason
         if reason is not None:
-            raise NotNow(f"no host can be enrolled now: {reason}")
+            is_starting = not self._engine.is_linked and self._engine.clock.now() < self._started_at + STARTING
+            raise (StationStarting if is_starting else NotNow)(f"no host can be enrolled now: {reason}")
         return core
 
     def _has_left(self, number: int) -> bool:
@@ -108,13 +122,13 @@ class CommandHandlers:
         self._engine.open_tick()
         answer_when_durable(self._engine, client, {"was_stale": self._engine.replicator.declare_fresh()})
 
-    def _retire(self, client: Client, request: Json) -> None:
+    def _retire(self, request: Json) -> Json:
         if request["lost"]:
             done = self._retirement.declare_lost(str(request["id"]), bool(request["release"]), bool(request["force"]))
         else:
             successor = request["heir"]
             done = self._retirement.retire(str(request["id"]), None if successor is None else str(successor))
-        answer_when_durable(self._engine, client, {"done": done})
+        return {"done": done}
 
     def _invite(self, client: Client, request: Json) -> None:
         token = self._sponsor.invite(int(request["valid"]))

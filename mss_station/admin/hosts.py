@@ -9,9 +9,9 @@ from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost
-from roamcast.mss_station.admin.client import BATCH, batches, check_answer, session
+from roamcast.mss_station.admin.client import BATCH, Session, batches, check_answer, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
-from roamcast.mss_station.admin.entries import as_names, case_warnings
+from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.config import schema
@@ -20,7 +20,7 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
-from roamcast.mss_station.errors import OutcomeUnknown, SchemaError
+from roamcast.mss_station.errors import NameTaken, OutcomeUnknown, SchemaError
 from roamcast.mss_station.system.control import Json, ask
 
 PathLike = str | os.PathLike[str]
@@ -48,7 +48,9 @@ class Enrolment:
     credential: str = field(repr=False)
     """The text of the credential, which `Agent` accepts. It lacks the secret key if the host made its own key."""
     warnings: tuple[str, ...] = ()
-    """Remarks on existing hosts whose names differ only in case, and on groups that a repeated call has not joined."""
+    """Remarks on names that differ only in case, groups that a repeated call has not joined, and a single copy."""
+    single_copy: bool = False
+    """Whether the group keeps two copies, but no other station has confirmed the change yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +119,8 @@ class Hosts:
             groups: Groups to add the host to, unless it is already enrolled. They are created if necessary.
 
         Raises:
-            UsageError: The name or the key is invalid or taken.
+            NameTaken: A host of this name is enrolled with another key, or was revoked (`HostRevoked`).
+            UsageError: The name or the key is invalid, or the key is taken.
             KeyFileError: `out` cannot be written, or holds something else.
         """
         public_key = public_key and public_key.strip()
@@ -134,18 +137,21 @@ class Hosts:
             if record is None:
                 issuer.check_reachable(path, issued)
             elif record.key != issued.public:
-                raise SchemaError(f"host {name!r} is already enrolled with a different key than the one in {path}")
+                raise NameTaken(f"host {name!r} is already enrolled with a different key than the one in {path}")
         elif record is not None and (path is not None or record.key != public_key):
             raise already_enrolled(name)
         else:
             issued = issuer.issue(name, public_key, issuer.own.slot if record is None else record.slot)
         groups = [group.removeprefix(GROUP_PREFIX) for group in as_names(groups)]
         request = {"command": "hosts enrol-many", "hosts": [{"name": name, "key": issued.public, "groups": groups}]}
-        (answer,) = self._register(issued, path, is_repeated, request, "be enrolled")["hosts"]
-        warnings = case_warnings("host", name, answer["similar"])
+        whole, station = self._register(issued, path, is_repeated, request, "be enrolled")
+        (answer,) = whole["hosts"]
+        warnings = case_warnings("host", name, answer["similar"]) + new_group_warnings([whole])
         if not answer["new"]:
             warnings += membership_warnings(self._path, {name: groups})
-        return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), warnings)
+        return Enrolment(
+            _host(HostRecord(**answer["host"])), issued.text(), warnings + station.warnings, station.single_copy
+        )
 
     def enrol_many(
         self,
@@ -188,7 +194,8 @@ class Hosts:
 
         Raises:
             NotFound: There is no such host.
-            UsageError: The host is revoked or has left, or the key is invalid or has been used before.
+            HostRevoked: The host is revoked.
+            UsageError: The host has left, or the key is invalid or has been used before.
             KeyFileError: `out` cannot be written, or exists.
         """
         public_key = public_key and public_key.strip()
@@ -211,11 +218,14 @@ class Hosts:
                 "installed that key, it is complete; otherwise use a new file or key"
             )
         request = {"command": "hosts rekey", "name": name, "key": issued.public}
-        answer = self._register(issued, path, is_repeated, request, "have its new key")
-        return Enrolment(_host(HostRecord(**answer["host"])), issued.text())
+        answer, station = self._register(issued, path, is_repeated, request, "have its new key")
+        return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), station.warnings, station.single_copy)
 
-    def revoke(self, names: str | Iterable[str]) -> None:
+    def revoke(self, names: str | Iterable[str]) -> Change:
         """Revoke one or many hosts permanently, and discard their waiting messages. The names cannot be used again.
+
+        Returns:
+            A result whose `single_copy` and `warnings` tell if no other station has the revocation yet.
 
         Raises:
             NotFound: One of the hosts does not exist. Nothing has changed.
@@ -230,6 +240,7 @@ class Hosts:
         with session(self._path, f"{subject} may or may not be revoked; run the same command again") as station:
             for batch in batches(wanted):
                 station.request({"command": "hosts revoke", "names": batch})
+        return Change(warnings=station.warnings, single_copy=station.single_copy)
 
     def refresh(self, file: PathLike) -> Refreshed:
         """Write the current stations into a credential file. The host keeps its key.
@@ -243,7 +254,9 @@ class Hosts:
     def _read(self, names: Iterable[str]) -> ConfigRegistry:
         return read_part(self._path, host_keys(names))
 
-    def _register(self, issued: Issued, path: Path | None, is_repeated: bool, request: Json, outcome: str) -> Json:
+    def _register(
+        self, issued: Issued, path: Path | None, is_repeated: bool, request: Json, outcome: str
+    ) -> tuple[Json, Session]:
         """Write the credential, then send the request that makes its key valid.
 
         In this order a crash cannot lose the key. A new file is removed if the station refuses.
@@ -262,7 +275,7 @@ class Hosts:
             if path is not None and not is_repeated:
                 path.unlink(missing_ok=True)
             raise
-        return answer
+        return answer, station
 
 
 def _host(record: HostRecord, *, revoked: bool = False) -> Host:

@@ -9,9 +9,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.lan_update.effects import Changed, LanPersist
 from roamcast.middleware.model.config_records import PutAlive
 from roamcast.middleware.model.effects import Persist
+from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.changes import change_commands
 from roamcast.mss_station.config.own_record import check_membership
@@ -51,6 +53,13 @@ class StoppedStation:
         answer = self._commands[request["command"]](request)
         self._flush_configuration()
         return answer
+
+    @property
+    def wants_second_copy(self) -> bool:
+        """Whether the group keeps two copies, and this station has a peer."""
+        registry = self._opened.registry
+        copies, peers = registry.settings().copies, len(registry.stations())
+        return peers > 0 and (peers + 1 >= STATIONS_FOR_TWO_COPIES if copies == AUTO_COPIES else copies > 1)
 
     def _started_core(self) -> StationCore:
         if self._core is None:
@@ -95,6 +104,7 @@ def stopped_station(path: Path) -> Iterator[StoppedStation]:
         KeyFileError, StoreError, StationRetired: The station cannot be opened, or another process has locked it.
         StoreWentBack: The directory is marked as rolled back.
     """
+    datadir.check_not_starting(path)
     with DirectoryLock(path):
         datadir.check_not_rolled_back(path)
         config = read_station(path)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
@@ -16,8 +16,8 @@ from roamcast.mss_station.config.topic_schema import (
     RECEIVE,
     SEND,
     TOPICS,
+    check_names,
     check_topic,
-    is_family,
     member_name,
     permission_key,
     some_names,
@@ -83,23 +83,26 @@ class Topics:
 
         A name such as `pos.<host>` creates a family: a topic `pos.NAME` for every present and future host, on which
         only that host can publish. Hosts subscribe to one of them, or to all with `pos.*`.
+
+        Raises:
+            NameTaken: The topic exists.
         """
-        lists = {key: None if names is None else as_names(names) for key, names in ((SEND, send), (RECEIVE, receive))}
-        change = self._change({"command": "topics add", "name": name, **lists})
-        names = [topic.name for topic in self.list()]
-        return replace(change, warnings=(*case_warnings("topic", name, names), *_overlap_warnings(name, names)))
+        given = {SEND: send, RECEIVE: receive}
+        lists = {key: None if names is None else _checked(name, key, names) for key, names in given.items()}
+        return self._change({"command": "topics add", "name": name, **lists})
 
     def grant(self, name: str, permission: Permission, who: Iterable[str], *, only: bool = False) -> Change:
         """Add names to a permission list, or with `only` replace the list.
 
         While every host has the permission, a grant without `only` would change nothing and is refused.
         """
-        request = {"command": "topics grant", "name": name, "right": permission, "who": as_names(who), "only": only}
-        return self._change(request)
+        names = _checked(name, permission, who)
+        return self._change({"command": "topics grant", "name": name, "right": permission, "who": names, "only": only})
 
     def revoke(self, name: str, permission: Permission, who: Iterable[str]) -> Change:
         """Remove names from a permission list. The subscriptions that it no longer allows end."""
-        return self._change({"command": "topics revoke", "name": name, "right": permission, "who": as_names(who)})
+        names = _checked(name, permission, who)
+        return self._change({"command": "topics revoke", "name": name, "right": permission, "who": names})
 
     def remove(self, name: str) -> Change:
         """Delete a topic with its permissions, subscriptions and retained message. Raises `NotFound`."""
@@ -109,17 +112,25 @@ class Topics:
         path = self._path
         if_unanswered = f"the change may or may not have been made; check with mss-station topics list {path}"
         with session(path, if_unanswered) as station:
-            versions = station.request(request)["versions"]
+            answer = station.request(request)
+        name, versions = request["name"], answer["versions"]
         writes = tuple(read_write(path, key, version) for key, version in versions.items())
         lists = {write.entry.key: write.entry.value for write in writes if isinstance(write.entry.value, list)}
         unknown = {key: found for key, names in sorted(lists.items()) if (found := unknown_names(path, names))}
-        return Change(tuple(versions), writes, unknown)
+        similar = case_warnings("topic", name, answer.get("similar", ()))
+        warnings = (*similar, *_overlap_warnings(name, answer.get("overlapping", ())), *station.warnings)
+        return Change(tuple(versions), writes, unknown, warnings, station.single_copy)
 
 
-def _overlap_warnings(name: str, names: Iterable[str]) -> tuple[str, ...]:
-    """Return a warning if `name` is a family whose wildcard seems to match ordinary topics."""
+def _checked(topic: str, permission: str, names: Iterable[str]) -> tuple[str, ...]:
+    """Validate a permission list here, because one that is far too long would not fit into a request."""
+    check_topic(topic)
+    return check_names(permission_key(topic, permission), as_names(names))
+
+
+def _overlap_warnings(name: str, others: Sequence[str]) -> tuple[str, ...]:
+    """Return a warning if the wildcard of the family `name` seems to match the ordinary topics `others`."""
     prefix = member_name(name, "")
-    others = [other for other in names if other.startswith(prefix) and not is_family(other)] if is_family(name) else []
     text = f"existing topics keep their own permissions and are not part of {prefix}{WILDCARD}: {some_names(others)}"
     return (text,) if others else ()
 

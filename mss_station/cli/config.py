@@ -23,6 +23,7 @@ from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS
 from roamcast.mss_station.config.topic_schema import some_names
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.system.control import Json, NotRunning
+from roamcast.transport.values import seconds_argument
 
 LINE_CHARS: Final = 100
 CELL_CHARS: Final = 72
@@ -100,6 +101,23 @@ def add_parsers(commands: Commands) -> None:
         example=example,
     )
     parser.add_argument("key", metavar="KEY", help=key_help)
+
+    parser = add_command(
+        group,
+        "sync",
+        sync,
+        "Wait until the other stations have every change that was made at this one.",
+        "If some have not confirmed in time, the command names them and exits with 3. They still get the changes "
+        "once they are linked.",
+        example="/var/lib/s1 --timeout 30",
+        directory=RUNNING_STATION,
+    )
+    parser.add_argument(
+        "stations", metavar="ID", nargs="*", help="Stations to wait for (default: all, including those that are down)."
+    )
+    parser.add_argument(
+        "--timeout", type=seconds_argument, default=10.0, metavar="SECONDS", help="Time to wait (default 10)."
+    )
 
     add_command(
         group,
@@ -228,6 +246,15 @@ def delete(options: argparse.Namespace) -> str:
     return _report(admin, options, admin.config.delete(options.key))
 
 
+@reports_interrupt
+def sync(options: argparse.Namespace) -> str:
+    """Wait for the other stations to confirm this station's changes."""
+    Admin(options.dir).sync(options.timeout, stations=options.stations or None)
+    if options.json:
+        return json.dumps({"confirmed": True})
+    return f"every change made at this station has reached {', '.join(options.stations) or 'all stations'}"
+
+
 def declare_fresh(options: argparse.Namespace) -> str:
     """Make a running station accept configuration changes without waiting for an up-to-date peer."""
     try:
@@ -253,6 +280,7 @@ def _report(admin: Admin, options: argparse.Namespace, change: Change) -> str:
             **_entry_json(write.entry),
             "replaced": None if write.replaced is None else _entry_json(write.replaced),
             "unseen": list(map(_entry_json, write.overridden)),
+            "single_copy": change.single_copy,
         }
         return json.dumps(report, indent=1)
     setting = _setting_of(admin, key)

@@ -192,7 +192,9 @@ def _report(options: argparse.Namespace, enrolment: Enrolment, headline: str) ->
     if options.json:
         record = {"name": host.name, "number": host.number, "key": host.public_key, "slot": host.slot}
         text = {"text": enrolment.credential} if out is None else {}
-        return json.dumps({"host": record, "credential": str(options.out), **text})
+        return json.dumps(
+            {"host": record, "credential": str(options.out), "single_copy": enrolment.single_copy, **text}
+        )
     if out is None:
         return enrolment.credential.removesuffix("\n")
     report = f"{headline}; its credential is {out}"
@@ -282,9 +284,10 @@ def revoke(options: argparse.Namespace) -> str:
     if (options.name is None) == (options.file is None):
         raise UsageError("give either the name of a host or --file")
     names = options.name if options.file is None else names_in_file(options.file)
-    admin_for_change(options.dir).hosts.revoke(names)
+    change = admin_for_change(options.dir).hosts.revoke(names)
+    warn(change.warnings)
     if options.json:
-        return json.dumps({"revoked": names})
+        return json.dumps({"revoked": names, "single_copy": change.single_copy})
     if options.file is not None:
         return f"revoked {counted(len(names), 'host')}; each station ends the sessions when it receives the revocations"
     return f"host {names} is revoked; each station ends its session when it receives the revocation"

@@ -22,6 +22,7 @@ from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.errors import DirectoryInUse, RetirementDone, StoreNotCommitted, UsageError
 from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.mss_station.station import Station
+from roamcast.mss_station.system.datadir import starting
 from roamcast.mss_station.system.failpoints import VARIABLE
 from roamcast.mss_station.system.files import HTTP_WANTED, LOG_FORMATS, http_endpoint, read_log_format
 from roamcast.mss_station.system.memory import returning_free_memory
@@ -181,19 +182,20 @@ def needs_traceback(error: Error) -> bool:
 def _open(options: argparse.Namespace, notifier: Notifier) -> Station:
     """Open the station as soon as its directory is unlocked. Raises DirectoryInUse after LOCK_WAIT_S."""
     deadline = time.monotonic() + LOCK_WAIT_S
-    while True:
-        try:
-            return Station(
-                options.dir,
-                alone=options.alone,
-                kill_point=os.environ.get(VARIABLE, ""),
-                log_level=options.log_level is None,
-                http=options.http,
-                on_health=notifier.report if notifier.is_wanted else None,
-            )
-        except ValueError as error:
-            raise UsageError(str(error)) from error
-        except DirectoryInUse:
-            if time.monotonic() >= deadline:
-                raise
-        time.sleep(LOCK_POLL_S)
+    with starting(options.dir):
+        while True:
+            try:
+                return Station(
+                    options.dir,
+                    alone=options.alone,
+                    kill_point=os.environ.get(VARIABLE, ""),
+                    log_level=options.log_level is None,
+                    http=options.http,
+                    on_health=notifier.report if notifier.is_wanted else None,
+                )
+            except ValueError as error:
+                raise UsageError(str(error)) from error
+            except DirectoryInUse:
+                if time.monotonic() >= deadline:
+                    raise
+            time.sleep(LOCK_POLL_S)

@@ -270,6 +270,7 @@ def _report(options: argparse.Namespace, change: Change, lines: Iterable[str]) -
             "written": sorted(change.keys),
             "unseen": {key: texts for key, texts in unseen.items() if texts},
             "lacking": change.unknown,
+            "single_copy": change.single_copy,
         }
         return json.dumps(report, indent=1)
     if not change.keys:

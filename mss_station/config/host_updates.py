@@ -10,7 +10,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import value_in
-from roamcast.mss_station.errors import NotFound, SchemaError
+from roamcast.mss_station.errors import HostRevoked, NameTaken, NotFound, SchemaError
 from roamcast.transport.identity.curve import is_key
 from roamcast.transport.identity.toml_files import NAME, NAME_WANTED
 
@@ -108,9 +108,9 @@ def no_host(name: str) -> SchemaError:
 
 def was_revoked(name: str) -> SchemaError:
     """Return the error for the name of a revoked host."""
-    return SchemaError(f"host {name!r} was revoked; enrol it again under a new name")
+    return HostRevoked(f"host {name!r} was revoked; enrol it again under a new name")
 
 
 def already_enrolled(name: str) -> SchemaError:
     """Return the error for a name that is in use."""
-    return SchemaError(f"host {name!r} is already enrolled; `mss-station hosts rekey` gives it a new key")
+    return NameTaken(f"host {name!r} is already enrolled; `mss-station hosts rekey` gives it a new key")

@@ -23,6 +23,7 @@ from roamcast.mss_station.config.clusters import ClusterRegistry
 from roamcast.mss_station.config.groups import HostSet
 from roamcast.mss_station.config.host_lists import senders_of
 from roamcast.mss_station.config.hosts import Fault, HostChange, HostKnown, HostRegistry
+from roamcast.mss_station.config.name_index import NameIndex
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
     ORDERED_PAIRS,
@@ -151,6 +152,8 @@ class ConfigRegistry:
         self.topic_registry = TopicRegistry(self._hosts)
         """Topics, permissions and groups by name, as they were written."""
         self.book = self.topic_registry  # released name
+        self.topic_names = NameIndex()
+        self.group_names = NameIndex()
         self._topics = Topics(former=former)
         self._topics_outdated = False
         self.clusters = ClusterRegistry(self._slot_of)
@@ -451,6 +454,7 @@ class ConfigRegistry:
         name, slash, permission = key.removeprefix(topic_schema.TOPICS).partition("/")
         if not slash:
             self.topic_registry.put_topic(name, self._read(key, value, topic_schema.read_topic, changes))
+            self.topic_names.put(name, self.topic_registry.record(name) is not None)
         elif permission in topic_schema.PERMISSIONS:
             self._apply_list(key, value, changes)
         else:
@@ -465,6 +469,8 @@ class ConfigRegistry:
             member = self._read(key, b"", lambda key, _: topic_schema.split_member(key), changes)
             if member is not None:
                 self.topic_registry.put_member(*member, value is not None)
+        name = key.split("/")[1]
+        self.group_names.put(name, name in self.topic_registry.host_groups)
         return changes + self._topics_changed()
 
     def _apply_list(self, key: str, value: bytes | None, changes: list[Change]) -> None:

@@ -8,7 +8,7 @@ would begin with failed packets.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, Protocol
 
 from roamcast.middleware.lan_update.effects import Acknowledge, Changed, Dropped, LanPersist, SendLan
@@ -29,6 +29,7 @@ from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.confirmations import Confirmations
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
 from roamcast.mss_station.config.signing import Signer, verify
 from roamcast.mss_station.system.files import StationInfo
@@ -90,6 +91,8 @@ class ConfigReplicator:
         """By peer id: the packet that waits for the link."""
         self._sent_to: dict[str, int] = {}
         """By peer id: the slots to which a packet may be in transit."""
+        self.confirmations = Confirmations(own.id)
+        """The peers' confirmations of this station's writes."""
 
     def subscribe(self, subscriber: Subscriber) -> None:
         """Call `subscriber` with the registry's changes in each tick, before the core is flushed."""
@@ -106,7 +109,13 @@ class ConfigReplicator:
         Raises:
             LanRefused: The node accepts no local updates at present. Nothing has changed.
         """
-        return self._node.put(key, value)
+        version = self._node.put(key, value)
+        self.confirmations.stage(key, version)
+        return version
+
+    def resend(self, peer: str, keys: Iterable[str]) -> None:
+        """Send entries to a peer again in the open tick, so that it confirms them."""
+        self._node.resend(peer, keys)
 
     def declare_fresh(self) -> bool:
         """Accept local updates without waiting for a fresh peer. Return whether this station was stale."""
@@ -146,10 +155,12 @@ class ConfigReplicator:
         peer = self._id_of(slot)
         if isinstance(frame, LanPacket):
             self._node.receive(peer, frame)
+            self.confirmations.received(peer, frame)
             if self._node.is_first_transfer(frame):
                 self._registry.incomplete_until = self._now + TRANSFER_PAUSE
         else:
             self._node.acked(peer, frame.number)
+            self.confirmations.acknowledged(peer, frame.number)
 
     def peer_linked(self, slot: int, clock_offset: int | None = None) -> None:
         """Start or resume replication with the linked peer `slot`."""
@@ -177,6 +188,7 @@ class ConfigReplicator:
                     changes += self._registry.apply(entry)
                 case Dropped(key):
                     changes += self._registry.drop(key)
+                    self.confirmations.forget(key)
                 case SendLan() | Acknowledge():
                     self._sends.append(effect)
                 case Notice():
@@ -192,6 +204,7 @@ class ConfigReplicator:
 
     def committed(self, peers: PeerSender) -> None:
         """Send the tick's packets and acknowledgements."""
+        self.confirmations.commit(self._node.peers())
         sends, self._sends = self._sends, []
         for effect in sends:
             frame: LanFrame = effect.packet if isinstance(effect, SendLan) else LanAck(effect.number)
@@ -199,6 +212,7 @@ class ConfigReplicator:
             sent = None if peer is None else peers.send_lan(peer.slot, encode_peer(frame))
             if not isinstance(effect, SendLan):
                 continue
+            self.confirmations.sent(effect.peer, effect.packet)
             if sent is None and peer is not None:
                 self._waiting[effect.peer] = effect.packet
             elif sent and peer is not None:
@@ -220,6 +234,7 @@ class ConfigReplicator:
         self._failed.clear()
         self._sends.clear()
         self._waiting.clear()
+        self.confirmations.roll_back()
         self._notify(self._registry.reload(image.lan.entries), rolled_back=True)
 
     def next_deadline(self) -> int | None:

@@ -29,7 +29,7 @@ from roamcast.mss_station.config.topic_schema import (
     topic_value,
     value_in,
 )
-from roamcast.mss_station.errors import NotFound, SchemaError
+from roamcast.mss_station.errors import NameTaken, NotFound, SchemaError
 from roamcast.mss_station.store import read_past
 
 TOPICS_MAX: Final = 10_000
@@ -72,6 +72,7 @@ class TopicUpdates:
         past: Callable[[], Iterable[int]],
     ) -> None:
         self._topics = registry.topic_registry
+        self._topic_names = registry.topic_names
         self._entries = entries
         self._put = put
         self._past = past
@@ -91,10 +92,10 @@ class TopicUpdates:
         """Create a topic or a family. A list of None gives that permission to every host."""
         check_topic(name)
         if self._value(topic_key(name)) is not None:
-            raise SchemaError(f"topic {name!r} already exists; `mss-station topics list` shows all")
+            raise NameTaken(f"topic {name!r} already exists; `mss-station topics list` shows all")
         if (family := self._topics.family_with(name)) is not None:
-            raise SchemaError(f"topic {name!r} already exists, as a host's topic in the family {family!r}")
-        if len(self._topics.names()) >= TOPICS_MAX:
+            raise NameTaken(f"topic {name!r} already exists, as a host's topic in the family {family!r}")
+        if len(self._topic_names) >= TOPICS_MAX:
             raise SchemaError(f"there are {TOPICS_MAX} topics, which is the limit: remove topics, or use a family")
         arguments = dict(zip(PERMISSIONS, (send, receive), strict=True))
         lists = {

@@ -21,6 +21,7 @@ from typing import Any, Final
 import zmq
 
 from roamcast.middleware.errors import Error
+from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.loop import EventLoop
 
 SOCKET_NAME: Final = "control"
@@ -47,6 +48,10 @@ class ControlError(Error):
 
 class NotRunning(ControlError):
     """No station is running in the directory."""
+
+
+class Unread(ControlError):
+    """The station has closed the connection without reading the last request."""
 
 
 class Crowded(Error):
@@ -242,7 +247,8 @@ class ControlServer:
             client.close()
 
     def close(self) -> None:
-        """Disconnect all clients and remove the socket."""
+        """Send the queued answers, disconnect all clients and remove the socket."""
+        self._flush()
         for client in list(self._clients.values()):
             self._disconnect(client)
         self._loop.remove(self._listener.fileno())
@@ -262,6 +268,7 @@ class Conversation:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._received = b""
+        self._is_unsent = False
         self._connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
             self._connect()
@@ -292,7 +299,7 @@ class Conversation:
         try:
             self._connection.sendall(json.dumps(request).encode() + b"\n")
         except (BrokenPipeError, ConnectionResetError):
-            return  # the station has disconnected, and its last answer may give the reason
+            self._is_unsent = True  # the station has disconnected, and its last answer may give the reason
         except OSError as error:
             raise ControlError(f"the station on {self._directory} does not answer ({error})") from error
 
@@ -310,10 +317,14 @@ class Conversation:
                 data = self._connection.recv(1 << 20)
             except TimeoutError:
                 return None
+            except ConnectionResetError as error:  # a Unix socket is reset if it is closed with unread input
+                raise Unread(f"the station on {self._directory} does not answer ({error})") from error
             except OSError as error:
                 raise ControlError(f"the station on {self._directory} does not answer ({error})") from error
             if not data or len(self._received) > ANSWER_BYTES_MAX:
-                raise ControlError(f"the station on {self._directory} closed the connection")
+                raise (Unread if self._is_unsent else ControlError)(
+                    f"the station on {self._directory} closed the connection"
+                )
             self._received += data
         line, _, self._received = self._received.partition(b"\n")
         answer: Json = json.loads(line)
@@ -326,17 +337,22 @@ class Conversation:
         self._connection.close()
 
 
-def ask(directory: Path, request: Json) -> Json:
+def ask(directory: Path, request: Json, timeout_s: float | None = None) -> Json:
     """Send `request` to the station that runs in `directory`, and return the answer.
+
+    `timeout_s` is that of `Conversation.receive`.
 
     Raises:
         NotRunning: No station is running there.
         Crowded: The station has too many control connections.
         ControlError: The station does not answer, or the socket cannot be opened.
+        UsageError: The request is too large for any station.
     """
+    if (size := len(json.dumps(request))) >= REQUEST_BYTES_MAX:
+        raise UsageError(f"the request is too large ({size} of {REQUEST_BYTES_MAX} bytes); nothing has changed")
     with closing(Conversation(directory)) as conversation:
         conversation.send(request)
-        answer = conversation.receive()
+        answer = conversation.receive(timeout_s)
     if answer is None:
         raise ControlError(f"the station on {directory} does not answer (timed out)")
     return answer

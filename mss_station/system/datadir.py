@@ -14,14 +14,15 @@ import logging
 import os
 import shutil
 import struct
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
-from roamcast.mss_station.system.files import replace_file
+from roamcast.mss_station.system.files import STATION_FILE, replace_file
 from roamcast.transport.durable_files import sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
@@ -213,6 +214,25 @@ class DirectoryLock:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.release()
+
+
+@contextmanager
+def starting(directory: Path) -> Iterator[None]:
+    """Keep further commands from locking `directory` while a station waits for its lock.
+
+    The signal is a lock on station.toml. Without it, a series of commands could keep the station out.
+    """
+    with ExitStack() as stack:
+        with suppress(OSError):  # the start reports a file that cannot be read
+            fcntl.flock(stack.enter_context((directory / STATION_FILE).open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
+        yield
+
+
+def check_not_starting(directory: Path) -> None:
+    """Raise DirectoryInUse if a station is `starting` in `directory`."""
+    with suppress(OSError), (directory / STATION_FILE).open("rb") as file:
+        if not try_lock(file.fileno()):
+            raise DirectoryInUse(f"a station is starting in {directory}; try again")
 
 
 def network_filesystem(directory: Path, mounts: Path = Path("/proc/self/mounts")) -> str | None:

@@ -31,7 +31,7 @@ def out(tmp_path: Path) -> Path:
 def as_if_running(admin: Admin, monkeypatch: pytest.MonkeyPatch) -> None:
     """Commit each request by itself, as a running station does, in batches of two hosts."""
 
-    def ask(path: Path, request: Json) -> Json:
+    def ask(path: Path, request: Json, timeout_s: float | None = None) -> Json:
         with stopped_station(path) as station:
             return {"ok": True, **station.perform(request)}
 

@@ -298,7 +298,13 @@ def test_a_change_reports_the_overridden_write(operator: Operator) -> None:
     assert "may send on news: ann, bob\nit replaces bob, written at s2 on " in text
     assert "which overrode the concurrent write eve, written at s3 on " in text
     report = operator.json("topics revoke news send bob")
-    assert report == {"name": "news", "written": ["topics/news/send"], "unseen": {}, "lacking": {}}
+    assert report == {
+        "name": "news",
+        "written": ["topics/news/send"],
+        "unseen": {},
+        "lacking": {},
+        "single_copy": False,
+    }
 
 
 def test_a_removal_reports_the_overridden_write(operator: Operator) -> None:

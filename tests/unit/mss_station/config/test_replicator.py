@@ -223,3 +223,45 @@ def test_the_status_lists_configuration_faults(pair: Pair) -> None:
     for station in (pair.one, pair.other):
         (fault,) = station.port.status()["faults"]
         assert "settings/window-entries" in fault
+
+
+def confirmed(station: Station, *, inherited: bool = False) -> bool:
+    confirmations = station.port.confirmations
+    return confirmations.has("s2", confirmations.writes, station.disk.entries.values(), inherited=inherited)
+
+
+def put_away_max(days: int) -> Callable[[ConfigReplicator], object]:
+    return lambda port: port.put("settings/away-max", schema.setting_value(days * 86_400 * SECOND))
+
+
+def test_a_write_is_confirmed_only_by_the_acknowledgement_of_its_version(pair: Pair) -> None:
+    one, other = pair.one, pair.other
+    one.tick(put_away_max(1))
+    one.tick(put_away_max(2))
+    for is_last in (False, True):
+        assert not confirmed(one)
+        (packet,) = one.taken()
+        other.receive(1, packet)
+        (ack,) = other.taken()
+        one.receive(2, ack)
+        assert confirmed(one) == is_last
+
+
+def test_a_write_that_was_rolled_back_is_not_awaited(pair: Pair) -> None:
+    pair.one.tick(put_away_max(1))
+    pair.settle()
+    pair.one.tick(put_away_max(2), commit=False)
+    pair.one.roll_back()
+    pair.one.tick()
+    assert confirmed(pair.one)
+
+
+def test_the_entries_of_an_earlier_run_are_confirmed_by_sending_them_again(pair: Pair) -> None:
+    one = pair.one
+    assert not confirmed(one, inherited=True)
+    keys = one.port.confirmations.to_resend("s2")
+    assert keys == ["stations/s1"]
+    one.tick(lambda port: port.resend("s2", keys))
+    assert not confirmed(one, inherited=True) and one.port.confirmations.to_resend("s2") == []
+    pair.settle()
+    assert confirmed(one, inherited=True)
