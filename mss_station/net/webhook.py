@@ -7,13 +7,17 @@ messages nor the station's shutdown, and costs at most two queued reports per ho
 from __future__ import annotations
 
 import json
-import secrets
+import math
+import random
+import socket
+import ssl
 import threading
 import time
-from contextlib import closing
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
-from heapq import heappop, heappush
+from email.utils import parsedate_to_datetime
+from functools import cached_property
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from itertools import islice
 from typing import Final
@@ -21,6 +25,7 @@ from urllib.parse import urlsplit
 
 from standardwebhooks import Webhook
 
+from roamcast.mss_station.net.webhook_schedule import GONE, Hosts, Request, Schedule
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.version import package_version
 
@@ -28,27 +33,7 @@ EVENT_TYPE: Final = "messages.waiting"
 HOSTS_PER_REQUEST: Final = 500
 """With the longest names, the body stays below the 100 kB that web frameworks commonly accept."""
 TIMEOUT_S: Final = 10.0
-FIRST_RETRY_S: Final = 1.0
-RETRY_MAX_S: Final = 60.0
-REJECTIONS: Final = (400, 413, 422, 500)
-"""The statuses that the content of a request may have caused."""
-REJECTIONS_BEFORE_SPLIT: Final = 3
-
-Hosts = dict[str, bool]
-"""By host name, whether a direct message waits."""
-
-
-@dataclass(order=True, slots=True)
-class _Request:
-    """A request that the backend has not accepted yet. Each repetition has the same id and body."""
-
-    due: float
-    """The monotonic time of the next attempt, in seconds."""
-    hosts: Hosts = field(compare=False)
-    body: str = field(compare=False)
-    id: str = field(compare=False, default_factory=lambda: f"msg_{secrets.token_hex(16)}")
-    pause: float = field(compare=False, default=0.0)
-    rejections: int = field(compare=False, default=0)
+"""The time for one attempt, up to the end of the answer's headers."""
 
 
 class WebhookSender:
@@ -65,8 +50,7 @@ class WebhookSender:
         """The items of `_new` and of all requests."""
         self._is_closed = False
         # Written by the thread:
-        self._retries: list[_Request] = []
-        """A heap of the requests that have failed."""
+        self._schedule = Schedule(random.random)
         self.reported = 0
         """The number of hosts in the requests that the backend has accepted."""
         self.failures = 0
@@ -101,7 +85,7 @@ class WebhookSender:
     def _run(self) -> None:
         while (request := self._next_request()) is not None:
             try:
-                status = self._post(request)
+                status, retry_after = self._post(request)
             except HTTPException as error:  # its text would quote the backend's bytes
                 self._failed(request, f"no valid HTTP answer ({type(error).__name__})")
             except (OSError, UnicodeError) as error:
@@ -110,41 +94,35 @@ class WebhookSender:
                 if status // 100 == 2:
                     self._accepted(request)
                 else:
-                    request.rejections += status in REJECTIONS
-                    self._failed(request, f"HTTP status {status}")
+                    remark = "; no request is sent until the station is restarted" if status == GONE else ""
+                    self._failed(request, f"HTTP status {status}{remark}", status, retry_after)
 
-    def _next_request(self) -> _Request | None:
-        """Wait for new hosts, or else for a repetition to be due. Return None once the sender is closed."""
+    def _next_request(self) -> Request | None:
+        """Wait until new hosts, or else a repetition, may be sent. Return None once the sender is closed."""
+        repetition_due = self._schedule.repetition_due()
         with self._changed:
             while not self._is_closed:
-                if self._new:
-                    hosts = {name: self._new.pop(name) for name in list(islice(self._new, HOSTS_PER_REQUEST))}
-                    return _Request(0, hosts, self._body(hosts))
-                wait = self._retries[0].due - time.monotonic() if self._retries else None
-                if wait is not None and wait <= 0:
-                    return heappop(self._retries)
-                self._changed.wait(wait)
+                now, new_due = time.monotonic(), self._schedule.new_due() if self._new else math.inf
+                if new_due <= now:
+                    return Request({name: self._new.pop(name) for name in list(islice(self._new, HOSTS_PER_REQUEST))})
+                if repetition_due <= now:
+                    return self._schedule.take(now)
+                due = min(new_due, repetition_due)
+                self._changed.wait(None if due == math.inf else due - now)
         return None
 
-    def _accepted(self, request: _Request) -> None:
+    def _accepted(self, request: Request) -> None:
         with self._changed:
             self._unaccepted.difference_update(request.hosts.items())
+        self._schedule.accepted()
         self.reported += len(request.hosts)
-        if not self._retries:
+        if not self._schedule.waiting:
             self.problem = None
 
-    def _failed(self, request: _Request, reason: str) -> None:
-        """Schedule the request again. Halve one that is rejected repeatedly, because a single host may be the cause."""
+    def _failed(self, request: Request, reason: str, status: int | None = None, retry_after: float = 0.0) -> None:
         self.problem = f"{self._url.netloc}: {reason}"  # the path and the query may hold a token
         self.failures += 1
-        request.pause = min(max(FIRST_RETRY_S, 2 * request.pause), RETRY_MAX_S)
-        request.due = time.monotonic() + request.pause
-        if request.rejections < REJECTIONS_BEFORE_SPLIT or len(request.hosts) == 1:
-            heappush(self._retries, request)
-            return
-        items = list(request.hosts.items())
-        for half in (dict(items[::2]), dict(items[1::2])):
-            heappush(self._retries, _Request(request.due, half, self._body(half)))
+        self._schedule.failed(request, time.monotonic(), status, retry_after)
 
     def _body(self, hosts: Hosts) -> str:
         listed = [{"name": name, "direct": is_direct} for name, is_direct in hosts.items()]
@@ -152,8 +130,9 @@ class WebhookSender:
         now = datetime.now(UTC).isoformat(timespec="seconds")
         return json.dumps({"type": EVENT_TYPE, "timestamp": now, "data": data})
 
-    def _post(self, request: _Request) -> int:
-        """Make one attempt, and return the status of the answer."""
+    def _post(self, request: Request) -> tuple[int, float]:
+        """Make one attempt, and return the status of the answer and the seconds of its `Retry-After`."""
+        request.body = request.body or self._body(request.hosts)
         url, now = self._url, datetime.now(UTC)
         headers = {
             "content-type": "application/json",
@@ -162,8 +141,64 @@ class WebhookSender:
             "webhook-timestamp": str(int(now.timestamp())),
             "webhook-signature": self._signer.sign(request.id, now, request.body),
         }
-        connect = HTTPSConnection if url.scheme == "https" else HTTPConnection
         target = (url.path or "/") + (f"?{url.query}" if url.query else "")
-        with closing(connect(url.netloc, timeout=TIMEOUT_S)) as connection:
-            connection.request("POST", target, request.body.encode(), headers)
-            return connection.getresponse().status
+        connection = (
+            HTTPSConnection(url.netloc, timeout=TIMEOUT_S, context=self._tls)
+            if url.scheme == "https"
+            else HTTPConnection(url.netloc, timeout=TIMEOUT_S)
+        )
+        end = time.monotonic() + TIMEOUT_S
+        with closing(connection):
+            connection.connect()
+            # If only a later address of the name answers, connecting has used up the time in every attempt.
+            with _deadline(connection.sock, max(end - time.monotonic(), TIMEOUT_S / 2)):
+                connection.request("POST", target, request.body.encode(), headers)
+                with connection.getresponse() as answer:
+                    return answer.status, retry_after_s(answer.getheader("retry-after", ""), datetime.now(UTC))
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        context = ssl.create_default_context()
+        context.set_alpn_protocols(["http/1.1"])
+        return context
+
+
+@contextmanager
+def _deadline(connection: socket.socket, seconds: float) -> Iterator[None]:
+    """End the connection after `seconds`, and raise TimeoutError then. A socket's timeout restarts with every byte."""
+    has_passed = threading.Event()
+
+    def end() -> None:
+        has_passed.set()
+        with suppress(OSError):
+            plain.shutdown(socket.SHUT_RDWR)
+
+    with socket.fromfd(connection.fileno(), connection.family, connection.type) as plain:
+        timer = threading.Timer(seconds, end)
+        timer.daemon = True
+        try:
+            timer.start()
+        except RuntimeError as error:  # the process may not start more threads
+            raise OSError(str(error)) from error
+        try:
+            yield
+        except (OSError, HTTPException):
+            if not has_passed.is_set():
+                raise
+        finally:
+            timer.cancel()
+            timer.join()
+    if has_passed.is_set():
+        raise TimeoutError(f"no answer within {TIMEOUT_S:g} s")
+
+
+def retry_after_s(header: str, now: datetime) -> float:
+    """Return the seconds that a `Retry-After` header asks for; 0 if it is neither a number nor a date."""
+    header = header.strip()
+    if header.isascii() and header.isdigit():
+        return float(header)
+    try:
+        at = parsedate_to_datetime(header)
+        return max(0.0, (at.replace(tzinfo=at.tzinfo or UTC) - now).total_seconds())
+    except (ValueError, OverflowError):
+        return 0.0

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import queue
+import socket
 import threading
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -57,7 +58,7 @@ class Handler(BaseHTTPRequestHandler):
 @pytest.fixture
 def backend(monkeypatch):
     monkeypatch.setattr("roamcast.middleware.station.absence.AWAY_AFTER", 200 * MS)
-    monkeypatch.setattr("roamcast.mss_station.net.webhook.FIRST_RETRY_S", 0.05)
+    monkeypatch.setattr("roamcast.mss_station.net.webhook_schedule.FIRST_RETRY_S", 0.05)
     monkeypatch.setattr("roamcast.mss_station.net.webhook.TIMEOUT_S", 2 * TIMEOUT_S)
     with Backend() as server:
         threading.Thread(target=server.serve_forever, args=(0.05,)).start()
@@ -142,6 +143,33 @@ def test_a_host_that_the_backend_always_rejects_holds_back_no_other(backend):
         sender.add({"tokenless": True, "eve": True})
         until(lambda: sender.reported == 3, "a later host is reported")
         assert sender.queued == 1 and "HTTP status 500" in sender.problem
+
+
+def test_a_backend_that_is_gone_is_named_with_the_remedy(backend):
+    backend.statuses = [410]
+    own = StationInfo("s1", 1, "g", 1, "", "", "", "")
+    with closing(WebhookSender(f"http://127.0.0.1:{backend.server_port}", bytes(32), own)) as sender:
+        sender.add({"ada": True})
+        assert "410; no request is sent until the station is restarted" in until(lambda: sender.problem, "a problem")
+
+
+def test_an_attempt_ends_although_the_backend_keeps_sending_bytes(monkeypatch):
+    monkeypatch.setattr("roamcast.mss_station.net.webhook.TIMEOUT_S", 0.5)
+    own = StationInfo("s1", 1, "g", 1, "", "", "", "")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+        with closing(WebhookSender(f"http://127.0.0.1:{listener.getsockname()[1]}", bytes(32), own)) as sender:
+            sender.add({"ada": True})
+            with listener.accept()[0] as connection:
+                connection.sendall(b"HTTP/1.1 204 No Content\r\nX-Slow: ")
+
+                def trickle():
+                    with suppress(OSError):
+                        connection.send(b"a")
+                    return sender.problem
+
+                assert until(trickle, "the attempt has failed").endswith(("no answer within 0.5 s", "timed out"))
+                assert (sender.reported, sender.queued) == (0, 1)
 
 
 def test_a_hanging_backend_delays_neither_messages_nor_the_stop_and_a_restart_reports_again(start, backend):
