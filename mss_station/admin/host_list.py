@@ -12,6 +12,7 @@ from typing import Final
 
 from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.errors import InvalidHosts, UsageError
+from roamcast.transport.identity.curve import is_key
 from roamcast.transport.identity.toml_files import NAME as NAME_PATTERN
 from roamcast.transport.text_files import TextError, decode_text
 from roamcast.transport.values import tidy
@@ -22,12 +23,17 @@ PUBLIC_KEY: Final = "public_key"
 GROUPS: Final = "groups"
 COLUMNS: Final = {"name": NAME, "publickey": PUBLIC_KEY, "groups": GROUPS, "group": GROUPS}
 """The columns by heading, in lower case and without spaces, '_' and '-'."""
-DOUBTFUL: Final = re.compile(r"key|pub.*key.*|groups?\W.*")
+DOUBTFUL: Final = re.compile(r"key|public|pub.*key.*|groups?\W.*")
 """Headings that may mean one of the columns. Ignoring them could enrol hosts with wrong keys or permissions."""
 SCIENTIFIC: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
 COMMENT: Final = re.compile(r"sep=.?|#(?!N/A$|[A-Z/0]+[!?]$).*")
 """A formula's error, such as #REF!, is a bad name and not a comment."""
-OTHER_HEADINGS: Final = frozenset({"names", "host", "hosts", "hostname", "hostnames"})
+OTHER_HEADING: Final = re.compile(
+    r"(host|device|serial|name|id|imei|uuid|identifier)s?(names?|ids?|numbers?|no|list)?"
+    r"|(client|user|phone|mobile|agent|node|unit|asset|terminal|machine|vehicle|sensor)(s|names?|ids?|numbers?)"
+)
+"""First lines of a single column that are more likely its heading than a host."""
+NO_KEY: Final = re.compile(r"[0-9A-Fa-f:-]+|[^a-z]+|[^A-Z]+|https?://.*|[\w.+-]+@[\w-]+(\.[\w-]+)*\.[a-z]{2,}")
 TITLES_MAX: Final = 2
 """The most rows that look like names and may be a title. With more, the row `name` is probably a host."""
 WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
@@ -70,14 +76,16 @@ def _parse(text: str) -> list[NewHost]:
         above = [line for line, cells in tables[0] if line < heading[0] and NAME_PATTERN.fullmatch(cells[0])]
         if len(heading[1]) == 1 and len(above) > TITLES_MAX:
             raise TextError(f"has names above the heading in line {heading[0]}: move it to the top, or remove it")
-        return _hosts(_columns(heading), len(heading[1]), [row for row in rows if _headings(row) != _headings(heading)])
+        columns, rows = _columns(heading), [row for row in rows if _headings(row) != _headings(heading)]
+        _check_no_ignored_keys(heading, columns, rows)
+        return _hosts(columns, len(heading[1]), rows)
     rows = max(tables, key=lambda rows: sum(len(cells) for _, cells in rows))
     if wide := next((line for line, cells in rows if any(cells[1:])), None):
         raise TextError(
             f"has several columns (line {wide}), but none is headed `name`: add a row of headings (name, and "
             "optionally public_key and groups), or list one name per line"
         )
-    if rows and _headings(rows[0])[0] in OTHER_HEADINGS:
+    if rows and OTHER_HEADING.fullmatch(_headings(rows[0])[0]):
         raise TextError(f"starts with {rows[0][1][0]!r} (line {rows[0][0]}): put the heading `name` above all hosts")
     return _hosts({NAME: 0}, 1, rows)
 
@@ -128,6 +136,25 @@ def _columns(heading: Row) -> dict[str, int]:
         if word not in COLUMNS and DOUBTFUL.fullmatch(word) and meant not in columns:
             raise TextError(f"has a column {cell!r} (line {line}): name it {meant} if it is that, or else remove it")
     return columns
+
+
+def _check_no_ignored_keys(heading: Row, columns: dict[str, int], rows: Sequence[Row]) -> None:
+    """Raise TextError if a host without a `public_key` has a key in another column. It would get a different one."""
+    for line, cells in rows:
+        by_index = dict(enumerate(cells[: len(heading[1])]))
+        if by_index.get(columns.get(PUBLIC_KEY, -1)):
+            continue
+        for index, cell in by_index.items():
+            if index not in columns.values() and _looks_like_key(cell):
+                raise TextError(
+                    f"has a key in column {index + 1}, {heading[1][index]!r} (line {line}): name that column "
+                    f"{PUBLIC_KEY} if it has the devices' public keys, or else remove it"
+                )
+
+
+def _looks_like_key(cell: str) -> bool:
+    """Return whether a cell is a key, and not a digest, a URL or an address that happens to be valid as one."""
+    return is_key(cell) and NO_KEY.fullmatch(cell) is None
 
 
 def _hosts(columns: dict[str, int], width: int, rows: Sequence[Row]) -> list[NewHost]:

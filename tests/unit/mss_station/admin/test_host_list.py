@@ -9,6 +9,7 @@ import pytest
 from roamcast.mss_station import UsageError, read_host_list
 
 KEY = "#q:rM>}U?@Lns47E1%kR.o@n%FcmmsL/@{H8]yf7"
+VALID_KEY = "r" + KEY[1:]
 
 
 @pytest.mark.parametrize(
@@ -44,6 +45,12 @@ def test_a_list_of_names_keeps_its_line_numbers(content: bytes, tmp_path: Path) 
         (b"Host\nann\n", "put the heading `name` above"),
         (b"ann\nbob\ncyd\nname\neve\n", "names above the heading in line 4"),
         (b"name,key\nann,x\n", "name it public_key"),
+        (b"Device\nann\n", "put the heading `name` above"),
+        (b"device_id\nann\n", "put the heading `name` above"),
+        (b"Serial Number\n007\n", "put the heading `name` above"),
+        (b"name,public\nann,x\n", "name it public_key"),
+        (f"name,Schlüssel\nann,\nbob,{VALID_KEY}\n".encode(), r"key in column 2, 'Schlüssel' \(line 3\)"),
+        (f"name,public_key,\nann,,{VALID_KEY}\n".encode(), "key in column 3"),
         (b"name,Name\nann,bob\n", "two columns for name"),
         (b"name,groups\nann,crew,night\n", "line 2: it has more cells"),
         (b"name,groups\nann,crew\n,crew\n", "line 3: the name is missing"),
@@ -53,3 +60,21 @@ def test_a_list_of_names_keeps_its_line_numbers(content: bytes, tmp_path: Path) 
 def test_a_doubtful_file_is_refused_with_the_cause(content: bytes, text: str) -> None:
     with pytest.raises(UsageError, match=text):
         read_host_list(content)
+
+
+@pytest.mark.parametrize(
+    "cell",
+    [
+        "2fd4e1c67a2d28fced849ee1bb76e7391b93eb12",
+        "https://example.org/Devices/000000000001",
+        "Ann.Example@field-service.eu.example.org",
+    ],
+)
+def test_other_cells_of_a_key_s_length_are_ignored(cell: str) -> None:
+    assert len(cell) == len(KEY)
+    assert [host.public_key for host in read_host_list(f"name,note\nann,{cell}\n".encode())] == [None]
+
+
+def test_hosts_may_be_named_like_a_heading() -> None:
+    assert [host.name for host in read_host_list(b"name\ndevice\n")] == ["device"]
+    assert [host.name for host in read_host_list(b"device-1\nphone\n")] == ["device-1", "phone"]
