@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import shutil
@@ -27,6 +28,7 @@ from roamcast.transport.wire.invitation import utc
 
 FORMAT: Final = 1
 MANIFEST: Final = "roamcast-backup.json"
+DAMAGE: Final = (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError)
 REQUIRED_FILES: Final = (STORE_NAME, CURVE_FILE, SIGNING_FILE, STATION_FILE)
 FILES: Final = (HOSTS_FILE, NEXT_FILE, WAKEUP_KEY_FILE, *REQUIRED_FILES)
 """All files of a backup. No other name is ever read from an archive."""
@@ -122,11 +124,15 @@ def _opened(file: Path) -> Iterator[tuple[zipfile.ZipFile, BackupInfo]]:
         raise UsageError(f"{file} does not exist; name a file that `mss-station backup` wrote")
     try:
         with zipfile.ZipFile(file) as archive:
+            if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in archive.infolist()):
+                raise zipfile.BadZipFile("unknown compression")
             manifest = json.loads(archive.read(MANIFEST))
             if manifest["format"] != FORMAT:
                 raise UsageError(f"{file} has backup format {manifest['format']!r}; use the release that wrote it")
             yield archive, BackupInfo(*(str(manifest[key]) for key in ("group", "station", "time")))
-    except (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError) as error:
+    except (OSError, *DAMAGE) as error:
+        if isinstance(error, OSError) and error.errno != errno.EINVAL:  # which a seek to a damaged offset gives
+            raise
         raise UsageError(
             f"{file} is not a backup, or is incomplete or damaged ({error}); copy it again, or use another backup"
         ) from None

@@ -408,7 +408,12 @@ def test_a_bad_backup_changes_nothing(lone, command, tmp_path):
         other.writestr("../station.db", "x")
     before = sorted(os.listdir(directory))
     flipped = content[:middle] + bytes([content[middle] ^ 1]) + content[middle + 1 :]
-    for bad in (b"", content[:middle], flipped, (tmp_path / "other.zip").read_bytes()):
+    method = content.rindex(b"PK\x01\x02") + 10
+    wrong_directory = [
+        content[:-3] + b"\x7f" + content[-2:],  # its offset
+        *(content[:method] + bytes([number]) + content[method + 1 :] for number in (12, 14)),
+    ]
+    for bad in (b"", content[:middle], flipped, *wrong_directory, (tmp_path / "other.zip").read_bytes()):
         file.write_bytes(bad)
         for target in (directory, tmp_path / "new"):
             assert "incomplete or damaged" in command("restore", file, target, code=2)
