@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import errno
 import io
+import ipaddress
 import logging
+import re
 import selectors
 import socket
 import socketserver
@@ -76,6 +78,8 @@ class HttpServer(socketserver.BaseServer):
         super().__init__(endpoint, _Handler)
         self.get = get
         self._listeners = _listen(endpoint)
+        self._is_loopback = all(ipaddress.ip_address(each.getsockname()[0]).is_loopback for each in self._listeners)
+        self._own_names = {"localhost", host_of(endpoint).lower().rstrip("."), socket.gethostname().lower()}
         self._wakeup = Wakeup()
         self._closing = threading.Event()
         self._lock = threading.Lock()
@@ -93,6 +97,20 @@ class HttpServer(socketserver.BaseServer):
             listener.close()
         self._wakeup.close()
         self._evict(keep=0)
+
+    def serves(self, host_header: str) -> bool:
+        """Return whether to answer a request with this `Host` header.
+
+        A web page can point its own name at a loopback address (DNS rebinding), so only local names count there.
+        """
+        name = re.sub(r":\d*$", "", host_header.strip()).lower().rstrip(".")
+        if not self._is_loopback or not name or name in self._own_names or name.endswith(".localhost"):
+            return True
+        try:
+            ipaddress.ip_address(name.strip("[]"))
+        except ValueError:
+            return False
+        return True
 
     def _accept(self) -> None:
         with selectors.PollSelector() as selector:  # it needs no descriptor of its own
@@ -166,7 +184,11 @@ class _Handler(BaseHTTPRequestHandler):
         return head
 
     def do_GET(self) -> None:
-        self._respond(self.server.get(self.path.partition("?")[0]))
+        if self.server.serves(self.headers.get("Host", "")):
+            self._respond(self.server.get(self.path.partition("?")[0]))
+        else:
+            text = "this port listens on a loopback address; ask for localhost or for the IP address"
+            self._respond(text_response(HTTPStatus.MISDIRECTED_REQUEST, text))
 
     do_HEAD = do_GET
 

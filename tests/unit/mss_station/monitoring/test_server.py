@@ -69,6 +69,19 @@ def test_the_probes_follow_the_life_of_a_station(served: Served) -> None:
     assert "\nroamcast_ready 0.0\n" in fetch(served.port, "/metrics").text
 
 
+@pytest.mark.parametrize(
+    ("host", "status"),
+    [
+        *((name, 200) for name in ("localhost:9464", "LOCALHOST.", "s1.localhost", "127.0.0.1", "[::1]:1", "[::1]")),
+        *((name, 421) for name in ("example.org:9464", "localhost.example.org", "127.0.0.1.example.org")),
+    ],
+)
+def test_a_loopback_port_answers_only_local_names(served: Served, host: str, status: int) -> None:
+    with served.connect() as connection, connection.makefile("rb") as answer:
+        connection.sendall(f"GET /healthz HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+        assert int(answer.readline().split()[1]) == status
+
+
 def test_metrics_are_rendered_once_per_snapshot(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     calls = []
     render = exporter.exposition
