@@ -1,6 +1,7 @@
 """Upload of closed segments to a directory or any fsspec file system (s3://, hdfs://, ...), for the audit.
 
 Each file is written under a temporary name, read back, and then renamed, so it appears complete or not at all.
+An object store does that by itself, so there a file is written under its own name, and nothing needs to be deleted.
 Segments that are already present are skipped, so an interrupted upload resumes.
 """
 
@@ -208,6 +209,9 @@ def _put(system: Any, data: bytes, target: str) -> None:
     folder, _, name = target.rpartition("/")
     part = f"{folder}/.{name}.{secrets.token_hex(4)}"  # unique, because uploads may run concurrently
     try:
+        if _has_buckets(system):
+            _put_object(system, data, target)
+            return
         try:
             _write_and_read(system, data, part)
             try:
@@ -223,9 +227,25 @@ def _put(system: Any, data: bytes, target: str) -> None:
         raise UploadError(f"{target}: cannot be written ({shown(str(error))})") from error
 
 
+def _put_object(system: Any, data: bytes, target: str) -> None:
+    system.pipe_file(target, data)
+    if target.endswith(f"/{KEYS_NAME}"):  # a concurrent upload may replace it, and the next one writes it again
+        return
+    try:
+        _check_written(system, data, target)
+    except UploadError:
+        with suppress(OSError):  # the next upload would compare only its size
+            system.rm(target)
+        raise
+
+
 def _write_and_read(system: Any, data: bytes, path: str) -> None:
     with system.open(path, "wb") as file:
         file.write(data)
+    _check_written(system, data, path)
+
+
+def _check_written(system: Any, data: bytes, path: str) -> None:
     with system.open(path, "rb") as file:
         if hashlib.sha256(file.read()).digest() != hashlib.sha256(data).digest():
             raise UploadError(f"{path}: the data read back differs from the data written")
