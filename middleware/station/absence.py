@@ -110,6 +110,20 @@ class Absences:
         is_silent = now - record.last_received_at >= OVERDUE_AFTER
         return Absence(station, from_acknowledged(station, record), overdue, contact) if is_silent else None
 
+    def last_contact(self, host: int, wall: int) -> tuple[int, int] | None:
+        """Return the UTC time and the slot of a host's last known session; None if it has expired or left.
+
+        Both are 0 without a session. Of a session at another station, only the last acknowledgement is known.
+        """
+        station = self._station
+        state = station.registry.state(host)
+        if state.has_expired or not station.is_member(host):
+            return None
+        record = self._own_record(host)
+        if record is not None and record.channel is not None:
+            return wall, station.own
+        return (state.since, state.home) if state.epoch else (0, 0)
+
     def is_responsible(self, host: int, now: int) -> bool:
         """Return whether it is this station's task to report the host's absence.
 

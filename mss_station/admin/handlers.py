@@ -62,14 +62,14 @@ class CommandHandlers:
         self._keys = keys
         updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
         changes = change_commands(slot, registry, updates, self._core_for_enrolment, self._has_left)
-        self._retirement = Retirement(slot, registry, engine, self._put)
+        self._retirement = Retirement(path, slot, registry, engine, self._put)
         self._replication = Replication(slot, registry, engine)
         self._started_at = engine.clock.now()
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
             "config confirmed": self._replication.report,
             "declare-fresh": self._declare_fresh,
-            "stations retire": partial(self._change, self._retire),
+            "stations retire": self._retire,
             "invite": self._invite,
             "keys rotate": self._rotate,
             **{command: partial(self._change, handler) for command, handler in changes.items()},
@@ -122,13 +122,13 @@ class CommandHandlers:
         self._engine.open_tick()
         answer_when_durable(self._engine, client, {"was_stale": self._engine.replicator.declare_fresh()})
 
-    def _retire(self, request: Json) -> Json:
+    def _retire(self, client: Client, request: Json) -> None:
         if request["lost"]:
             done = self._retirement.declare_lost(str(request["id"]), bool(request["release"]), bool(request["force"]))
         else:
             successor = request["heir"]
             done = self._retirement.retire(str(request["id"]), None if successor is None else str(successor))
-        return {"done": done}
+        answer_when_durable(self._engine, client, {"done": done})
 
     def _invite(self, client: Client, request: Json) -> None:
         token = self._sponsor.invite(int(request["valid"]))

@@ -5,30 +5,39 @@ The command only changes the station's record. The protocol that follows is desc
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
+from pathlib import Path
+from typing import Final
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.model.settings import AUTO_COPIES
+from roamcast.mss_station.admin.stranded import Contact, stranded
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, StationRecord
 from roamcast.mss_station.config.updates import Put
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.store import read_past
 from roamcast.mss_station.system.control import Json
+
+EXAMPLES_MAX: Final = 5
 
 
 class Retirement:
     """The handler of `stations retire` at a running station.
 
     Args:
+        path: The station directory.
         slot: This station's slot.
         registry: The current configuration.
         engine: The station's engine.
         put: Writes a configuration entry, or raises an Error if that is refused.
     """
 
-    def __init__(self, slot: int, registry: ConfigRegistry, engine: Engine, put: Put) -> None:
+    def __init__(self, path: Path, slot: int, registry: ConfigRegistry, engine: Engine, put: Put) -> None:
+        self._path = path
         self._slot = slot
         self._registry = registry
         self._engine = engine
@@ -49,11 +58,11 @@ class Retirement:
             successor = self._default_successor(id)
         elif successor not in candidates:
             raise UsageError(f"{successor!r} cannot be the successor of {id}; choose one of: {', '.join(candidates)}")
-        copies = self._copies(record)
+        effects = self._copies(record) | self._stranded(id)
         self._write(replace(record, state=RETIRING, heir=successor))
         linked = self._engine.is_reachable(record.slot)
         parts = self._is_last_gateway(record.slot)
-        return {"id": id, "state": RETIRING, "heir": successor, "linked": linked, "parts": parts, **copies}
+        return {"id": id, "state": RETIRING, "heir": successor, "linked": linked, "parts": parts, **effects}
 
     def _default_successor(self, id: str) -> str:
         for name, slot, _, _ in self._engine.core.advertised_stations:
@@ -79,13 +88,13 @@ class Retirement:
             raise UsageError(f"{id} is already {record.state}{more}")
         if record.state != LOST and self._engine.is_reachable(record.slot) and not force:
             raise UsageError(
-                f"{id} is still running and linked: retire it without --lost, or stop it first; "
-                "--force declares it lost anyway"
+                f"{id} is still running and linked: retire it without --lost, which loses nothing. If it has only just "
+                "failed, try again in some seconds"
             )
-        copies = self._copies(record)
+        effects = self._copies(record) | self._stranded(id)
         self._write(replace(record, state=LOST, heir=None, released=release or None))
         parts = self._is_last_gateway(record.slot)
-        return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts, **copies}
+        return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts, **effects}
 
     def _copies(self, leaving: StationRecord) -> Json:
         """Return the copies in force before and after a removal. The first is None for a station that is lost."""
@@ -95,6 +104,24 @@ class Retirement:
             remaining = [slot for slot in core.view.living if slot != leaving.slot]
             after = 2 if len(remaining) >= STATIONS_FOR_TWO_COPIES else 1
         return {"copies_before": None if leaving.state == LOST else core.copies, "copies_after": after}
+
+    def _stranded(self, leaving: str) -> Json:
+        """Return the number of hosts that may know too few of the other stations, and some of their names."""
+        entries, members = self._engine.replicator.entries, self._registry.members()
+        seen = {record.id: entries[schema.station_key(record.id)].version.time for record in members}
+        for line in read_past(self._path, schema.STATIONS):
+            id, time = line.entry.key.removeprefix(schema.STATIONS), line.entry.version.time
+            seen[id] = min(seen.get(id, time), time)
+        names = sorted(stranded(self._contacts(), members, seen, leaving))
+        return {"stranded": len(names), "stranded_examples": names[:EXAMPLES_MAX]}
+
+    def _contacts(self) -> Iterator[Contact]:
+        engine = self._engine
+        absences, entries, wall = engine.core.absences(), engine.replicator.entries, engine.clock.wall()
+        for host in self._registry.hosts():
+            if (last := absences.last_contact(host.number, wall)) is not None:
+                issued = entries[schema.host_key(host.name)].version.time
+                yield Contact(host.name, max(last[0], issued), max(last[1], host.slot))
 
     def _is_last_gateway(self, slot: int) -> bool:
         """Return whether removing the station in `slot` leaves two clusters without a gateway."""

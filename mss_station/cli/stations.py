@@ -9,7 +9,7 @@ from typing import Final
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.client import check_answer
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
-from roamcast.mss_station.cli.output import format_table
+from roamcast.mss_station.cli.output import counted, format_table
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json, NotRunning, ask
@@ -40,6 +40,11 @@ LOST_MESSAGES: Final = {
 FEWER_COPIES: Final = """\
 Warning: without {id}, fewer than three stations remain, so settings/copies auto means 1 instead of 2. Losing another
 station can then lose acknowledged messages. Add a station promptly: mss-station invite, then mss-station join."""
+
+STRANDED: Final = """\
+{hosts} may know too few of the remaining stations: {examples}.
+A host learns of new stations only when it attaches, and is cut off while those that it knows are down. Let these hosts
+attach before you remove another station, or update their credentials with mss-station hosts refresh."""
 
 BACKLOG_KEPT: Final = """\
 The backlog of a host that has not attached elsewhere is kept for settings/away-max. To discard it sooner:
@@ -197,4 +202,8 @@ def retire(options: argparse.Namespace) -> str:
         templates.append(LAST_GATEWAY)
     if copies == 2 and done["copies_after"] == 1:
         templates.append(FEWER_COPIES)
-    return "\n".join(templates).format(**done, dir=options.dir)
+    count, names = done.get("stranded", 0), done.get("stranded_examples", [])
+    if count:
+        templates.append(STRANDED)
+    examples = ", ".join([*names, "..."] if count > len(names) else names)
+    return "\n".join(templates).format(**done, dir=options.dir, hosts=counted(count, "host"), examples=examples)

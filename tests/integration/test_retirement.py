@@ -62,7 +62,7 @@ def test_a_station_is_retired_in_order_under_load(make_bench: Callable[..., Benc
     bench = begin(make_bench, rate=10)
     third = bench.station("s3")
     expected = {"id": "s3", "state": "retiring", "heir": "s1", "linked": True, "parts": False}
-    expected |= {"copies_before": 1, "copies_after": 1}
+    expected |= {"copies_before": 1, "copies_after": 1, "stranded": 0, "stranded_examples": []}
     assert retire(bench, "s3") == expected
     assert third.wait_end(RETIRE_S) == 0, third.output()[-2000:]
     assert "s3 has been retired; station s1 has taken its place" in third.output()

@@ -253,6 +253,23 @@ def test_a_token_is_valid_once_unexpired_and_unaltered(
     assert code == 2 and "the token expired at" in err
 
 
+def test_a_retirement_counts_the_hosts_that_know_no_remaining_station(
+    make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str]
+) -> None:
+    group = make_group(1)
+    group.enrol("sleeper")
+    awake = group.enrol("awake")
+    group.start("s1")
+    JoiningStation(group, "s2").join(invite(group)).done()
+    second = group.start("s2")
+    until(lambda: serving(second))
+    group.enrol("new")
+    group.host(awake, 1).attach()
+    capsys.readouterr()
+    assert main(["stations", "retire", str(group.path("s1")), "s1", "--heir", "s2"]) == 0
+    assert "1 host may know too few of the remaining stations: sleeper.\n" in capsys.readouterr().out
+
+
 def test_a_retiring_station_admits_nobody(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     for name in group.names:
