@@ -17,6 +17,7 @@ import itertools
 import json
 import os
 import re
+import stat
 import tomllib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -214,7 +215,7 @@ def _update_identity(directory: Path, info: StationInfo) -> StationConfig:
         raise KeyFileError(
             f"{path}: write id = ..., slot = ... and generation = ... on lines of their own, then run the command again"
         )
-    replace_file(path, text)
+    replace_file(path, text, stat.S_IMODE(path.stat().st_mode))
     return read_station(directory)
 
 

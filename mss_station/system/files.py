@@ -317,7 +317,7 @@ def write_station(directory: Path, info: StationInfo, binds: Mapping[str, str] |
         "stations": info.stations,
         **(binds or {}),
     }
-    write_new(directory / STATION_FILE, dump_toml(own))
+    write_new(directory / STATION_FILE, dump_toml(own), 0o600)  # the operator may add URLs with tokens
     return read_station(directory)
 
 

@@ -68,6 +68,7 @@ def test_a_refused_file_is_unchanged(station: Path, tmp_path: Path, capsys: pyte
     enrol(station, "ann")
     revoked = enrol(station, "eve")
     assert main(["hosts", "revoke", str(station), "eve"]) == 0
+    (station / "station.toml").chmod(0o644)
     for path, reason in {
         enrol(make_station(tmp_path / "other", "h"), "ann"): "belongs to group h, and station s1 to group g",
         enrol(namesake, "ann"): "knows no host ann with this key",

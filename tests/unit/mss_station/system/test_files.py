@@ -65,7 +65,7 @@ def test_secrets_are_only_in_private_key_files(tmp_path: Path) -> None:
         if path.is_file():
             secret = any(each in path.read_text() for each in (config.keys.secret, signing))
             assert secret == (path.suffix == ".key")
-            assert stat.S_IMODE(path.stat().st_mode) == (0o600 if secret else 0o644)
+            assert stat.S_IMODE(path.stat().st_mode) == (0o600 if secret or path.name == "station.toml" else 0o644)
     assert config.keys.secret not in repr(config)
 
 
