@@ -1,7 +1,7 @@
 """Read the small TOML files that hold keys and addresses, with errors that name the file and the field.
 
-A file that holds a secret is refused unless only its owner can access it (mode 0600 or stricter). Errors never quote a
-value from such a file.
+A file that holds a secret is refused unless only its owner can access it (mode 0600 or stricter), or the environment
+allows more. Errors never quote a value from such a file.
 """
 
 from __future__ import annotations
@@ -18,6 +18,9 @@ from roamcast.transport.text_files import TextError, decode_text
 
 FORMAT: Final = 1
 FILE_BYTES_MAX: Final = 1 << 20
+ACCESS_VARIABLE: Final = "ROAMCAST_SECRET_ACCESS"
+FORBIDDEN_MODES: Final = {"owner": 0o077, "group": 0o007, "any": 0}
+"""By the value of that environment variable, the mode bits that a file with a secret must not have."""
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 """The name of a host, a station or a group. It must be usable as a file name."""
 
@@ -95,11 +98,25 @@ def read_file(path: Path, *, private: bool = False) -> bytes:
     try:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())
-            if private and os.name == "posix" and stat.S_IMODE(status.st_mode) & 0o077:
-                raise KeyFileError(f"{path} holds a secret and can be read by others: chmod 600 {path}")
+            if private and os.name == "posix":
+                _check_private(path, stat.S_IMODE(status.st_mode))
             return file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise KeyFileError(f"{path} cannot be read: {error.strerror}") from error
+
+
+def _check_private(path: Path, mode: int) -> None:
+    if not mode & 0o077:
+        return
+    access = os.environ.get(ACCESS_VARIABLE, "").strip().lower() or "owner"
+    if access not in FORBIDDEN_MODES:
+        raise KeyFileError(f"{ACCESS_VARIABLE} must be one of: {', '.join(FORBIDDEN_MODES)}")
+    if mode & FORBIDDEN_MODES[access]:
+        needed = next(name for name, forbidden in FORBIDDEN_MODES.items() if not mode & forbidden)
+        raise KeyFileError(
+            f"{path} holds a secret and can be read by others: chmod 600 {path} (if a container's volume dictates the "
+            f"mode, set {ACCESS_VARIABLE}={needed})"
+        )
 
 
 def parse_table(content: bytes, path: Path | str) -> Table:

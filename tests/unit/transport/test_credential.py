@@ -46,6 +46,21 @@ def test_a_secret_that_others_can_read_is_refused(tmp_path: Path, mode: int) -> 
 
 
 @pytest.mark.parametrize(
+    ("mode", "too_little", "enough"), [(0o440, "", "group"), (0o660, "owner", "group"), (0o644, "Group", "any")]
+)
+def test_the_refusal_names_the_variable_that_accepts_a_mounted_secret(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: int, too_little: str, enough: str
+) -> None:
+    path = write(tmp_path / "ann", GOOD, mode)
+    for value, text in ((too_little, f"set ROAMCAST_SECRET_ACCESS={enough}"), ("yes", "one of: owner, group, any")):
+        monkeypatch.setenv("ROAMCAST_SECRET_ACCESS", value)
+        with pytest.raises(KeyFileError, match=text):
+            read_credential(path)
+    monkeypatch.setenv("ROAMCAST_SECRET_ACCESS", enough)
+    assert read_credential(path).name == "ann"
+
+
+@pytest.mark.parametrize(
     ("old", "new", "text"),
     [
         ("format = 1", "format = 2", "format must be 1"),
