@@ -508,9 +508,21 @@ class ConfigRegistry:
             [*self._faults.values(), *self._shadowed.values(), *self._hosts.shadowed.values(), *self.early_faults()]
         )
 
+    def _shared_addresses(self) -> list[str]:
+        users: dict[str, list[str]] = {}
+        for record in self.members():
+            if record.state not in schema.ENDED:
+                for address in dict.fromkeys((record.hosts, record.stations)):
+                    users.setdefault(address, []).append(record.id)
+        return [
+            f"{' and '.join(ids)} share the address {address}, but {schema.OWN_ADDRESSES}: correct station.toml"
+            for address, ids in users.items()
+            if len(ids) > 1
+        ]
+
     def early_faults(self) -> list[str]:
         """Return the provisional faults: those that may disappear when more entries arrive."""
-        faults = [*self.topic_registry.faults(), *self.clusters.faults]
+        faults = [*self.topic_registry.faults(), *self.clusters.faults, *self._shared_addresses()]
         for name, names in host_lists(self._values).items():
             if unknown := list(filter(self.topic_registry.is_unknown, names)):
                 faults.append(f"settings/{name} names {topic_schema.some_names(unknown)}: no such host or group yet")

@@ -45,6 +45,7 @@ LOST: Final = "lost"
 STATES: Final = (ACTIVE, RETIRING, RETIRED, LOST)
 ENDED: Final = (RETIRED, LOST)
 """States of a former member. A retiring station is a member until its handover is complete."""
+OWN_ADDRESSES: Final = "each station needs its own addresses, because clients choose its key by the address"
 KEYS_MAX: Final = 16
 """The most keys in a station's record. Former signing keys count, because they verify old signatures."""
 

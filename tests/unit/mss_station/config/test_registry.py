@@ -330,3 +330,11 @@ def test_the_order_of_arrival_does_not_matter(_: int, seed: int) -> None:
     follow(live, again.reload(dict(rng.sample(list(held.items()), len(held)))))
     assert answers(again) == expected
     assert live == set(again.hosts())
+
+
+def test_two_members_at_one_address_are_a_fault() -> None:
+    registry = registry_of(station("dale", 4, KEYS[1]), station("glen", 5, KEYS[2], hosts="tcp://dale:1"))
+    (fault,) = registry.faults
+    assert fault.startswith("dale and glen share the address tcp://dale:1, but each station needs its own")
+    registry.apply(station("dale", 4, KEYS[1], state=schema.LOST))
+    assert registry.faults == []
