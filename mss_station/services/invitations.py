@@ -10,7 +10,7 @@ day later if it was used), or as soon as its station has linked with its own key
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -26,7 +26,7 @@ from roamcast.middleware.model.invitations import (
 from roamcast.middleware.model.join_frames import Join, JoinRefused
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.model.station_frames import LINK_VERSION
-from roamcast.mss_station.config.schema import ENDED, StationRecord
+from roamcast.mss_station.config.schema import ENDED, OWN_ADDRESSES, StationRecord
 from roamcast.mss_station.system.files import HEX32, StationInfo, check_station
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import generate, is_key
@@ -158,10 +158,13 @@ class Invitations:
         return write
 
 
-def refusal(join: Join, stations: Iterable[StationRecord]) -> JoinRefused | None:
+def refusal(
+    join: Join, stations: Iterable[StationRecord], is_running: Callable[[int], bool] = lambda slot: False
+) -> JoinRefused | None:
     """Return the refusal of a Join that conflicts with one of `stations`, the current and former members, else None.
 
     A station that is a member already is repeating its request, and is not refused. An id is never reused.
+    `is_running` tells by slot whether a station is known to run.
     """
     for known in stations:
         if known.generation == join.generation:
@@ -175,10 +178,14 @@ def refusal(join: Join, stations: Iterable[StationRecord]) -> JoinRefused | None
         if join.key in known.keys or join.signing_key in known.signing:
             return JoinRefused("key", f"a key in this directory belongs to {known.id}; use a new directory", False)
         if known.state not in ENDED and {known.hosts, known.stations} & {join.hosts, join.stations}:
-            text = (
-                f"{known.id} is at one of the endpoints {join.hosts}, {join.stations}; if that station has lost its "
-                f"store, run this at a running one first: mss-station stations retire DIR {known.id} --lost"
-            )
+            text = f"{known.id} is at one of the endpoints {join.hosts}, {join.stations}, and {OWN_ADDRESSES}. "
+            if is_running(known.slot):
+                text += f"{known.id} is running, so join with other addresses"
+            else:
+                text += (
+                    f"Join with others. Only if {known.id} has lost its store and this station replaces it, run this "
+                    f"at a running one first: mss-station stations retire DIR {known.id} --lost"
+                )
             return JoinRefused("endpoint", text, False)
     return None
 

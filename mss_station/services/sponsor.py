@@ -135,7 +135,7 @@ class Sponsor:
         lost = replace(old, state=schema.LOST, heir=None)
         others = [record for record in self._registry.members() if record != old]
         unfit = self._unable() or self._too_old(request.join) or malformed(request.join)
-        if refused := unfit or refusal(request.join, [*others, lost]):
+        if refused := unfit or refusal(request.join, [*others, lost], engine.is_reachable):
             return refused
         key = schema.station_key(old.id)
         try:
@@ -172,7 +172,8 @@ class Sponsor:
 
     def _refusal(self, request: JoinRequest) -> JoinRefused | None:
         refused = self._unable() or self._invitations.check(request.key, request.join, self._engine.clock.wall())
-        return refused or self._too_old(request.join) or refusal(request.join, self._registry.members())
+        refused = refused or self._too_old(request.join)
+        return refused or refusal(request.join, self._registry.members(), self._engine.is_reachable)
 
     def _too_old(self, join: Join) -> JoinRefused | None:
         """Refuse a station of an earlier release once the group may have written entries that it cannot read."""

@@ -270,6 +270,20 @@ def test_a_retirement_counts_the_hosts_that_know_no_remaining_station(
     assert "1 host may know too few of the remaining stations: sleeper.\n" in capsys.readouterr().out
 
 
+def test_the_address_of_a_running_station_is_refused_without_advice_to_remove_it(
+    make_group: MakeGroup, capsys: pytest.CaptureFixture[str]
+) -> None:
+    group = make_group(1)
+    group.start("s1")
+    joiner, taken = JoiningStation(group, "s2"), read_configuration(group.path("s1"))[2].members()[0].hosts
+    options = joiner.options()
+    at = options.index("--hosts") + 1
+    own, options[at] = options[at], taken
+    assert main(["join", str(joiner.path), invite(group), *options, "--bind-hosts", own]) != 0
+    error = capsys.readouterr().err
+    assert "s1 is running" in error and "own addresses" in error and "--lost" not in error
+
+
 def test_a_retiring_station_admits_nobody(make_group: MakeGroup, until: Until) -> None:
     group = make_group(2)
     for name in group.names:
@@ -303,6 +317,7 @@ def test_a_station_with_a_rolled_back_store_rejoins_under_another_id(
     shutil.copy(tmp_path / "old", group.path("s2") / STORE_NAME)
     error = group.start("s2").join()
     assert "mss-station recover DIR" in str(error)
+    until(lambda: not group.running["s1"].link("s2")["linked"])
     again = JoiningStation(group, "s2")
     token = invite(group)
     again.join(token, rejoin=True)
