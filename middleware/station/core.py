@@ -470,6 +470,9 @@ class StationCore:
     def set_linked(self) -> None:
         """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""
         self.station.linked = True
+        for record in list(self.station.channels.values()):
+            if record.session_confirmed:
+                self.presence.confirmed(record)  # "online" precedes the messages that have waited
         self.admission.ask_again(self.station.own)
         self._release()
 
