@@ -10,6 +10,7 @@ from examples.demo.worker_process import Worker
 from roamcast.mh_agent import Presence
 from roamcast.mss_station.system.files import write_new
 from tests.soak.small.group import TOPICS, Group, expect
+from tests.soak.small.scenario import Scenario
 
 NAMES = ("ada", "bob", "cy", "dee", "eve")
 AGENT_SETTINGS = {"ping_active": 1_000_000, "backoff_max": 1_000_000, "ack_delay": 200_000}
@@ -20,7 +21,6 @@ LOAD = {
     "direct": 0.35,
     "topics": TOPICS,
     "on_topics": 0.45,
-    "kept": [TOPICS[0], Presence.topic("*")],
     "toggled": TOPICS[1:],
     "toggle_s": 3,
     "answered": 0.15,
@@ -32,9 +32,10 @@ LOAD = {
 class Hosts:
     """All hosts. Their application logs are in `logs/` of the group's directory, and their journals in `journals/`."""
 
-    def __init__(self, group: Group, seed: int) -> None:
+    def __init__(self, group: Group, scenario: Scenario) -> None:
         self._group = group
-        self._seed = seed
+        self._seed = scenario.seed
+        self._kept = [TOPICS[0], Presence.topic("*")] if scenario.follows_presence else [TOPICS[0]]
         self.workers = [Worker(group.directory, name) for name in ("w1", "w2")]
         self.worker_of = {host: self.workers[index % 2] for index, host in enumerate(NAMES)}
         self.absent: set[str] = set()
@@ -63,7 +64,7 @@ class Hosts:
 
     def load(self, hosts: Iterable[str] = NAMES) -> None:
         """Let these hosts send, answer, roam and change their subscriptions."""
-        self.ask("load", hosts, **LOAD)
+        self.ask("load", hosts, kept=self._kept, **LOAD)
 
     def give_new_device(self, host: str, credential: str) -> None:
         """Let the next process of the host's worker use this credential, with a new state file."""

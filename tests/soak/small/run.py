@@ -60,7 +60,7 @@ def run(scenario: Scenario, home: Path) -> Result:
     with ExitStack() as stack:
         group = Group(home, scenario)
         stack.callback(group.close)
-        hosts = Hosts(group, scenario.seed)
+        hosts = Hosts(group, scenario)
         for worker in hosts.workers:
             stack.callback(worker.kill)
         try:
