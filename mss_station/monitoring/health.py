@@ -112,7 +112,8 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     if intake.is_retiring:
         yield Reason.RETIRING, "the station is being retired, and sends its hosts to other stations"
     if intake.awaits_peer:
-        yield Reason.AWAITING_PEER, "no peer station has answered since the start; start a peer, or use `run --alone`"
+        remedy = "wait for a peer or start one; use `run --alone` only if all of them will stay down"
+        yield Reason.AWAITING_PEER, f"no peer station has answered since the start; {remedy}"
     if intake.backpressure is not None:
         cause = Reason.DISK_LOW if intake.is_disk_low else Reason.BACKPRESSURE
         yield Reason.LOG_STALLED if intake.is_log_stalled else cause, intake.backpressure
