@@ -112,7 +112,7 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     if intake.is_retiring:
         yield Reason.RETIRING, "the station is being retired, and sends its hosts to other stations"
     if intake.awaits_peer:
-        remedy = "wait for a peer or start one; use `run --alone` only if all of them will stay down"
+        remedy = "start a peer, or wait for one; use `run --alone` only if all of them will stay down"
         yield Reason.AWAITING_PEER, f"no peer station has answered since the start; {remedy}"
     if intake.backpressure is not None:
         cause = Reason.DISK_LOW if intake.is_disk_low else Reason.BACKPRESSURE
