@@ -139,8 +139,9 @@ JOIN (SELECT DISTINCT client, turns FROM busy_sessions) t ON t.client = c.client
 WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
 
 -- view wipes
--- The sessions at whose start the station had ended all of the host's subscriptions.
-SELECT session, client, e FROM logged_sessions WHERE gap AND seen
+-- The sessions at whose start the station had ended all of the host's subscriptions. After the loss of a station, a
+-- gap may only report that loss, so the logged ends alone decide.
+SELECT session, client, e FROM logged_sessions WHERE gap AND seen{{ ' AND false' if lost else '' }}
 {% if any('cancellations') %}
 UNION
 SELECT s.session, s.client, s.e FROM logged_sessions s JOIN cancellations x ON x.client = s.client AND x.e = s.e
