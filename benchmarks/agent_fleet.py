@@ -90,7 +90,7 @@ class Host:
                     self._close(number)
                     break
             if monitor.reason == NO_HANDSHAKE != before:
-                self.core.connection_changed(ConnectionEvent(number, "pending", monitor.reason))
+                self.core.connection_changed(ConnectionEvent(number, "pending", monitor.reason, is_accepted=True))
         if self._current in self._established:
             with suppress(zmq.Again):
                 while True:

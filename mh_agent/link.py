@@ -35,6 +35,7 @@ from roamcast.transport.errors import DecodeError, UnknownKind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import connect_host
 from roamcast.transport.sockets.context import new_context
+from roamcast.transport.sockets.monitor import NO_HANDSHAKE
 from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.wire.host import decode_down, encode_up
 
@@ -212,7 +213,8 @@ class Link:
                 self._close_except(self._connections.keys() - {number})
                 continue
             if connection.dealer is None:
-                event = ConnectionEvent(number, "pending", connection.pending_reason)
+                reason = connection.pending_reason
+                event = ConnectionEvent(number, "pending", reason, is_accepted=reason == NO_HANDSHAKE)
             else:
                 event = ConnectionEvent(number, "established")
             if event != self._reported.get(number):

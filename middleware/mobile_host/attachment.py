@@ -112,6 +112,7 @@ class Attachment:
             return self._established(handshake)
         if event.state == "pending":
             handshake.problem = event.reason
+            handshake.is_accepted = event.is_accepted
         elif is_current:
             self.failed(event.reason)
         else:

@@ -107,6 +107,8 @@ class ConnectionEvent:
     state: Literal["pending", "established", "failed"]
     reason: str = ""
     """The reason why the connection is still pending, or has failed."""
+    is_accepted: bool = False
+    """Whether the other end has accepted the TCP connection of a pending handshake."""
 
 
 # ---- deliveries ----

@@ -27,6 +27,8 @@ class Handshake:
     """None until the connection is established."""
     problem: str = "no answer"
     """The reason to report if the attempt times out now."""
+    is_accepted: bool = False
+    """Whether the other end has accepted the TCP connection."""
 
     @property
     def slot(self) -> int:
@@ -49,9 +51,14 @@ class Handshakes:
         self._last_duration = 0
 
     def reuse_or_open(self, station: Station, now: int) -> Handshake:
-        """Return a recent connection to `station`, or a new one if the others may have been lost in an outage."""
-        reuse_age_max = min(max(self._settings.redial, 2 * self._last_duration), self._settings.handshake_timeout // 2)
+        """Return a recent connection to `station`, or a new one if the others may have been lost in an outage.
+
+        An accepted connection is reused for longer. Its station is probably busy, and each new one would add to that.
+        """
+        patience = self._settings.handshake_timeout // 2
+        redial = min(max(self._settings.redial, 2 * self._last_duration), patience)
         for handshake in self.unused.values():
+            reuse_age_max = patience if handshake.is_accepted else redial
             if handshake.station == station and now - handshake.started < reuse_age_max:
                 return handshake
         self._opened += 1

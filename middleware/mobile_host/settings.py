@@ -84,7 +84,8 @@ class AgentSettings:
     attach_timeout: int = 2 * SECOND
     """Microseconds to wait for a handshake before also trying the next station, and again for the answer to HELLO."""
     redial: int = 5 * SECOND
-    """Microseconds for which a handshake must have run before a second connection to that station is opened."""
+    """Microseconds for which a handshake must have run before a second connection to that station is opened.
+    If the station has accepted the TCP connection, half of `handshake_timeout` applies instead."""
     handshake_timeout: int = 40 * SECOND
     """Microseconds after which a connection that is not in use is closed, including its name lookup."""
     backoff: int = 500 * MS

@@ -58,6 +58,17 @@ def test_a_slow_handshake_continues_while_the_next_station_is_tried(rig):
     assert rig.of(Connect)[-1].keep == ()
 
 
+@pytest.mark.parametrize(("is_accepted", "reused_s"), [(False, 5), (True, 20)])
+def test_a_station_that_has_accepted_the_connection_is_redialled_later(rig, is_accepted, reused_s):
+    first = dial(rig, AgentCore.start)
+    began = rig.now
+    rig.tick(lambda core: core.connection_changed(ConnectionEvent(first.connection, "pending", "", is_accepted)))
+    while rig.now < began + 35 * SECOND:
+        next_timer(rig)
+        if (connect := rig.of(Connect)[-1:]) and connect[0].slot == first.slot:
+            assert (connect[0].connection == first.connection) == (rig.now < began + reused_s * SECOND)
+
+
 def test_the_runner_up_is_used_when_the_winner_does_not_answer(rig):
     first = dial(rig, AgentCore.start)
     second = dial(rig, after=2 * SECOND)
