@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import itertools
 import logging
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -35,6 +36,10 @@ FIRST_FRAME_WAIT: Final = 60 * SECOND
 """Twice the time for a handshake. Until its first frame, the station cannot tell whose connection it is."""
 FAREWELL: Final = 5 * SECOND
 """The time for the station's last frames to reach a host that it shuts out."""
+
+LAST_FRAMES: Final = SECOND
+"""The time after the end of a connection in which its last frames are read and served."""
+LAST_FRAMES_WHEN_BEHIND: Final = 10 * SECOND
 
 CHECK_INTERVAL: Final = 100 * MS
 GROWTH_BYTES: Final = 8 << 20
@@ -109,6 +114,10 @@ class PortGuard:
         self._leaving: dict[Connection, tuple[int, Reason]] = {}
         """The connections that are to be ended, earliest first."""
         self._have_keys_changed = False
+        self._lost: deque[tuple[int, bytes]] = deque()
+        """The channels whose connections have ended, with the time."""
+        self.on_lost: Callable[[bytes], None] = lambda channel: None
+        """Called with the channel of each connection that has ended, once its last frames have been read."""
 
     def __len__(self) -> int:
         return len(self._open)
@@ -139,7 +148,7 @@ class PortGuard:
                 self._dismiss(connection, Reason.BANNED)
 
     def expire(self) -> None:
-        """End the connections whose time is up."""
+        """End the connections whose time is up, and report those that have ended."""
         self.monitor.catch_up()
         if self._have_keys_changed:
             self._have_keys_changed = False
@@ -152,6 +161,10 @@ class PortGuard:
             self._end(connection, reason)
         for connection in list(itertools.takewhile(lambda c: c.since + FIRST_FRAME_WAIT <= now, self._unidentified)):
             self._end(connection, Reason.SILENT)
+        if self._lost:
+            wait = LAST_FRAMES_WHEN_BEHIND if self._listener.poll(0) else LAST_FRAMES
+            while self._lost and self._lost[0][0] + wait <= now:
+                self.on_lost(self._lost.popleft()[1])
 
     def measure(self, count: int | None = None) -> None:
         """End those of the next `count` connections, or of all, for which libzmq holds too much."""
@@ -179,6 +192,8 @@ class PortGuard:
     def _ended(self, descriptor: int) -> None:
         if (connection := self._open.pop(descriptor, None)) is not None:
             self._unlist(connection)
+            if connection.channel:
+                self._lost.append((self._now(), connection.channel))
 
     def _unlist(self, connection: Connection) -> None:
         self._unidentified.pop(connection, None)

@@ -190,6 +190,8 @@ class HostPort:
         self._ban = ban
         self._budget = budget
         self._guard = guard
+        if guard is not None:
+            guard.on_lost = self._connection_ended
         self._known: dict[bytes, Owner] = {}
         self._bad_frames: dict[bytes, int] = {}
         self._attachments = Buckets()
@@ -505,6 +507,10 @@ class HostPort:
 
     def _mark_lost(self, channel: bytes) -> None:
         self.failed[channel] = Failure(True, None)
+
+    def _connection_ended(self, channel: bytes) -> None:
+        if self._known.pop(channel, None) is not None:
+            self._mark_lost(channel)
 
     def deliver_live(self, channels: Sequence[bytes], data: bytes, now: int, expires_at: int) -> None:
         """Send an encoded live message to each channel. Where the queue is full, it may wait until `expires_at`."""

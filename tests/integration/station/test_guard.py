@@ -202,3 +202,17 @@ def test_a_banned_host_loses_its_connection(group: Group, monkeypatch: pytest.Mo
         eve.send_bytes(b"\xff")
     wait_closed(eve)
     assert closed(station) == {"banned": 1}
+
+
+def test_a_closed_connection_ends_its_session(group: Group) -> None:
+    """The host sends no DETACH, like a killed app, and the station has nothing to send to it."""
+    credential, other = group.enrol("ann"), group.enrol("bob")
+    station = group.start("s1")
+    ann, bob = group.host(credential, 1), group.host(other, 1)
+    for host in (ann, bob):
+        host.attach()
+        assert_served(host)
+    assert len(station.status()["attached"]) == 2
+    ann.close()
+    until(lambda: len(station.status()["attached"]) == 1)
+    assert_served(bob)
