@@ -114,6 +114,8 @@ class PortGuard:
         self._leaving: dict[Connection, tuple[int, Reason]] = {}
         """The connections that are to be ended, earliest first."""
         self._have_keys_changed = False
+        self._unexplained = self._unexplained_before = 0
+        """See `report_other_protocols`: the difference that is accounted for, and the one at its last call."""
         self._lost: deque[tuple[int, bytes]] = deque()
         """The channels whose connections have ended, with the time."""
         self.on_lost: Callable[[bytes], None] = lambda channel: None
@@ -182,6 +184,26 @@ class PortGuard:
                 and self._standing(connection.user) is not Standing.TRUSTED
             ):
                 self._end(connection, Reason.UNFINISHED)
+
+    def report_other_protocols(self) -> None:
+        """Log the connections that began with something other than a ZeroMQ greeting.
+
+        libzmq reads their bytes and closes them without an outcome of their handshake. Every other connection has one
+        before it ends or delivers a frame, so the difference counts them.
+        """
+        self.monitor.catch_up()
+        unexplained = self.monitor.ended + len(self._open) - len(self._unidentified) - self.monitor.outcomes
+        if (count := unexplained - self._unexplained) > 0:
+            self._unexplained = unexplained
+            self._metrics.count("connections_of_other_protocols", count)
+            text = (
+                f"{count} of the connections to the port for {self._domain} began with another protocol, such as "
+                "PROXY, HTTP or TLS; a proxy or load balancer must forward plain TCP"
+            )
+            self._metrics.line(logging.WARNING, "other_protocol", text, self._domain)
+        elif not self._unidentified and unexplained == self._unexplained_before:
+            self._unexplained = unexplained  # some connections have two outcomes, or no reported end
+        self._unexplained_before = unexplained
 
     def _accepted(self, descriptor: int) -> None:
         self._ended(descriptor)
@@ -270,5 +292,6 @@ class GuardSchedule:
     def patrol(self) -> None:
         """End overdue connections, and measure a few. Call this once a second."""
         for guard in self._guards:
+            guard.report_other_protocols()
             guard.expire()
             guard.measure(PATROL_CONNECTIONS)

@@ -14,7 +14,10 @@ UP: Final = "up"
 UNREACHABLE: Final = "unreachable"
 NO_HANDSHAKE: Final = "no handshake: the address accepts connections but does not answer"
 BROKEN_OFF: Final = "closed during the handshake"
-WRONG_KEY: Final = "authentication failed: wrong station key configured here, or the link broke during the handshake"
+WRONG_KEY: Final = (
+    "authentication failed: wrong station key configured here, a proxy or load balancer that does not forward plain "
+    "TCP to this one station, or the link broke during the handshake"
+)
 UNKNOWN_KEY: Final = "unknown key: this side's key was revoked, or the station does not know it yet"
 NOT_NOW: Final = "not now: the station is out of file descriptors, or this key connected too often or sent bad frames"
 CLOSED: Final = "connection lost"

@@ -40,6 +40,7 @@ REASONS: Final[dict[int, str]] = {
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "handshake not finished",
     zmq.EVENT_ACCEPT_FAILED: "out of files",
 }
+ANSWERED: Final = (zmq.EVENT_HANDSHAKE_SUCCEEDED, zmq.EVENT_HANDSHAKE_FAILED_AUTH)
 FILES_MAX: Final = 65_536
 HOST_QUEUE_FRAMES: Final = 64
 """Frames that libzmq queues per host and direction. A host that floods the station occupies at most 16 MiB."""
@@ -205,13 +206,15 @@ class HandshakeMonitor(Monitor):
         on_accepted: Callable[[int], None] = lambda descriptor: None,
         on_ended: Callable[[int], None] = lambda descriptor: None,
     ) -> None:
-        super().__init__(watched, sum(REASONS) | zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
+        super().__init__(watched, sum(REASONS) | sum(ANSWERED) | zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
         self._on_accepted = on_accepted
         self._on_ended = on_ended
         self.ended = 0
         """Includes those that libzmq dropped for an oversize frame; it does not report why a connection ended."""
         self.failed: dict[str, int] = {}
         """Failed handshakes by reason."""
+        self.outcomes = 0
+        """Handshakes that succeeded or failed. libzmq reports neither for a client that does not speak ZMTP 3."""
 
     def count(self) -> int:
         """Count the events since the last call. Return the number of failed handshakes among them."""
@@ -222,7 +225,10 @@ class HandshakeMonitor(Monitor):
             elif event == zmq.EVENT_DISCONNECTED:
                 self.ended += 1
                 self._on_ended(value)
+            elif event in ANSWERED:
+                self.outcomes += 1
             else:
+                self.outcomes += event != zmq.EVENT_ACCEPT_FAILED
                 failures += 1
                 self.failed[REASONS[event]] = self.failed.get(REASONS[event], 0) + 1
         return failures

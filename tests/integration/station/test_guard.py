@@ -20,6 +20,7 @@ from roamcast.mss_station.net import guard
 from roamcast.mss_station.net.hosts import BAD_FRAMES_MAX
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.files import read_station
+from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.monitor import CLOSED, UP
 from roamcast.transport.sockets.station import HOST_QUEUE_FRAMES
 from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, Running, until
@@ -216,3 +217,23 @@ def test_a_closed_connection_ends_its_session(group: Group) -> None:
     ann.close()
     until(lambda: len(station.status()["attached"]) == 1)
     assert_served(bob)
+
+
+def test_other_protocols_are_logged_and_handshakes_are_not(group: Group, caplog: pytest.LogCaptureFixture) -> None:
+    credential = group.enrol("ann")
+    station, info = group.start("s1"), read_station(group.path("s1")).info
+    group.host(credential, 1).attach()
+    wrong_key = group.host(credential, 1, replace(info, key=generate().public))
+    until(wrong_key.monitor.changes)
+    dial(info.hosts).close()
+    until(lambda: station.status()["connections_ended"]["hosts"] == 2)
+    station.call(lambda engine: engine.hosts._guard.report_other_protocols())
+    assert "other_protocol" not in caplog.text
+    openings = (b"PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\n", b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01" + bytes(200))
+    for opening in openings:
+        with dial(info.hosts) as raw, suppress(ConnectionResetError):
+            raw.sendall(opening)
+            while raw.recv(1_024):
+                pass
+    until(lambda: station.status()["counters"].get("connections_of_other_protocols") == len(openings))
+    assert "to the port for hosts began with another protocol" in caplog.text
