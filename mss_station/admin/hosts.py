@@ -21,6 +21,7 @@ from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 from roamcast.mss_station.errors import NameTaken, OutcomeUnknown, SchemaError
+from roamcast.mss_station.store import read_expired
 from roamcast.mss_station.system.control import Json, ask
 
 PathLike = str | os.PathLike[str]
@@ -90,6 +91,11 @@ class Hosts:
         if (record := registry.named(name) or registry.revoked_host(name)) is None:
             raise no_host(name)
         return _host(record, revoked=registry.is_revoked(name))
+
+    def expired(self) -> tuple[str, ...]:
+        """Return the sorted names of the hosts for which no messages are kept until they attach again."""
+        numbers = read_expired(self._path)
+        return tuple(sorted(host.name for host in self.list() if host.number in numbers and not host.revoked))
 
     def waiting(self) -> tuple[Waiting, ...]:
         """Return the absent hosts of the whole group for which messages wait, sorted by name.

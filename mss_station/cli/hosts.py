@@ -261,11 +261,15 @@ def refresh(options: argparse.Namespace) -> str:
 
 def list_hosts(options: argparse.Namespace) -> str:
     """Return a list of all hosts, ordered by host number."""
-    hosts = Admin(options.dir).hosts.list()
+    admin = Admin(options.dir)
+    hosts = admin.hosts.list()
     if options.json:
         listed = [{"name": h.name, "number": h.number, "slot": h.slot, "revoked": h.revoked} for h in hosts]
         return json.dumps(listed, indent=1)
-    rows = [[host.name, host.number, "revoked" if host.revoked else "enrolled"] for host in hosts]
+    states = dict.fromkeys(admin.hosts.expired(), "expired")
+    rows = [
+        [host.name, host.number, "revoked" if host.revoked else states.get(host.name, "enrolled")] for host in hosts
+    ]
     return format_table(["host", "number", "state"], rows) or "no hosts"
 
 

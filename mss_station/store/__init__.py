@@ -29,6 +29,7 @@ from roamcast.mss_station.store.reserve import RESERVE_BYTES, RESERVE_NAME
 from roamcast.mss_station.store.store import (
     Store,
     read_entries,
+    read_expired,
     read_found,
     read_history,
     read_lan,
@@ -52,6 +53,7 @@ __all__ = [
     "StoreWrite",
     "TailWrite",
     "read_entries",
+    "read_expired",
     "read_found",
     "read_history",
     "read_lan",

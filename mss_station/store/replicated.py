@@ -33,6 +33,13 @@ def load_host_states(connection: sqlite3.Connection) -> dict[int, HostState]:
     return states
 
 
+def load_expired(connection: sqlite3.Connection) -> set[int]:
+    """Return the numbers of the expired hosts; none before store format 5. Raises as `load_host_states`."""
+    if connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'host_state'").fetchone() is None:
+        return set()
+    return {number for number, state in load_host_states(connection).items() if state.has_expired}
+
+
 def write_duplicates(connection: sqlite3.Connection, duplicates: Mapping[MessageId, Duplicate | None]) -> None:
     """Store each duplicate, or delete it if the value is None. Raises sqlite3.Error."""
     deleted = [(message_key(*ident),) for ident, duplicate in duplicates.items() if duplicate is None]

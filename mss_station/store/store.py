@@ -37,6 +37,7 @@ from roamcast.mss_station.store.loading import load_state
 from roamcast.mss_station.store.locks import OpenFiles
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
+from roamcast.mss_station.store.replicated import load_expired
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
@@ -381,6 +382,11 @@ def read_history(directory: Path, key: str) -> list[PutHistory]:
 def read_past(directory: Path, prefix: str) -> list[PutHistory]:
     """Read the history of the keys directly under `prefix`, which ends with a slash. Raises as `read_lan`."""
     return _read_only(directory, lambda connection: load_past(connection, prefix))
+
+
+def read_expired(directory: Path) -> set[int]:
+    """Read the numbers of the expired hosts. Raises as `read_lan`."""
+    return _read_only(directory, load_expired)
 
 
 def read_found(directory: Path) -> list[PutFound]:

@@ -75,7 +75,8 @@ def test_a_message_waits_too_long_but_a_quiet_host_never_expires(start):
     phone.close()
     store(office, "phone", "discarded")
     wait_expired(station, "phone")
-    assert station.status()["expired_hosts"] == ["phone"] and logged(station, "backlog-discarded", "phone")
+    assert group.admin.hosts.expired() == ("phone",) and logged(station, "backlog-discarded", "phone")
+    assert station_command("hosts", "list", station.directory).count("expired") == 1
     assert "'phone' has expired" in refusal(office, "phone")
 
     group.admin.settings.set("away-max", "1h")

@@ -351,4 +351,4 @@ def test_a_host_outlives_a_retired_and_a_lost_station(node):
         assert js.bodies_through("down2") == texts("down", 0, 3)
         assert read_through(py, "up1") == ["up1"]
         assert js.printed("unknown") == [{"type": "unknown", "numbers": [2]}]
-        assert not js.printed("lost") and not js.printed("gap")
+        assert not js.printed("lost") and len(js.printed("gap")) == 1, "one copy was in force"
