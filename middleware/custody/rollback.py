@@ -5,7 +5,8 @@ later state of this station therefore got it from a store that no longer exists.
 *claim* stops the station only with support:
 
 - a *proof*, which is the end of the log as this station once stated it to that host, with a MAC;
-- or, if no peer vouches for the store, a store file that was copied into place, or the claim of a second host.
+- a store file that was copied into place, unless a peer vouches for it and holds a second copy of its entries;
+- or the claim of a second host, unless a peer vouches for the store.
 
 Only a host's first session since the start is examined, because a store cannot roll back under a running station.
 """
@@ -91,7 +92,10 @@ class RollbackEvidence:
             return None
         now = self._station.now
         claimed_at = self._claimed_at.setdefault(host, now)
-        if self._has_no_witness() and (self._copied_hosts is not None or len(self._claimed_at) > 1):
+        was_copied = self._copied_hosts is not None
+        if was_copied and self._station.fifo.copies < 2:  # a peer cannot know whether the last entries are missing
+            return Verdict.ROLLED_BACK, claim
+        if self._has_no_witness() and (was_copied or len(self._claimed_at) > 1):
             return Verdict.ROLLED_BACK, claim
         return Verdict.UNSUPPORTED if now - claimed_at < CLAIM_PATIENCE else Verdict.DISMISSED, claim
 

@@ -31,6 +31,8 @@ class Group:
         self._deliverable: list[int] = []
         self._view_sent_at: dict[int, int] = {}
         """The time at which the view was last sent to each non-member, by slot."""
+        self._uncopied = set(station.fifo.peers if station.fifo.copies < 2 else ())
+        """The peers whose entries have not been seen to arrive here since one copy was last in force."""
 
     # ---- commands ----
 
@@ -63,6 +65,7 @@ class Group:
 
         Return False if the rest of the frame must be ignored, because the sender or this station has been removed.
         """
+        self._note_copies(sender, claims)
         reported = claims.view
         view = self.station.view
         if reported is None:
@@ -82,6 +85,13 @@ class Group:
         self._set_view(view)
         return sender not in self.station.view.closed
 
+    def _note_copies(self, sender: int, claims: Claims) -> None:
+        fifo = self.station.fifo
+        if fifo.copies < 2:
+            self._uncopied.update(fifo.peers)
+        elif sender in self._uncopied and self.station.table.origins[sender].stored >= claims.sent:
+            self._uncopied.remove(sender)
+
     def _halt_if_removed(self, reported: GroupView) -> bool:
         """Halt and return True if `reported` shows that this station has been removed."""
         station = self.station
@@ -94,7 +104,7 @@ class Group:
         """Return `view` with `slot` closed, merging the successor with earlier reports."""
         if slot in view.final or slot not in view.members or view.closed.get(slot, -1) >= successor:
             return view
-        is_lossy = not successor and self._may_lack_copies(view)
+        is_lossy = not successor and (slot in self._uncopied or self._may_lack_copies(view))
         return _with_lossy(replace(view, closed={**view.closed, slot: successor}), [slot] if is_lossy else [])
 
     def _may_lack_copies(self, view: View) -> bool:

@@ -48,8 +48,8 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.live_age import LiveAge
-from roamcast.middleware.mobile_host.optional_facts import Sender
-from roamcast.middleware.mobile_host.repeats import Repeats
+from roamcast.middleware.mobile_host.optional_facts import Fingerprint
+from roamcast.middleware.mobile_host.repeats import Repeats, fingerprint
 from roamcast.middleware.mobile_host.resume_token import TokenTracker
 from roamcast.middleware.mobile_host.retained_pages import RetainedPages, Transfer
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -66,6 +66,7 @@ class Entry:
 
     __slots__ = (
         "acked",
+        "fingerprint",
         "last_epoch",
         "late",
         "n",
@@ -73,7 +74,6 @@ class Entry:
         "pos",
         "retained",
         "retained_entry",
-        "sender",
         "size",
         "slot",
         "token",
@@ -86,10 +86,9 @@ class Entry:
         self.n = n
         self.size = size
         self.number = 0
-        """For the host's own SUB, and with `sender`, its sequence number. For a retained message of a wildcard, its
-        owner's number."""
-        self.sender: Sender | None = None
-        """The sender of a message in a session with a resume token."""
+        """For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number."""
+        self.fingerprint: Fingerprint | None = None
+        """Set for a message in a session with a resume token."""
         self.last_epoch = 0
         """The session in which it was last received."""
         self.pos = 0
@@ -182,7 +181,7 @@ class Inbox:
         """The token of the last delivery before the current session."""
         self.resume = TokenTracker(image.token)
         self.pages = RetainedPages(image.unfinished)
-        self.repeats = Repeats(image.senders)
+        self.repeats = Repeats(image.unstable)
         for slot, n in image.late:
             entry = Entry(slot, n, 0)
             entry.acked = entry.late = True
@@ -288,7 +287,7 @@ class Inbox:
 
     def _find_orphans(self, grant: Grant) -> None:
         given = (entry for entry in self._delivered if isinstance(entry, Entry))
-        self.repeats.open(grant.past, [(one.sender, (one.number, one.slot, one.n)) for one in given if one.sender])
+        self.repeats.open(grant.past, [(one.fingerprint, (one.slot, one.n)) for one in given if one.fingerprint])
 
     def renew(self) -> None:
         """Start a new incarnation, which has no session and has acknowledged nothing."""
@@ -338,8 +337,8 @@ class Inbox:
         if entry is None:
             entry = Entry(item.slot, item.n, len(item.body))
             if self.resume.is_granted and item.kind in MESSAGE_KINDS:
-                entry.sender, entry.number = (item.sender, item.incarnation32), item.number
-                entry.acked = bool(self.repeats.orphans) and self.repeats.is_repeat(item)
+                entry.fingerprint = fingerprint(item)
+                entry.acked = entry.fingerprint in self.repeats.orphans
                 if not entry.acked:
                     self._buffer.append((entry, item, own))
             elif item.kind in PLAIN_KINDS:
@@ -496,8 +495,8 @@ class Inbox:
             if entry.transfer is not None:
                 self.pages.acknowledge(entry.transfer, entry.number if entry.retained else 0, entry.size)
                 has_transfer = True
-            if entry.sender is not None:
-                self.repeats.unsaved[entry.sender] = entry.number, entry.slot, entry.n
+            if entry.fingerprint is not None:
+                self.repeats.unsaved[entry.fingerprint] = entry.slot, entry.n
             if self.resume.is_valid:
                 if not entry.settled:
                     self.resume.sub_acknowledged(entry.number)

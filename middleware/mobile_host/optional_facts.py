@@ -10,24 +10,25 @@ drops it when it compacts the state, so each must have a safe meaning when it is
     Lost         the Welcomed of the session that reported it (the same Save)
     LastChange   nothing; only a compacted state has it
     Received     the Token that covers its messages (the same Save)
-    Stable       nothing; if it is lost, some senders are remembered for longer
+    Stable       nothing; if it is lost, some messages are remembered for longer
 """
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Any, Final
 
 from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
-from roamcast.middleware.model.rows import Vector, entry
+from roamcast.middleware.model.rows import MessageId, Vector, entry
 
 SESSION: Final = -1
-SENDERS_MAX: Final = 10_000
-"""The number of senders whose last message the state keeps. The one that has been silent longest is forgotten first."""
+UNSTABLE_MAX: Final = 1_000
+"""The number of `Received` messages that the state keeps. The oldest is forgotten first."""
 
-Sender = tuple[str, int]
-"""A host's name, and the low 32 bits of its incarnation."""
-Senders = dict[Sender, tuple[int, int, int]]
-"""(sequence number, slot, n) of each sender's last acknowledged message, while that may exist at only one station."""
+Fingerprint = tuple[str, int, int, int]
+"""A message's sender, the low 32 bits of its incarnation, its sequence number, and a checksum of topic and body."""
+Unstable = dict[Fingerprint, MessageId]
+"""The acknowledged messages that may exist at only one station, oldest first."""
 
 
 @lazy_dataclass(frozen=True)
@@ -57,8 +58,8 @@ class LastChange:
 class Received:
     """The application has acknowledged these messages; see repeats.py."""
 
-    messages: tuple[tuple[str, int, int, int, int], ...]
-    """(sender, incarnation32, sequence number, slot, n)."""
+    messages: tuple[tuple[str, int, int, int, int, int], ...]
+    """The fingerprint and the id of each."""
 
 
 @lazy_dataclass(frozen=True)
@@ -73,26 +74,25 @@ OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Receive
 """Append only. An unknown index is skipped."""
 
 
-def remember(senders: Senders, fact: Received) -> None:
-    """Apply `fact` to `senders`."""
-    for name, incarnation32, number, slot, n in fact.messages:
-        senders.pop((name, incarnation32), None)
-        senders[name, incarnation32] = number, slot, n
-    while len(senders) > SENDERS_MAX:
-        del senders[next(iter(senders))]
+def remember(unstable: Unstable, fact: Received) -> None:
+    """Apply `fact` to `unstable`."""
+    for message in fact.messages:
+        unstable[message[:4]] = message[4:]
+    for oldest in list(islice(unstable, max(0, len(unstable) - UNSTABLE_MAX))):
+        del unstable[oldest]
 
 
-def forget(senders: Senders, fact: Stable) -> bool:
-    """Apply `fact` to `senders`. Return whether that has changed them."""
-    stable = [sender for sender, (_, slot, n) in senders.items() if n <= entry(fact.vector, slot)]
-    for sender in stable:
-        del senders[sender]
+def forget(unstable: Unstable, fact: Stable) -> bool:
+    """Apply `fact` to `unstable`. Return whether that has changed it."""
+    stable = [message for message, (slot, n) in unstable.items() if n <= entry(fact.vector, slot)]
+    for message in stable:
+        del unstable[message]
     return bool(stable)
 
 
-def received(senders: Senders) -> Received:
-    """Return the fact that lists `senders`."""
-    return Received(tuple([(*sender, *message) for sender, message in senders.items()]))
+def received(unstable: Unstable) -> Received:
+    """Return the fact that lists `unstable`."""
+    return Received(tuple([(*message, *ident) for message, ident in unstable.items()]))
 
 
 def pack(fact: OptionalFact) -> list[Any]:
@@ -118,6 +118,6 @@ def unpack(index: int, pairs: Any) -> OptionalFact | None:
         return None
     kind, values = OPTIONAL_FACTS[index], [value for _, value in pairs]
     if kind is Received:
-        return Received(tuple(zip(*(values[start::5] for start in range(5)), strict=True)))
+        return Received(tuple(zip(*(values[start::6] for start in range(6)), strict=True)))
     fact: OptionalFact = Stable(tuple(values)) if kind is Stable else kind(*values)
     return fact

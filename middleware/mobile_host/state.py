@@ -40,8 +40,8 @@ from roamcast.middleware.mobile_host.optional_facts import (
     OptionalFact,
     Proof,
     Received,
-    Senders,
     Stable,
+    Unstable,
 )
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.lazy_dataclass import defaults, field, lazy_dataclass
@@ -416,7 +416,7 @@ class AgentImage:
     proof: bytes = b""
     last_change: int = 0
     """See `LastChange`."""
-    senders: Senders = field(default_factory=dict)
+    unstable: Unstable = field(default_factory=dict)
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -444,9 +444,9 @@ class AgentImage:
             case Proof():
                 self.proof = fact.proof
             case Received():
-                optional_facts.remember(self.senders, fact)
+                optional_facts.remember(self.unstable, fact)
             case Stable():
-                optional_facts.forget(self.senders, fact)
+                optional_facts.forget(self.unstable, fact)
             case Lost():
                 self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
             case LastChange(number):
@@ -526,7 +526,7 @@ class AgentImage:
             (self.unfinished, self.unfinished.number),
             (Proof(self.proof), self.proof),
             (LastChange(self.last_change), self.last_change != self.highest),
-            (optional_facts.received(self.senders), self.senders),
+            (optional_facts.received(self.unstable), self.unstable),
         ]
         used = [fact for fact, content in optional if content]
         used += [*self.failed.values(), *self.lost_ranges]
@@ -553,7 +553,7 @@ class AgentImage:
         self.lost_ranges = ()
         self.proof = b""
         self.last_change = checkpoint.highest
-        self.senders = {}
+        self.unstable = {}
         self.unfinished = Unfinished()
         self.token = Token((), ())
         self.timestamps = {}

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from examples.support.commands import station_command
-from roamcast.mh_agent import Message
+from roamcast.mh_agent import Discontinuity, Message
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.tools import run_tool
 from tests.support.waiting import TIMEOUT_S, until
@@ -349,6 +349,7 @@ def test_a_host_outlives_a_retired_and_a_lost_station(node):
         js.reaches(station="s3", stored=3)
         py.send("js", "down2")
         assert js.bodies_through("down2") == texts("down", 0, 3)
+        assert isinstance(py.receive(timeout=TIMEOUT_S), Discontinuity)
         assert read_through(py, "up1") == ["up1"]
         assert js.printed("unknown") == [{"type": "unknown", "numbers": [2]}]
         assert not js.printed("lost") and len(js.printed("gap")) == 1, "one copy was in force"

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from roamcast.middleware.model.host_frames import NoSession
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.system.control import ask
@@ -41,7 +42,8 @@ def test_clusters_that_lose_their_only_gateway(
     two.stop()
     until(lambda: one.status()["clusters"]["joints"][0]["forwards"] is None)
     sender.broadcast(2, b"past it")
-    assert [item.body for _, item in reader.next_entries()] == [b"past it"]
+    ((position, item),) = reader.next_entries()
+    assert item.body == b"past it"
     capsys.readouterr()
     assert main(["stations", "retire", str(group.path("s1")), "s2", "--lost"]) == 0
     assert "s2 is the last gateway between two clusters" in capsys.readouterr().out
@@ -51,7 +53,10 @@ def test_clusters_that_lose_their_only_gateway(
     shown = capsys.readouterr().out
     assert "alarm: north and south have no gateway left" in shown
     assert re.search(r"notice\.clusters-parted +1", shown)
-    sender.broadcast(3, b"flat")
+    assert sender.receive(NoSession) and reader.receive(NoSession), "one copy was in force, so hosts are told of a gap"
+    sender, reader = group.host(ann, 1), group.host(bob, 3)
+    assert sender.attach(2, last_epoch=1).gap and reader.attach(2, last_epoch=1, c=position).gap
+    sender.broadcast(3, b"flat", e=2)
     assert [item.body for _, item in reader.next_entries()] == [b"flat"]
 
     until(lambda: read_configuration(three.path)[2].record("s2").state == "lost")
@@ -59,5 +64,5 @@ def test_clusters_that_lose_their_only_gateway(
     assert "s2 is lost and not a member; remove it from the setting" in capsys.readouterr().err
     configure(group, clusters="north: s1 s3 / south: s3")
     until(lambda: [each.status()["clusters"]["parted"] for each in (one, three)] == [[], []])
-    sender.broadcast(4, b"other clusters")
+    sender.broadcast(4, b"other clusters", e=2)
     assert [item.body for _, item in reader.next_entries()] == [b"other clusters"]

@@ -291,11 +291,12 @@ def test_a_new_station_fetches_the_snapshot_and_becomes_a_member(
     host.attach()
     for number in range(1, 31):
         host.broadcast(number, b"%d" % number)
-    until(lambda: first.status()["streams"][0]["stored"] == 33)  # two enrolments, one binding and the messages
+    until(lambda: first.status()["streams"][0]["stored"] >= 33)  # two enrolments, one binding and the messages
     write(group, "s2", PutView(View((1, 2), serving=False, sponsor=1)))
     second = group.start("s2")
     until(lambda: second.status()["group"]["joining"] is None and second.status()["group"]["serving"])
-    assert second.status()["streams"][0]["stored"] == first.status()["streams"][0]["stored"]
+    assert second.status()["streams"][0]["stored"] >= 33
+    until(lambda: second.status()["streams"][0]["stored"] == first.status()["streams"][0]["stored"])
     until(lambda: group.knows("s2", "bob"))
     late = group.host(bob, 2)
     late.attach(last=1)

@@ -36,6 +36,7 @@ CORE_LIBRARY = {
     "functools",
     "hashlib",
     "heapq",
+    "hmac",
     "itertools",
     "json",
     "math",
@@ -44,6 +45,7 @@ CORE_LIBRARY = {
     "re",
     "struct",
     "typing",
+    "zlib",
 }
 """Modules that a protocol core may import. None of them blocks, reads a clock or performs I/O."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -43,6 +44,52 @@ def test_a_message_that_is_resent_after_the_loss_of_its_only_copy_is_not_repeate
     net.run(COLLECTED)
     assert bob.got == ["question", "Discontinuity", "answer", "thanks"]
     assert cy.got == ["Discontinuity", "answer", "question", "thanks"]
+
+
+def test_a_sender_that_was_restored_with_the_station_reuses_numbers_and_nothing_is_dropped():
+    net = Group(1, 2)
+    ada, bob = net.attach(ada=1, bob=1)
+    copy = deepcopy(ada.disk)
+    net.lose = entries(of=1)
+    ada.send("old 1")
+    ada.send("old 2")
+    ada.suspend()
+    lose(net, 1)
+    ada.disk = copy
+    ada.boot(2)
+    ada.send("new 1")
+    ada.send("new 2")
+    net.run(COLLECTED)
+    assert bob.got == ["old 1", "old 2", "Discontinuity", "new 1", "new 2"]
+
+
+def test_a_resent_message_below_an_orphan_reaches_a_new_subscriber():
+    net = Group(1, 2)
+    ada, bob = net.attach(ada=1, bob=1)
+    net.lose = entries(of=1)
+    ada.misses = (Uack, Msg)
+    ada.publish("value", retain=True)
+    ada.send("hi")
+    ada.suspend()
+    lose(net, 1)
+    bob.subscribe()
+    ada.misses = ()
+    ada.move(2)
+    net.run(COLLECTED)
+    assert bob.got == ["hi", "Discontinuity", "+t", "value"]
+
+
+@pytest.mark.parametrize("was_heard", [False, True])
+def test_a_loss_is_reported_if_the_second_copy_came_into_force_after_the_failure(was_heard):
+    net = Group(1, 2, 3, copies=1)
+    (cy,) = net.attach(cy=2)
+    if not was_heard:
+        net.crash(1)
+    for slot in net.cores:
+        net.tick(slot, lambda core: core.configure(replace(net.settings, copies=2)))
+    net.run(5 * SECOND)
+    lose(net, 1)
+    assert cy.got == ([] if was_heard else ["Discontinuity"])
 
 
 def test_with_two_copies_a_loss_is_no_discontinuity():
@@ -105,3 +152,15 @@ def test_a_proof_stops_a_station_that_its_peers_vouch_for_unless_it_is_another_h
     hello = Hello((1, 7), owner, host.disk.incarnation, False, 9, 1, 1, 0, 1, 240)
     net.up(net.connect(host, 1), replace(hello, proof=proof))
     assert ("store-went-back" in events(net)) == (owner == "ada")
+
+
+@pytest.mark.parametrize(("copies", "event"), [(1, "store-went-back"), (2, "unproven-claim")])
+def test_a_claim_against_a_copied_store_counts_unless_a_peer_has_a_second_copy(copies, event):
+    net = Group(1, 2, 3, copies=copies)
+    (ada,) = net.attach(ada=1)
+    ada.suspend()
+    net.restart(1)
+    net.tick(1, lambda core: core.store_was_copied())
+    net.run(5 * SECOND)
+    net.up(net.connect(ada, 1), Hello((1, 1), "ada", ada.disk.incarnation, False, 9, 1, 8, 0, 1, 240))
+    assert event in events(net)
