@@ -34,6 +34,11 @@ RESUME_BYTES_MAX: Final = 16 * MIB
 """Intake resumes when one part in `RESUME_SHARE` of the disk, or this much, is available for messages."""
 
 
+def _claim(log_bytes: int, backlog_bytes: int) -> int:
+    """Return the space that the payloads take, including what the log needs to move to the backlog."""
+    return (1 + MOVE_COPIES) * log_bytes + backlog_bytes
+
+
 class DiskGuard:
     """The decision whether the disk of the station directory `path` has room for messages from hosts."""
 
@@ -43,11 +48,11 @@ class DiskGuard:
         self._metrics = metrics
         self.reason: str | None = None
         """The reason why hosts must wait, with its remedy; None while there is room."""
-        self.log_limit = INT64_MAX
-        """The size of the message log that uses up the room found by the last `measure`."""
+        self._claim_max = INT64_MAX
+        """The `_claim` that uses up the room found by the last `measure`."""
 
     def measure(self, log_bytes: int, backlog_bytes: int) -> None:
-        """Update `reason` and `log_limit`, given the committed sizes. If the disk cannot be measured, keep both."""
+        """Find the room for messages, given the committed sizes. If the disk cannot be measured, change nothing."""
         with suppress(OSError, StoreNotCommitted):
             room, needed = self._room(log_bytes, backlog_bytes)
             if room < needed and self._store.wal_bytes():
@@ -59,12 +64,16 @@ class DiskGuard:
             if self.reason is not None:
                 self._metrics.line(logging.WARNING, "disk_has_room", "messages from hosts are accepted again")
             self.reason = None
-            self.log_limit = log_bytes + room // (1 + MOVE_COPIES)
+            self._claim_max = _claim(log_bytes, backlog_bytes) + room
+
+    def is_used_up(self, log_bytes: int, backlog_bytes: int) -> bool:
+        """Return whether the log and the backlog have outgrown the room that the last `measure` found."""
+        return _claim(log_bytes, backlog_bytes) > self._claim_max
 
     def stop_intake(self) -> None:
         """Make hosts wait until a `measure` finds room."""
         self.reason = DISK_LOW
-        self.log_limit = INT64_MAX
+        self._claim_max = INT64_MAX
         self._metrics.line(logging.WARNING, "disk_low", f"messages from hosts are not accepted: {DISK_LOW}")
 
     def _room(self, log_bytes: int, backlog_bytes: int) -> tuple[int, int]:

@@ -137,6 +137,7 @@ class Engine:
         self._backpressure: str | None = None
         """The `backpressure_reason` as last passed to the core."""
         self._housekeep_at = 0
+        self._is_measure_due = True
         self._stop_requested = False
         self._stop_at: int | None = None
         """The latest time at which `run` returns, once the core has begun to send its hosts away."""
@@ -149,6 +150,7 @@ class Engine:
         loop.after_poll(self._check_not_rolled_back)
         loop.after_poll(self._housekeep)
         loop.before_poll(self._flush_output)
+        loop.before_poll(self._measure_disk)
         loop.add_deadline(self._next_deadline)
         loop.add_deadline(lambda: self._housekeep_at)
         loop.every_second(self._check_disk)
@@ -359,7 +361,7 @@ class Engine:
         core = self._current.core
         core.receive_host(channel, number, frame)
         self._acks += type(frame) is Ack
-        if core.stored_bytes > self._disk.log_limit:
+        if self._disk.is_used_up(core.stored_bytes, core.backlog_bytes):
             self._disk.stop_intake()
             self._update_backpressure()
 
@@ -540,10 +542,18 @@ class Engine:
         recovered = self.committer.probe(self.clock.now())
         if self.committer.state == CLOSED:
             return
-        self._disk.measure(self.core.stored_bytes, self.core.backlog_bytes)
+        self._is_measure_due = True
+        self._measure_disk()
         self._update_backpressure()
         if recovered:
             self._waiting_hosts.release()
+
+    def _measure_disk(self) -> None:
+        """Take a due measurement, but only between ticks: the disk does not show the writes of an open one."""
+        if self._is_measure_due and not self._tick_open and self.committer.state != CLOSED:
+            self._is_measure_due = False
+            self._disk.measure(self.core.stored_bytes, self.core.backlog_bytes)
+            self._update_backpressure()
 
     def _update_backpressure(self) -> None:
         if (reason := self.backpressure_reason()) != self._backpressure:

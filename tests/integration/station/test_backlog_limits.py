@@ -16,7 +16,7 @@ from roamcast.middleware.model.host_frames import Ack, Data, NoSession, Uack, Wa
 from roamcast.middleware.model.settings import MIB, MS
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import StoreBusy
-from roamcast.mss_station.runtime.disk_guard import DISK_LOW
+from roamcast.mss_station.runtime.disk_guard import DISK_LOW, DiskGuard
 from roamcast.mss_station.store.backlog import StoredBacklog
 
 Until = Callable[..., Any]
@@ -79,6 +79,42 @@ def test_on_a_low_disk_senders_wait_and_the_backlog_can_be_fetched(
     until(lambda: fleet.running.status()["uplinks"] == "open")
     fleet.mail(2)
     assert [item.number for _, item in bob.next_entries()] == [2]
+
+
+def test_the_backlog_cannot_outgrow_the_disk_between_two_measurements(
+    fleet: Fleet, until: Until, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def measure_for_the_last_time(engine: Any) -> None:
+        monkeypatch.setattr(DiskGuard, "_room", lambda *_: (5 * len(BODY), 1))
+        engine._disk.measure(0, engine.core.backlog_bytes)
+        monkeypatch.setattr(DiskGuard, "measure", lambda *_: None)
+
+    def has_moved() -> bool:
+        return fleet.running.call(lambda engine: engine.core.stored_bytes < len(BODY))
+
+    until(has_moved)
+    fleet.running.call(measure_for_the_last_time)
+    for number in (2, 3, 4, 5):
+        fleet.mail(number)
+        until(lambda number=number: fleet.running.status()["backlog"]["bytes"] >= number * len(BODY))
+        until(has_moved)
+        if fleet.running.status()["uplinks"] == DISK_LOW:
+            break
+    assert number >= 4 and fleet.running.status()["uplinks"] == DISK_LOW
+
+
+def test_the_disk_is_measured_only_between_ticks(fleet: Fleet, until: Until, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The free space does not reflect the messages of an open tick, so their room would be given out twice."""
+    ticks_open: list[bool] = []
+
+    def check_in_a_tick(engine: Any) -> None:
+        monkeypatch.setattr(DiskGuard, "measure", lambda *_: ticks_open.append(engine.has_open_tick))
+        engine.open_tick()
+        engine._check_disk()
+
+    fleet.running.call(check_in_a_tick)
+    until(lambda: ticks_open)
+    assert not any(ticks_open)
 
 
 def test_a_discarded_backlog_is_logged_with_its_host(

@@ -33,13 +33,19 @@ def guard(tmp_path: Path) -> Iterator[DiskGuard]:
 
 def test_the_log_may_grow_only_as_far_as_it_can_move_to_the_backlog(guard: DiskGuard, disk: SimpleNamespace) -> None:
     guard.measure(0, 0)
-    assert guard.reason is None and guard.log_limit == 60 * MIB // (1 + MOVE_COPIES)
-    log_bytes = guard.log_limit + 1
+    log_bytes = 60 * MIB // (1 + MOVE_COPIES) + 1
+    assert guard.reason is None and not guard.is_used_up(log_bytes - 1, 0) and guard.is_used_up(log_bytes, 0)
     disk.free -= log_bytes
     guard.measure(log_bytes, 0)
     assert guard.reason == DISK_LOW
     guard.measure(0, log_bytes)
     assert guard.reason is None
+
+
+def test_messages_that_have_moved_to_the_backlog_still_use_up_the_room(guard: DiskGuard, disk: SimpleNamespace) -> None:
+    guard.measure(0, 5 * MIB)
+    assert not guard.is_used_up(MIB, 62 * MIB)
+    assert guard.is_used_up(MIB + 1, 62 * MIB) and guard.is_used_up(0, 65 * MIB + 1)
 
 
 def test_intake_stops_at_a_tenth_and_resumes_with_a_margin(
