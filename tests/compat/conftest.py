@@ -1,18 +1,40 @@
-"""Fixtures of the compatibility tests."""
+"""Fixtures of the compatibility tests. A test that takes `release` runs once for each, unless it has `only`."""
 
 from __future__ import annotations
 
 import compileall
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
 
-from tests.compat.archives import unpack
+from tests.compat.releases import RELEASES, Release
+
+
+def only(*releases: Release) -> pytest.MarkDecorator:
+    """Restrict a test to these releases."""
+    return pytest.mark.parametrize("release", releases, ids=str)
+
+
+@pytest.fixture(params=RELEASES, ids=str)
+def release(request: pytest.FixtureRequest) -> Release:
+    return request.param
 
 
 @pytest.fixture(scope="session")
-def released_code(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory with the agent and the station of the release."""
-    code = unpack("source", tmp_path_factory.mktemp("released"))
-    compileall.compile_dir(code, quiet=1)  # once, even if PYTHONDONTWRITEBYTECODE would make every process do it
-    return code
+def code_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Release], Path]:
+    """A function that returns a directory with the agent and the station of a release."""
+
+    @cache
+    def unpacked(release: Release) -> Path:
+        code = release.unpack("source", tmp_path_factory.mktemp("released"))
+        compileall.compile_dir(code, quiet=1)  # once, even if PYTHONDONTWRITEBYTECODE would make every process do it
+        return code
+
+    return unpacked
+
+
+@pytest.fixture
+def released_code(release: Release, code_of: Callable[[Release], Path]) -> Path:
+    return code_of(release)

@@ -9,7 +9,7 @@ import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -101,18 +101,29 @@ class Deployment:
             self._stations[station].terminate()
             assert self._stations[station].wait(TIMEOUT_S) == 0
 
-    def create_group(self, *hosts: str) -> None:
-        """Start the stations north and south, with the topic `weather` on which only ada may send, and enrol hosts."""
+    def kill(self, station: str) -> None:
+        self._stations[station].kill()
+        self._stations[station].wait(TIMEOUT_S)
+
+    def create_group(self, *hosts: str, stations: Sequence[str] = ("north", "south"), failover: bool = False) -> None:
+        """Start stations, north first, with the topic `weather` on which only ada may send, and enrol hosts."""
         self.admin(f"init north --id north --group fleet {endpoint_options()}")
         self.start("north")
         self.admin("topics add north weather --send ada")
-        self.admin(f"join south {self.query('invite north')['token']} --id south {endpoint_options()}")
-        self.start("south")
+        for station in stations[1:]:
+            self.admin(f"join {station} {self.query('invite north')['token']} --id {station} {endpoint_options()}")
+            self.start(station)
+        if failover:
+            self.enable_failover(*stations)
+        # An agent can move only to the stations that its last WELCOME listed.
+        wait(lambda: all(sorted(self._advertised(name)) == sorted(stations) for name in stations), "all are listed")
         for host in hosts:
             self.admin(f"hosts enrol north {host} --out {host}.toml")
-        wait(lambda: all(host in self.admin("hosts list south") for host in hosts), "south knows the hosts")
-        # An agent can move only to the stations that its last WELCOME listed.
-        wait(lambda: self._advertised("north") == self._advertised("south") == ["north", "south"], "both are listed")
+        for station in stations[1:]:
+            self._wait_for_hosts(station, hosts)
+
+    def _wait_for_hosts(self, station: str, hosts: Sequence[str]) -> None:
+        wait(lambda: set(hosts) <= set(self.admin(f"hosts list {station}").split()), f"{station} knows the hosts")
 
     def _advertised(self, station: str) -> list[str]:
         return self.query(f"status {station}")["group"]["told_to_hosts"]
@@ -141,6 +152,14 @@ class Deployment:
         while (event := self.call("receive", host))[-1] != last:
             events.append(event)
         return events
+
+    def audit(self, *stations: str) -> None:
+        """Verify and upload the delivery logs of stopped stations. The audit of `uploaded` must find no violation."""
+        for station in stations:
+            self.admin(f"logs verify {station}")
+            self.admin(f"logs upload {station} uploaded")
+        code, output, errors = self.run("roamcast-audit --logs uploaded --out audit --date all --engine local")
+        assert code == 0, output + errors
 
     def _is_ready(self, station: str, serving: bool) -> bool:
         assert self._stations[station].poll() is None, f"{station} has exited; its log is on stderr"

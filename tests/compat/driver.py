@@ -14,8 +14,11 @@ import pickle
 import sys
 import time
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+
+from tests.compat.traffic import History, Traffic
 
 TIMEOUT_S = 60
 PROGRAMS = {
@@ -31,6 +34,7 @@ class Driver:
 
     def __init__(self) -> None:
         self._agents: dict[str, Any] = {}
+        self._traffic: dict[str, Traffic] = {}
 
     def command(self, program: str, *arguments: str) -> tuple[int, str, str]:
         """Return the exit code, stdout and stderr of a command."""
@@ -83,6 +87,36 @@ class Driver:
         """Return these attributes of the next event, or None after the timeout."""
         event = self._agents[host].receive(timeout_s)
         return event and tuple(getattr(event, name) for name in names)
+
+    def acknowledge_next(self, host: str) -> None:
+        self._agents[host].receive(TIMEOUT_S).ack()
+
+    def park_next(self, host: str) -> None:
+        """Let another reader keep the next event, and finish the one after it."""
+        with ThreadPoolExecutor(1) as reader:
+            assert reader.submit(self._agents[host].receive, TIMEOUT_S).result()
+            self.acknowledge_next(host)
+            assert self.status(host)["parked"] == 1
+
+    def unstored(self, host: str) -> list[str]:
+        """Return the state of each receipt that is not `stored`."""
+        return [receipt.state for receipt in self._agents[host].receipts()]
+
+    def start_traffic(self, host: str, audiences: list[str], history: History) -> None:
+        self.open(host, acknowledge="manual")
+        self._traffic[host] = Traffic(self._agents[host], audiences, history)
+
+    def traffic_sent(self, host: str) -> int:
+        return len(self._traffic[host].history.sent)
+
+    def traffic_newest(self, host: str) -> dict[str, int]:
+        return dict(self._traffic[host].history.newest)
+
+    def stop_sending(self, host: str) -> int:
+        return self._traffic[host].stop_sending(TIMEOUT_S)
+
+    def close_traffic(self, host: str) -> History:
+        return self._traffic.pop(host).close(TIMEOUT_S)
 
     def imported(self) -> list[str]:
         """Return the file of every Roamcast module that this process has imported."""

@@ -11,9 +11,13 @@ import cbor2
 
 from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.middleware.mobile_host import state
-from roamcast.middleware.mobile_host.state_log import StateLog
 from roamcast.middleware.rows import Kind
 from tests.compat.plain_values import plain
+
+try:
+    from roamcast.mh_agent.state_log import StateLog
+except ImportError:  # 0.1.0
+    from roamcast.middleware.mobile_host.state_log import StateLog
 
 FACTS = (
     state.Checkpoint(11, 9, 2, 8, 40, 7, True, False, 6),
@@ -39,15 +43,35 @@ FACTS = (
 )
 
 
+def facts_since_0_2() -> tuple[Any, ...]:
+    from roamcast.middleware.model.payloads import join
+    from roamcast.transport.wire.properties import encode_properties
+
+    return (
+        state.Queued(7, "bob", join(encode_properties({"type": "job"}, ("bob", 9, 4)), b"reply"), False),
+        state.Stamped(((3, 1_736_942_400_000_000), (4, 1_736_942_400_000_001))),
+        state.Token((0, 71, 75), (0, 72, 80), 5),
+        state.Given(((1, 72),), "boot", False),
+        state.Given(((1, 73), (2, 81)), "", True),
+        state.Parked(1, (1,)),
+        state.Parked(2, (2,)),
+        state.Unparked(1),
+        state.Failed(9, 2, "refused", "unknown host"),
+        state.Failed(9, 3, "renumbered", "", (10, 1)),
+        state.Unfinished(5, 1 << 32),
+    )
+
+
 def agent_state() -> dict[str, Any]:
     """Return, for each fact, the bytes that it adds to a state file and the state that the file then holds."""
-    assert {type(fact) for fact in FACTS} == set(state._FACTS)
+    facts = FACTS + (facts_since_0_2() if hasattr(state, "Token") else ())
+    assert {type(fact) for fact in facts} == set(state._FACTS)
     path = Path("facts.state")
     log = StateLog(StateFile(path), encode, cbor2.loads, zlib.crc32)
     image = state.AgentImage()
     steps = {}
     size = 0
-    for number, fact in enumerate(FACTS, 1):
+    for number, fact in enumerate(facts, 1):
         log.save((fact,))
         image.apply(fact)
         steps[f"{number} {type(fact).__name__}"] = {"hex": path.read_bytes()[size:].hex(), "state": plain(image)}
@@ -56,8 +80,8 @@ def agent_state() -> dict[str, Any]:
     return steps
 
 
-def host_link(vectors: Path) -> dict[str, Any]:
-    """Return the release's golden vectors of the host link, with the frames that they stand for."""
+def frames(vectors: Path, directions: tuple[str, ...]) -> dict[str, Any]:
+    """Return the release's golden vectors, with the frames that they stand for."""
     examples = runpy.run_path(str(vectors / "examples.py"))
     return {
         name: {
@@ -66,6 +90,6 @@ def host_link(vectors: Path) -> dict[str, Any]:
             "type": type(frame).__name__,
             "fields": plain(frame),
         }
-        for direction in ("up", "down")
+        for direction in directions
         for name, frame in examples[f"{direction.upper()}_EXAMPLES"].items()
     }

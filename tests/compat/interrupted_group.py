@@ -17,9 +17,10 @@ from typing import Any
 
 from roamcast.mss_station.testing.relay import Relay
 from tests.compat.deployment import Deployment, wait
-from tests.compat.relocation import endpoints, relocate, set_routes
+from tests.compat.relocation import endpoints, set_routes, start_relocated
 
 LARGE = bytes(range(250)) * 800
+STATIONS = ("north", "south")
 ABSENT = ("bob", "cyd", "dee")
 OPTIONS = {"ada": {}, "bob": {"journal": "journal"}, "cyd": {}, "dee": {}}
 
@@ -112,17 +113,9 @@ def resume(group: Deployment, agents: Deployment | None = None, failover: str = 
         failover: "on" turns failover on before the hosts attach.
     """
     agents = agents or group
-    relocate(group.home)
-    group.start("north", "south")
-    addresses = endpoints(group.home, "hosts")
-
-    def knows_new_addresses(station: str) -> bool:
-        listing = group.admin(f"stations list {station} --json")
-        return all(address in listing for address in addresses.values())
-
-    wait(lambda: all(map(knows_new_addresses, addresses)), "the stations know each other's new address")
+    start_relocated(group)
     if failover == "on":
-        group.enable_failover(*addresses)
+        group.enable_failover(*STATIONS)
     for host, options in OPTIONS.items():
         agents.attach(host, "south" if host in ("cyd", "dee") else "north", **options)
     agents.call("submit", "ada", "broadcast", b"end")
@@ -137,4 +130,4 @@ def resume(group: Deployment, agents: Deployment | None = None, failover: str = 
         agents.call("invoke", host, "close")
 
     wait(lambda: group.query("status north")["mail"]["inbox"]["mails"], "north has the station mail")
-    return received | {station: group.admin(f"messages {station}") for station in addresses}
+    return received | {station: group.admin(f"messages {station}") for station in STATIONS}

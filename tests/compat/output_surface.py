@@ -88,7 +88,7 @@ def describe(group: Deployment) -> Surface:
     settings = group.admin("config list north --settings").splitlines()[1:]
     surface = {
         "Agent.status": json_traits(group.call("status", "ada")),
-        "settings": [line.split()[0] for line in settings if line],
+        "settings": [line.split()[0] for line in settings if line[:1].strip()],  # descriptions are indented
     }
     surface |= _run(group, "running", WHILE_RUNNING)
     group.call("invoke", "ada", "close")

@@ -14,6 +14,8 @@ def plain(value: Any) -> Any:
         return plain(list(value.items()))
     if isinstance(value, list | tuple):
         return [plain(item) for item in value]
+    if isinstance(value, frozenset):
+        return plain(sorted(value))
     if isinstance(value, bytes):
         return value.hex()
     return getattr(value, "value", value)

@@ -22,6 +22,8 @@ MODULES = (
     "mss_station.directory",
     "middleware.fifo_broadcast.core",
 )
+DOCUMENTED_MODULES = ("mh_agent", "mss_station", "mss_station.testing", "transport.codec", "transport.segment")
+"""What is recorded of later releases. The modules above and the names below stay as 0.1.0 had them."""
 NAMES = (
     "analytics.cli:main",
     "mss_station.cli:main",
@@ -49,10 +51,10 @@ CREATED_BY_ROAMCAST = (
 """Applications only receive these, so their constructors are not public."""
 
 
-def public_names() -> list[str]:
-    """Return every public name as ``module:name``."""
-    names = list(NAMES)
-    for path in MODULES:
+def public_names(modules: Iterable[str]) -> list[str]:
+    """Return every public name of these modules as ``module:name``."""
+    names = []
+    for path in modules:
         module = importlib.import_module(f"roamcast.{path}")
         defined = [name for name, value in vars(module).items() if inspect.getmodule(value) is module]
         names += [f"{path}:{name}" for name in getattr(module, "__all__", defined) if _is_public(name)]

@@ -1,4 +1,4 @@
-"""Write ``recorded/`` by running released code from the git history: ``python -m tests.compat.record [PART ...]``.
+"""Write ``recorded/`` with released code from the git history: ``python -m tests.compat.record VERSION [PART ...]``.
 
 Keys and ports are random, so each recording differs. Record again only to cover more, never to make a test pass.
 """
@@ -11,40 +11,44 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
-from benchmarks.release import RELEASE, export
+from benchmarks.release import export
 from roamcast.mss_station.testing.relay import Relay
-from tests.compat import interrupted_group, output_surface
-from tests.compat.archives import RECORDED_AT, pack, save
+from tests.compat import failover_group, interrupted_group, output_surface, python_surface
 from tests.compat.deployment import Deployment, endpoint_options, wait
+from tests.compat.releases import RECORDED_AT, RELEASES, V0_1, Release
 
-STORE_FORMATS = {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}
+STORE_FORMATS = {V0_1: {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}}
 """Commits that write each older format. Earlier schemas were also numbered 1, but no release can open those."""
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
 
 
-def pack_home(name: str, home: Path) -> None:
+def pack_home(release: Release, name: str, home: Path) -> None:
     """Archive a deployment, except what a station recreates: its disk reserve and SQLite's shared memory."""
-    pack(name, home, (path for path in home.rglob("*") if path.name not in ("reserve", "station.db-shm")))
+    release.pack(name, home, (path for path in home.rglob("*") if path.name not in ("reserve", "station.db-shm")))
 
 
-def record_source(home: Path, code: Path) -> None:
+def record_source(release: Release, home: Path, code: Path) -> None:
     files = (path for package in PACKAGES for path in (code / "roamcast" / package).rglob("*"))
-    pack("source", code, (path for path in files if not {"simulator", "__pycache__"} & set(path.parts)))
+    release.pack("source", code, (path for path in files if not {"simulator", "__pycache__"} & set(path.parts)))
 
 
-def record_group(home: Path, code: Path) -> None:
+def record_group(release: Release, home: Path, code: Path) -> None:
     """Record the interrupted group. Then resume it on the next day, and audit both days."""
+    scenario = interrupted_group if release == V0_1 else failover_group
     with Relay() as relay, Deployment(home, code, RECORDED_AT) as group:
-        interrupted_group.interrupt(group, relay)
-    pack_home("group", home)
+        if release == V0_1:
+            interrupted_group.interrupt(group, relay)
+        else:
+            failover_group.interrupt(group)
+    pack_home(release, "group", home)
     with Deployment(home, code, RECORDED_AT + timedelta(days=1)) as group:
-        assert interrupted_group.resume(group) == interrupted_group.EXPECTED
-        group.stop("north", "south")
+        assert scenario.resume(group) == scenario.EXPECTED
+        group.stop(*scenario.STATIONS)
     with Deployment(home, code, RECORDED_AT + timedelta(days=2)) as group:
-        group.start("north", "south")
-        group.stop("north", "south")
-        for station in ("north", "south"):
+        group.start(*scenario.STATIONS)
+        group.stop(*scenario.STATIONS)
+        for station in scenario.STATIONS:
             group.admin(f"logs upload {station} uploaded")
         group.admin("logs keys north --out keys.json")
         shutil.copytree(home / "journal", home / "uploaded/fleet/journals/bob")
@@ -53,14 +57,14 @@ def record_group(home: Path, code: Path) -> None:
             result = group.run(f"roamcast-audit --logs uploaded --out audit {options}")
             assert result[0] == 0, result
     reports = [path for path in home.glob("audit/**/*") if path.suffix != ".html"]
-    pack("audit", home, [home / "keys.json", *home.glob("uploaded/**/*"), *reports])
+    release.pack("audit", home, [home / "keys.json", *home.glob("uploaded/**/*"), *reports])
 
 
-def record_stores(home: Path, code: Path) -> None:
-    for version, commit in STORE_FORMATS.items():
+def record_stores(release: Release, home: Path, code: Path) -> None:
+    for version, commit in STORE_FORMATS.get(release, {}).items():
         with Deployment(home / str(version), export(commit, home / f"code-{version}"), RECORDED_AT) as group:
             _fill_one_spool(group)
-        pack_home(f"store-{version}", group.home)
+        pack_home(release, f"store-{version}", group.home)
 
 
 def _fill_one_spool(group: Deployment) -> None:
@@ -78,19 +82,22 @@ def _fill_one_spool(group: Deployment) -> None:
     group.stop("north")
 
 
-def record_encodings(home: Path, code: Path) -> None:
-    with Deployment(home, code) as release:
-        save("agent-state", release.call("function", "tests.compat.encodings_of_release", "agent_state"))
+def record_encodings(release: Release, home: Path, code: Path) -> None:
+    with Deployment(home, code) as released:
+        release.save("agent-state", released.call("function", "tests.compat.encodings_of_release", "agent_state"))
         vectors = code / "roamcast/tests/vectors"
-        save("host-link", release.call("function", "tests.compat.encodings_of_release", "host_link", vectors))
+        links = ("up", "down") if release == V0_1 else ("up", "down", "peer", "join", "join_answer")
+        release.save("frames", released.call("function", "tests.compat.encodings_of_release", "frames", vectors, links))
 
 
-def record_surface(home: Path, code: Path) -> None:
-    with Deployment(home, code, RECORDED_AT) as release:
-        names = release.call("function", "tests.compat.python_surface", "public_names")
-        save("python", release.call("function", "tests.compat.python_surface", "describe", names))
-        save("options", release.call("function", "tests.compat.option_surface", "describe"))
-        save("output", output_surface.describe(release))
+def record_surface(release: Release, home: Path, code: Path) -> None:
+    with Deployment(home, code, RECORDED_AT) as released:
+        modules = python_surface.MODULES if release == V0_1 else python_surface.DOCUMENTED_MODULES
+        names = released.call("function", "tests.compat.python_surface", "public_names", modules)
+        names = sorted([*names, *(python_surface.NAMES if release == V0_1 else ())])
+        release.save("python", released.call("function", "tests.compat.python_surface", "describe", names))
+        release.save("options", released.call("function", "tests.compat.option_surface", "describe"))
+        release.save("output", output_surface.describe(released))
 
 
 PARTS = {
@@ -102,17 +109,20 @@ PARTS = {
 }
 
 
-def main(parts: list[str]) -> None:
+def main(version: str = "", *parts: str) -> None:
+    releases = {str(release): release for release in RELEASES}
+    if (release := releases.get(version)) is None:
+        sys.exit(f"name a release first: {', '.join(releases)}")
     if unknown := set(parts) - set(PARTS):
         sys.exit(f"unknown part {min(unknown)!r}; choose from {', '.join(PARTS)}")
     with tempfile.TemporaryDirectory(prefix="roamcast-") as scratch:
-        code = export(RELEASE, Path(scratch, "code"))
+        code = export(release.commit, Path(scratch, "code"))
         for part in parts or PARTS:
             home = Path(scratch, part)
             home.mkdir()
-            PARTS[part](home, code)
+            PARTS[part](release, home, code)
             print(f"recorded {part}")
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main(*sys.argv[1:])

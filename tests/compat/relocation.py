@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.compat.deployment import free_endpoint
+from tests.compat.deployment import Deployment, free_endpoint, wait
 
 ENDPOINT = re.compile(rb"tcp://127\.0\.0\.1:\d{5}")
 STATE_MAGIC = b"roamcast agent state 1\n"
@@ -40,6 +40,19 @@ def relocate(home: Path) -> None:
     peers = endpoints(home, "stations")
     for station in peers:
         set_routes(home / station, {peer: endpoint for peer, endpoint in peers.items() if peer != station})
+
+
+def start_relocated(group: Deployment) -> None:
+    """Relocate a recorded group and start all its stations."""
+    relocate(group.home)
+    addresses = endpoints(group.home, "hosts")
+    group.start(*addresses)
+
+    def knows_new_addresses(station: str) -> bool:
+        listing = group.admin(f"stations list {station} --json")
+        return all(address in listing for address in addresses.values())
+
+    wait(lambda: all(map(knows_new_addresses, addresses)), "the stations know each other's new address")
 
 
 def endpoints(home: Path, key: str) -> dict[str, str]:

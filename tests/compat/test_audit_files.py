@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from pyarrow import parquet
 
-from tests.compat.archives import RECORDED_AT, unpack
 from tests.compat.deployment import Deployment
 from tests.compat.plain_values import without_additions
+from tests.compat.releases import RECORDED_AT, Release
 from tests.compat.surface import Surface, breaking_changes, json_traits
 
 FIRST_DAY = str(RECORDED_AT.date())
@@ -21,8 +21,8 @@ SECOND_DAY = str(RECORDED_AT.date() + timedelta(days=1))
 
 
 @pytest.fixture
-def auditor(tmp_path: Path) -> Iterator[Deployment]:
-    with Deployment(unpack("audit", tmp_path), clock=RECORDED_AT + timedelta(days=2)) as deployment:
+def auditor(release: Release, tmp_path: Path) -> Iterator[Deployment]:
+    with Deployment(release.unpack("audit", tmp_path), clock=RECORDED_AT + timedelta(days=2)) as deployment:
         yield deployment
 
 

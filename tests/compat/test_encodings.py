@@ -1,6 +1,6 @@
-"""Recorded bytes keep their meaning: every fact of the agent's state, and every frame of host link 1.1.
+"""Recorded bytes keep their meaning: every fact of the agent's state, and every frame that a release may send.
 
-Stations of the release and current ones understand each other's handshake well enough to refuse it.
+Stations of 0.1.0 and current ones understand each other's handshake well enough to refuse it.
 """
 
 from __future__ import annotations
@@ -16,11 +16,13 @@ import pytest
 
 from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.mh_agent.state_log import StateLog
+from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.middleware.peer_link.core import UPGRADE_REMEDY, Links
 from roamcast.middleware.peer_link.effects import Answer, Identity, Member
 from roamcast.transport import codec
-from tests.compat.archives import load
+from tests.compat.conftest import only
 from tests.compat.plain_values import plain, without_additions
+from tests.compat.releases import RELEASES, V0_1, Release
 from tests.compat.test_released_fields import python
 
 RENAMED_FIELDS = {
@@ -31,24 +33,25 @@ RENAMED_FIELDS = {
     "tx": "highest_sent",
     "lastseq": "last_number",
 }
-"""Recorded field name -> current name. Encodings are positional, so the names are not part of the bytes."""
+"""Field name in 0.1.0 -> current name. Encodings are positional, so the names are not part of the bytes."""
 
 
-def load_renamed(name: str) -> Any:
+def load_renamed(release: Release, name: str) -> Any:
     """Load a recording, with the current field names as keys."""
+    renamed = RENAMED_FIELDS if release == V0_1 else {}
     return json.loads(
-        json.dumps(load(name)),
-        object_hook=lambda fields: {RENAMED_FIELDS.get(key, key): value for key, value in fields.items()},
+        json.dumps(release.load(name)),
+        object_hook=lambda fields: {renamed.get(key, key): value for key, value in fields.items()},
     )
 
 
-VECTORS = load_renamed("host-link")
+VECTORS = {f"{one} {name}": vector for one in RELEASES for name, vector in load_renamed(one, "frames").items()}
 
 
-def test_agent_state_is_read_after_each_fact(tmp_path: Path) -> None:
+def test_agent_state_is_read_after_each_fact(release: Release, tmp_path: Path) -> None:
     path = tmp_path / "ada.state"
     content = b""
-    for fact, step in load_renamed("agent-state").items():
+    for fact, step in load_renamed(release, "agent-state").items():
         content += bytes.fromhex(step["hex"])
         path.write_bytes(content)
         for form in ("as recorded", "compacted"):
@@ -57,12 +60,13 @@ def test_agent_state_is_read_after_each_fact(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", VECTORS)
-def test_host_link_frame(name: str) -> None:
+def test_frame(name: str) -> None:
     vector = VECTORS[name]
-    frame = getattr(codec, f"decode_{vector['direction']}")(bytes.fromhex(vector["hex"]))
+    link = getattr(codec, vector["direction"].upper())
+    frame = link.decode(bytes.fromhex(vector["hex"]))
     assert type(frame).__name__ == vector["type"]
     assert without_additions(plain(frame), vector["fields"]) == vector["fields"]
-    assert getattr(codec, f"encode_{vector['direction']}")(frame).hex() == vector["hex"]
+    assert link.encode(frame).hex() == vector["hex"]
 
 
 RELEASED_STATION = """
@@ -81,12 +85,13 @@ for refusal in frames[1:]:
 """
 
 
+@only(V0_1)
 def test_a_released_and_a_current_station_refuse_each_other_with_the_remedy(released_code: Path) -> None:
     links = Links(Identity("g", "new", 1, 101, 7, 1), [Member(2, "old", 102)], {}, lambda slot: 0, False)
     link = codec.encode_peer(links.run_timers(0, 0)[0].frame).hex()
     answers = python(RELEASED_STATION, link, code=released_code).split()
     old_link, old_refusal = (codec.decode_peer(bytes.fromhex(text)) for text in answers)
-    expected = f"version: 'old' uses station link 1.1 and 'new' uses 2.0; {UPGRADE_REMEDY}"
+    expected = f"version: 'old' uses station link 1.1 and 'new' uses 2.{LINK_VERSION[1]}; {UPGRADE_REMEDY}"
 
     links.answered(2, old_refusal, 0, 0)
     assert links.status(0)[0]["refusal"] == expected and not links.is_linked(2)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import timedelta
 from pathlib import Path
 
@@ -11,23 +11,32 @@ import pytest
 
 from roamcast.middleware.model import payloads
 from roamcast.transport.wire.properties import encode_properties
-from tests.compat.archives import RECORDED_AT, unpack
+from tests.compat import failover_group
+from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, wait
 from tests.compat.interrupted_group import EXPECTED, resume
+from tests.compat.releases import RECORDED_AT, V0_1, V0_2, Release
 
 Versions = dict[str, Deployment]
 DIRECTIONS = (("ada", "bob"), ("bob", "ada"))
 NEXT_DAY = RECORDED_AT + timedelta(days=1)
+MIXTURES = {
+    "0.1.0 agent": V0_1,
+    "0.1.0 agent with failover": V0_1,
+    "0.1.0 stations": V0_1,
+    "0.2.0 agent with failover": V0_2,
+    "0.2.0 stations with failover": V0_2,
+}
 
 
-@pytest.fixture(scope="module", params=["released agent", "released agent with failover", "released stations"])
+@pytest.fixture(scope="module", params=MIXTURES)
 def versions(
-    request: pytest.FixtureRequest, released_code: Path, tmp_path_factory: pytest.TempPathFactory
+    request: pytest.FixtureRequest, code_of: Callable[[Release], Path], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Versions]:
     """The deployment of each host. Ada runs the same version as the stations, and bob runs the other one."""
     home = tmp_path_factory.mktemp("mixed")
-    with Deployment(home) as current, Deployment(home, released_code) as released:
-        same, other = (released, current) if request.param == "released stations" else (current, released)
+    with Deployment(home) as current, Deployment(home, code_of(MIXTURES[request.param])) as released:
+        same, other = (released, current) if "stations" in request.param else (current, released)
         same.create_group("ada", "bob")
         if request.param.endswith("with failover"):
             same.enable_failover("north", "south")
@@ -71,7 +80,7 @@ def test_a_refused_send_does_not_block_the_next(versions: Versions) -> None:
     assert versions["ada"].receive_until("ada", b"end") == []
 
 
-@pytest.mark.parametrize("versions", ["released agent"], indirect=True)
+@pytest.mark.parametrize("versions", ["0.1.0 agent"], indirect=True)
 def test_a_released_agent_is_slowed_and_refused(versions: Versions) -> None:
     current, released = versions["ada"], versions["bob"]
     limits = {"sender-rate": "5", "may-broadcast": "ada"}
@@ -106,7 +115,7 @@ def test_no_plain_body_is_taken_for_one_with_headers(versions: Versions, sender:
     assert versions[receiver].receive_until(receiver, b"end") == [("mail", sender, IMITATION)]
 
 
-@pytest.mark.parametrize("versions", ["released agent", "released agent with failover"], indirect=True)
+@pytest.mark.parametrize("versions", ["0.1.0 agent", "0.1.0 agent with failover"], indirect=True)
 def test_a_released_agent_receives_the_plain_body(versions: Versions) -> None:
     current, released = versions["ada"], versions["bob"]
     headers = {"token": "t" * 8_000}
@@ -125,7 +134,7 @@ def test_a_released_agent_receives_the_plain_body(versions: Versions) -> None:
     assert set(released.receive_until("bob", b"end")) <= {("Live",)}
 
 
-@pytest.mark.parametrize("versions", ["released stations"], indirect=True)
+@pytest.mark.parametrize("versions", ["0.1.0 stations"], indirect=True)
 def test_a_released_station_refuses_headers_and_replies(versions: Versions) -> None:
     current = versions["bob"]
     for call in (("send", "ada", b"hello"), ("broadcast", b"hello"), ("reply", ("ada", 1, 1), b"hello")):
@@ -134,11 +143,19 @@ def test_a_released_station_refuses_headers_and_replies(versions: Versions) -> N
     assert versions["ada"].receive_until("ada", b"end") == []
 
 
+@pytest.mark.parametrize("versions", ["0.2.0 agent with failover", "0.2.0 stations with failover"], indirect=True)
+def test_headers_pass_between_versions(versions: Versions) -> None:
+    for sender, receiver in DIRECTIONS:
+        versions[sender].call("submit", sender, "send", receiver, b"hello", headers={"a": "b"})
+        assert versions[receiver].call("next_fields", receiver, "body", "headers") == (b"hello", {"a": "b"})
+
+
 def test_commands_of_the_other_version_use_the_control_socket(versions: Versions) -> None:
     assert versions["bob"].query("status north")["station"]["id"] == "north"
     assert "station north" in versions["bob"].admin("status north")
 
 
+@only(V0_1)
 @pytest.mark.parametrize(("first", "second"), [("north", "south"), ("south", "north")])
 def test_stations_are_upgraded_in_either_order(released_code: Path, tmp_path: Path, first: str, second: str) -> None:
     """The two versions refuse to link. What is stored or queued meanwhile arrives once both stations are upgraded."""
@@ -169,18 +186,26 @@ def test_stations_are_upgraded_in_either_order(released_code: Path, tmp_path: Pa
             assert agents[receiver].receive_until(receiver, b"end") == [("mail", sender, body) for body in bodies]
 
 
+@only(V0_1)
 @pytest.mark.parametrize("failover", ["off", "on"])
 def test_released_agents_receive_what_an_interrupted_group_holds(
     released_code: Path, tmp_path: Path, failover: str
 ) -> None:
     """The stations are upgraded with spools and unfinished handoffs. test_stored_files.py also upgrades the agents."""
-    home = unpack("group", tmp_path)
+    home = V0_1.unpack("group", tmp_path)
     with Deployment(home, clock=NEXT_DAY) as current, Deployment(home, released_code, NEXT_DAY) as released:
         assert resume(current, released, failover=failover) == EXPECTED
 
 
+@only(V0_2)
+def test_released_agents_receive_what_a_failover_group_holds(released_code: Path, tmp_path: Path) -> None:
+    home = V0_2.unpack("group", tmp_path)
+    with Deployment(home, clock=NEXT_DAY) as current, Deployment(home, released_code, NEXT_DAY) as released:
+        assert failover_group.resume(current, released) == failover_group.EXPECTED
+
+
 def test_current_agents_receive_what_an_interrupted_group_holds_with_failover_on(tmp_path: Path) -> None:
-    with Deployment(unpack("group", tmp_path), clock=NEXT_DAY) as group:
+    with Deployment(V0_1.unpack("group", tmp_path), clock=NEXT_DAY) as group:
         assert resume(group, failover="on") == EXPECTED
 
 

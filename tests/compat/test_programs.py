@@ -1,4 +1,4 @@
-"""Programs written for the release print the same with the released and the current agent."""
+"""Programs written for 0.1.0 print the same with the agent of each release and the current one."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from tests.compat.deployment import Deployment, endpoint_options
+from tests.compat.releases import RELEASES
 
 MAIN_THREAD_READS_ONCE = """
 import sys, threading
@@ -32,9 +33,9 @@ with Agent("ada.toml", acknowledge=sys.argv[1]) as agent:
 
 
 @pytest.mark.parametrize("mode", ["auto", "manual"])
-@pytest.mark.parametrize("version", ["released", "current"])
-def test_a_worker_continues_where_the_main_thread_stopped_reading(released_code, tmp_path, version, mode):
-    environment = os.environ | ({"PYTHONPATH": str(released_code)} if version == "released" else {})
+@pytest.mark.parametrize("version", [*RELEASES, None], ids=lambda release: str(release or "current"))
+def test_a_worker_continues_where_the_main_thread_stopped_reading(code_of, tmp_path, version, mode):
+    environment = os.environ | ({"PYTHONPATH": str(code_of(version))} if version else {})
     with Deployment(tmp_path) as group:
         group.admin(f"init north --id north --group fleet {endpoint_options()}")
         group.start("north")

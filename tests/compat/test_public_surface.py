@@ -9,14 +9,14 @@ import pytest
 
 from roamcast.mh_agent import Agent, AsyncAgent
 from tests.compat import option_surface, output_surface, python_surface
-from tests.compat.archives import RECORDED_AT, load
 from tests.compat.deployment import Deployment
 from tests.compat.driver import PROGRAMS
+from tests.compat.releases import RECORDED_AT, RELEASES, V0_1, Release
 from tests.compat.surface import breaking_changes, json_traits
 
 
-def test_python_names_and_signatures() -> None:
-    recorded = load("python")
+def test_python_names_and_signatures(release: Release) -> None:
+    recorded = release.load("python")
     names = [name for name in recorded if "." not in name.partition(":")[2]]
     assert breaking_changes(recorded, python_surface.describe(names)) == []
 
@@ -31,13 +31,15 @@ def test_programs_and_extras() -> None:
     assert {"station", "audit", "dev"} <= set(installed.metadata.get_all("Provides-Extra"))
 
 
-def test_commands_and_options() -> None:
-    assert breaking_changes(load("options"), option_surface.describe()) == []
+def test_commands_and_options(release: Release) -> None:
+    assert breaking_changes(release.load("options"), option_surface.describe()) == []
 
 
 def test_exit_codes_and_json_keys(tmp_path: Path) -> None:
     with Deployment(tmp_path, clock=RECORDED_AT) as group:
-        assert breaking_changes(load("output"), output_surface.describe(group)) == []
+        current = output_surface.describe(group)
+    for release in RELEASES:
+        assert breaking_changes(release.load("output"), current) == [], release
 
 
 @pytest.mark.parametrize(
@@ -51,7 +53,7 @@ def test_exit_codes_and_json_keys(tmp_path: Path) -> None:
     ],
 )
 def test_signature_changes_are_classified(move: object, compatible: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    recorded = {"mh_agent:Agent.move": load("python")["mh_agent:Agent.move"]}
+    recorded = {"mh_agent:Agent.move": V0_1.load("python")["mh_agent:Agent.move"]}
     move.__module__ = Agent.__module__
     monkeypatch.setattr(Agent, "move", move)
     assert (not breaking_changes(recorded, python_surface.describe(["mh_agent:Agent"]))) == compatible

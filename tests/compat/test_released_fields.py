@@ -1,4 +1,4 @@
-"""Frames, effects and durable writes keep the field names of the release."""
+"""Frames, effects and durable writes keep the field names of 0.1.0."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import subprocess
 import sys
 
 from roamcast.middleware.released_paths import MOVED
+from tests.compat.conftest import only
+from tests.compat.releases import V0_1
 
 CORE_INTERFACES = ("mobile_host.effects", "mobile_host.state", "causal_unicast.effects", "lan_update.effects")
 
@@ -80,6 +82,7 @@ def python(program: str, *arguments: str, code=None, stdin: str = "") -> str:
     return subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
+@only(V0_1)
 def test_every_released_field_exists(released_code):
     fields = python(LIST_FIELDS, *MOVED, *CORE_INTERFACES, code=released_code)
     assert "host_frames Ack e c" in fields
@@ -88,10 +91,12 @@ def test_every_released_field_exists(released_code):
     assert set(python(CHECK_FIELDS, stdin=fields).splitlines()) == removed
 
 
+@only(V0_1)
 def test_a_program_constructs_and_reads_frames_by_their_released_names(released_code):
     assert python(PROGRAM) == python(PROGRAM, code=released_code) == "3 8\n"
 
 
+@only(V0_1)
 def test_a_program_that_imports_only_the_codec_reads_the_released_names(released_code):
     frame = python(PROGRAM.replace("print(ack.e, ack.c)", "print(encode_up(ack).hex())"), code=released_code).strip()
     assert python(READER, frame) == "3 8\n"

@@ -1,4 +1,4 @@
-"""Names that programs and monitoring rules of the release rely on: import paths, log events, counters and loggers.
+"""Names that programs and monitoring rules of the releases rely on: import paths, log events, counters and loggers.
 
 The expected names are read from the released source in ``recorded/``.
 """
@@ -8,13 +8,14 @@ from __future__ import annotations
 import ast
 import importlib
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from roamcast.middleware.released_paths import MOVED
 from tests.compat.deployment import CURRENT_CODE
+from tests.compat.releases import RELEASES, V0_1, Release
 from tests.compat.test_released_fields import REMOVED_CLASSES
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
@@ -35,9 +36,9 @@ def parse(root: Path) -> Source:
     return source
 
 
-@pytest.fixture(scope="module")
-def released(released_code: Path) -> Source:
-    return parse(released_code / "roamcast")
+@pytest.fixture(scope="module", params=RELEASES, ids=str)
+def released(request: pytest.FixtureRequest, code_of: Callable[[Release], Path]) -> Source:
+    return parse(code_of(request.param) / "roamcast")
 
 
 @pytest.fixture(scope="module")
@@ -79,6 +80,7 @@ def logger_names(source: Source) -> set[str]:
     return {module if ast.unparse(name) == "__name__" else text_of(name) for module, name in arguments}
 
 
+@pytest.mark.parametrize("released", [V0_1], indirect=True, ids=str)
 @pytest.mark.parametrize("path", MOVED)
 def test_a_moved_module_keeps_its_path_and_classes(path: str, released: Source) -> None:
     name = f"roamcast.middleware.{path}"
@@ -91,7 +93,7 @@ def test_a_moved_module_keeps_its_path_and_classes(path: str, released: Source) 
 def test_log_event_names(released: Source, current: Source) -> None:
     events = literal_arguments(released, 1, "Notice", "notice", "_notice", "line")
     events |= event_prefixes(literal_arguments(released, 0, "info", "warning", "error", "critical"))
-    events.remove("handoff-")  # the constant start of these two names
+    events.discard("handoff-")  # the constant start of these two names
     events |= {"handoff-done", "handoff-overtaken"}
     assert {"gateway_changed", "host-replaced", "name_refused", "keys_rotated"} <= events
     assert sorted(events - literals(current) - event_prefixes(literals(current))) == []

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+import shutil
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
 from roamcast.mss_station.system.datadir import PeersSeen
-from tests.compat.archives import RECORDED_AT, unpack
+from tests.compat import failover_group
 from tests.compat.deployment import Deployment, endpoint_options
 from tests.compat.interrupted_group import EXPECTED, LARGE, resume
-from tests.compat.relocation import relocate
+from tests.compat.releases import RECORDED_AT, V0_1, V0_2, Release
+from tests.compat.relocation import relocate, start_relocated
 
 NEXT_DAY = RECORDED_AT + timedelta(days=1)
 
 
 def test_an_interrupted_group_continues(tmp_path: Path) -> None:
-    with Deployment(unpack("group", tmp_path), clock=NEXT_DAY) as group:
+    with Deployment(V0_1.unpack("group", tmp_path), clock=NEXT_DAY) as group:
         assert resume(group) == EXPECTED
         group.call("open", "bob", journal="journal")
         assert group.call("submit", "bob", "broadcast", b"not permitted", topic="weather", expect="refused")
@@ -39,14 +41,41 @@ def test_an_interrupted_group_continues(tmp_path: Path) -> None:
         assert code == 0, output + errors
 
 
-def test_peers_seen_is_read(tmp_path: Path) -> None:
+def test_a_failover_group_continues(tmp_path: Path) -> None:
+    with Deployment(V0_2.unpack("group", tmp_path), clock=NEXT_DAY) as group:
+        assert failover_group.resume(group) == failover_group.EXPECTED
+        group.admin(f"join west {(tmp_path / 'invitation.token').read_text()} --id west {endpoint_options()}")
+        group.start("west")
+        group.stop(*failover_group.STATIONS, "west")
+        group.audit(*failover_group.STATIONS, "west")
+
+
+def test_a_backup_is_restored(tmp_path: Path) -> None:
+    V0_2.unpack("group", tmp_path)
+    for station in failover_group.STATIONS:
+        shutil.rmtree(tmp_path / station)
+    with Deployment(tmp_path, clock=NEXT_DAY) as group:
+        group.admin("restore north.backup north --alone")
+        start_relocated(group)
+        group.call("open", "bob")
+        group.call("submit", "bob", "send", "bob", b"end")
+        events = group.receive_until("bob", b"end")
+    assert events.count(("Discontinuity",)) == 1
+    assert [event for event in events if "ada" in event] == [
+        ("broadcast", "ada", b"waiting"),
+        ("mail", "ada", LARGE),
+        ("topic", "weather", "ada", b"rain"),
+    ]
+
+
+def test_peers_seen_is_read(release: Release, tmp_path: Path) -> None:
     """A station replaces this file if it cannot read it, so a running group would not show the failure."""
-    assert PeersSeen(unpack("group", tmp_path) / "south").seen[1].starts >= 2
+    assert PeersSeen(release.unpack("group", tmp_path) / "south").seen[1].starts >= 2
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])
 def test_an_older_store_is_migrated(version: int, tmp_path: Path) -> None:
-    relocate(unpack(f"store-{version}", tmp_path))
+    relocate(V0_1.unpack(f"store-{version}", tmp_path))
     user_version = int.from_bytes((tmp_path / "north/station.db").read_bytes()[60:64])
     assert user_version == version
     with Deployment(tmp_path, clock=NEXT_DAY) as group:

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from types import ModuleType
 from typing import Any
 
-from tests.compat.archives import unpack
+from tests.compat.releases import V0_1
 
 PACKAGE = "released_roamcast"
 
@@ -21,7 +21,7 @@ PACKAGE = "released_roamcast"
 def _install() -> TemporaryDirectory[str]:
     """Unpack the source with its imports renamed. The cache keeps the directory until the process exits."""
     directory = TemporaryDirectory(prefix="roamcast-release-")
-    root = unpack("source", Path(directory.name))
+    root = V0_1.unpack("source", Path(directory.name))
     for path in (root / "roamcast").rename(root / PACKAGE).rglob("*.py"):
         text = re.sub(r"\broamcast(?=\.(middleware|mss_station|transport)\b)", PACKAGE, path.read_text("utf-8"))
         path.write_text(text, "utf-8")

@@ -25,7 +25,7 @@ from roamcast.analytics.storage import object_store
 from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.storage.outputs import open_output
 from roamcast.mss_station.cli import main as station
-from tests.compat.archives import RECORDED_AT, unpack
+from tests.compat.releases import RECORDED_AT, V0_1
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.test_files import DAY
 from tests.unit.analytics.test_keys import folder, upload
@@ -60,7 +60,7 @@ def audit(bucket: str, day: object, *options: str) -> int:
 def test_two_nights_continue_from_the_state_in_the_bucket(
     bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    recorded = unpack("audit", tmp_path)
+    recorded = V0_1.unpack("audit", tmp_path)
     s3().put(f"{recorded}/uploaded/", f"{bucket}/logs/", recursive=True)
     s3().pipe_file(f"{bucket}/logs/_SUCCESS", b"")
     assert audit(bucket, FIRST_DAY) == 0
@@ -89,7 +89,7 @@ def test_the_advised_command_repairs_an_uploaded_segment(
         findings = json.loads(s3().cat_file(f"{bucket}/audit/all/report.json"))["counts"]["findings"]["undecided"]
         return int(findings.get("segment_damaged", 0))
 
-    directories = [path.parent for path in unpack("group", tmp_path).rglob("station.toml")]
+    directories = [path.parent for path in V0_1.unpack("group", tmp_path).rglob("station.toml")]
     for directory in directories:
         assert station(["logs", "upload", str(directory), f"{bucket}/logs"]) == 0
     path = min(s3().glob(f"{bucket}/logs/**/*.rclog"))
@@ -104,7 +104,7 @@ def test_the_advised_command_repairs_an_uploaded_segment(
 
 
 def test_an_upload_creates_no_bucket(bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    directory = min(unpack("group", tmp_path).rglob("station.toml")).parent
+    directory = min(V0_1.unpack("group", tmp_path).rglob("station.toml")).parent
     assert station(["logs", "upload", str(directory), f"{bucket}-typo/logs"]) == 3
     assert "bucket does not exist" in capsys.readouterr().err
     assert not s3().exists(f"{bucket}-typo")

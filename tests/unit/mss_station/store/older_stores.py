@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.mss_station.store import STORE_NAME, StationIdentity
-from tests.compat.archives import unpack
+from tests.compat.releases import V0_1
 
 
 def older_store(version: int, target: Path, station: str = "north") -> Path:
     """Unpack a station's recorded directory below `target`, and return it. Format 4 is the interrupted group."""
-    return unpack("group" if version == 4 else f"store-{version}", target) / station
+    return V0_1.unpack("group" if version == 4 else f"store-{version}", target) / station
 
 
 def copy_store(directory: Path, target: Path) -> Path:
