@@ -41,6 +41,7 @@ hypothesis.settings.load_profile("roamcast")
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "seeded: the test's input depends on ROAMCAST_SEED")
+    config.addinivalue_line("markers", "spark: the test starts Spark, so CI runs it beside no other test")
     if RUN_SEED != "0":
         config.option.hypothesis_seed = RUN_SEED
 
@@ -49,6 +50,8 @@ def pytest_itemcollected(item: pytest.Function) -> None:
     has_own_seeds = hasattr(item, "callspec") and "seed" in item.callspec.params
     if ("seed" in item.fixturenames and not has_own_seeds) or hypothesis.is_hypothesis_test(item.obj):
         item.add_marker("seeded")
+    if "spark" in item.fixturenames:
+        item.add_marker("spark")
 
 
 @pytest.fixture

@@ -35,7 +35,7 @@ from roamcast.mss_station.testing import LocalGroup, LocalStation
 
 TIMEOUT_S = 120
 SPARK_TIMEOUT_S = 480
-"""Spark needs over a minute of CPU for any audit, and shares two cores with four other test workers in CI."""
+"""Spark needs over a minute of CPU for any audit, and the machine may be busy."""
 RETRY_S = 30
 
 _ELEMENT = re.compile(

@@ -52,6 +52,7 @@ def assert_in_order(patterns: list[str], output: str) -> None:
     assert re.search(".*".join(patterns), output, re.S), output
 
 
+@pytest.mark.spark
 def test_demo_runs_and_its_verdict_is_good(start_example: Callable[..., Example], seed: int, tmp_path: Path) -> None:
     demo = start_example("demo", "--audit", "--hosts", 6, "--seconds", 10, "--seed", seed)
     output = good_output(demo, AUDIT_S_MAX)

@@ -142,6 +142,7 @@ def test_hosts_continue_after_their_station_is_declared_lost(own_group):
         assert bob.broadcast(b"still here").wait(timeout=60) == "stored"
 
 
+@pytest.mark.spark
 def test_the_default_audit_runs_on_spark_and_cannot_decide_a_day_without_logs(shared_group):
     run(shared_group, "mss-station logs upload north uploaded; mss-station logs upload south uploaded")
     command = "roamcast-audit --logs uploaded --out audit"

@@ -300,6 +300,7 @@ with SparkEngine.started(".", master="local[1]", conf={"spark.driver.extraJavaOp
 """
 
 
+@pytest.mark.spark
 def test_spark_tasks_read_through_fsspec_if_hadoop_lacks_the_scheme(bucket: str, tmp_path: Path) -> None:
     s3().put(f"{upload(tmp_path / 'logs')}/", f"{bucket}/logs/", recursive=True)
     url = f"{bucket}/logs".replace("s3:", "s3a:")

@@ -46,6 +46,7 @@ def test_an_interrupted_run_leaves_no_partial_report(tmp_path: Path, number: sig
     assert not [path.name for path in out.iterdir() if path.name.endswith((".part", ".old"))]
 
 
+@pytest.mark.spark
 def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "notes.txt").write_text("no segment")

@@ -186,6 +186,7 @@ def alone(tmp_path: Path, master: str = "", **variables: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.spark
 def test_with_the_packaged_java_and_another_python_first(tmp_path: Path) -> None:
     """No java on the path; `python3` there is another one."""
     programs = tmp_path / "bin"
@@ -202,6 +203,7 @@ def test_with_the_packaged_java_and_another_python_first(tmp_path: Path) -> None
     assert alone(tmp_path, PATH=str(programs), TZ="Asia/Kolkata") == "4 segments of local[*,4]"
 
 
+@pytest.mark.spark
 def test_what_keeps_spark_from_starting_is_one_line(tmp_path: Path) -> None:
     told = alone(tmp_path, master="nonsense")
     assert told.startswith("EngineError: Spark does not start on master nonsense: Master must") and "\n" not in told
