@@ -48,6 +48,9 @@ class ReleasedStation:
     def peer_lost(self, slot: int) -> None:
         """Do nothing: the released core is not told about connections."""
 
+    def set_secret(self, secret: bytes) -> None:
+        """Do nothing: the released core gives hosts no proofs."""
+
     def stop(self) -> None:
         """Do nothing: a released station exits at once."""
 
