@@ -211,7 +211,8 @@ def _catches_up(stage: Stage, station: Station) -> bool:
     """Return True if a rolled-back station works, and False if it stops as it should. Raises GroupError otherwise."""
 
     def is_starting() -> Iterable[str]:
-        if station.running and not station.admin.health().ready:
+        status = station.status()  # None while the station starts or exits
+        if station.running and not (status and status["health"]["ready"]):
             yield station.id
 
     try:
