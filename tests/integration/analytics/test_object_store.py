@@ -103,6 +103,24 @@ def test_the_advised_command_repairs_an_uploaded_segment(
     assert damaged_files() == 0
 
 
+def test_an_upload_needs_no_right_to_delete(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from s3fs import S3FileSystem
+
+    call, methods = S3FileSystem._call_s3, []
+
+    async def recording(system: Any, method: str, *arguments: Any, **options: Any) -> Any:
+        methods.append(method)
+        return await call(system, method, *arguments, **options)
+
+    monkeypatch.setattr(S3FileSystem, "_call_s3", recording)
+    directory = min(V0_1.unpack("group", tmp_path).rglob("station.toml")).parent
+    for _ in range(2):
+        assert station(["logs", "upload", str(directory), f"{bucket}/logs"]) == 0
+    assert set(methods) <= {"list_objects_v2", "head_object", "get_object", "put_object"}
+    names = [Path(name).name for name in contents(f"{bucket}/logs")]
+    assert methods.count("put_object") == len(names) + 1 > 2 and not any(name.startswith(".") for name in names)
+
+
 def test_an_upload_creates_no_bucket(bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     directory = min(V0_1.unpack("group", tmp_path).rglob("station.toml")).parent
     assert station(["logs", "upload", str(directory), f"{bucket}-typo/logs"]) == 3
