@@ -66,8 +66,8 @@ from roamcast.middleware.state.stream import passed_vector, vector_pairs
 ACKS_PER_PROGRESS = 64
 """ACKs have no answer, and hundreds can pile up behind a long upload. This many take about as long as a fragment."""
 TIMESTAMP_LEAD = 300 * SECOND
-"""The most by which an agent's timestamp may lead this station's wall clock, or the hybrid clock's `TIMESTAMP_STEP`.
-The station sets the timestamp itself otherwise, so that a faulty host cannot push all clocks into the future."""
+"""The most by which an agent's timestamp may lead the fastest station's wall clock; it may also lead the hybrid clock
+by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot push all clocks into the future."""
 TIMESTAMP_STEP = MS
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
@@ -332,6 +332,8 @@ class Uplink:
         """Return the agent's timestamp, or 0 if it has none or it lies too far in the future."""
         station = self.station
         limit = max(station.wall + TIMESTAMP_LEAD, station.hlc + TIMESTAMP_STEP)
+        if frame.timestamp > limit:  # the agent may have followed the clock of its former station
+            limit = self.live.skew.fastest_clock() + TIMESTAMP_LEAD
         return frame.timestamp if 0 < frame.timestamp <= limit else 0
 
     def _addressed(self, record: Record, frame: Data) -> tuple[Kind, int, bytes]:

@@ -1,15 +1,20 @@
 """Presence: stations publish, as log entries, whether each host is attached.
 
 A host is online from the confirmation of a session, before any of its messages in that session. The station that has
-published it as online publishes it as offline after `presence-grace` without a session. If that station is removed, or
-is down in a group with failover, another one does. Values are compared by attach epoch, with offline after online, so a
-late entry about an old session changes nothing.
+published it as online publishes it as offline after `presence-grace` without a session. If that station is removed or
+silent, another one *stands in* for it. Values are compared by attach epoch, with offline after online, so a late entry
+about an old session changes nothing.
+
+A host that is wrongly published as offline must attach again to be online. A station therefore stands in only if the
+stations that it hears confirm the silence, which they do not if merely a link has failed.
 """
 
 from __future__ import annotations
 
 import heapq
+from collections.abc import Callable, Collection
 
+from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.rows import PRESENCE, Kind, Row
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
@@ -26,6 +31,8 @@ class Presence:
 
     def __init__(self, station: StationState) -> None:
         self.station = station
+        self.subscribers: Callable[[int], Collection[Channel]]
+        """The lookup of the attached subscribers of a topic or wildcard. `Delivery` sets it."""
         self._due: dict[int, int] = {}
         """The time of the next check, by host number."""
         self._heap: list[tuple[int, int]] = []
@@ -100,14 +107,14 @@ class Presence:
         if not station.topics.presence:
             self._heap.clear()
             self._due.clear()
+            self._down.clear()
             return
         for host in left:
             self._schedule(host, station.now + station.settings.presence_grace)
-        if station.settings.failover:
-            down = {slot for slot in station.fifo.peers if self._stands_in_for(slot)}
-            for slot in sorted(down - self._down):
-                self._schedule_hosts_of(slot, station.settings.presence_grace + self._rank() * RETRY)
-            self._down = down
+        down = self._silent_peers()
+        for slot in sorted(down - self._down):
+            self._schedule_hosts_of(slot, station.settings.presence_grace + self._rank() * RETRY)
+        self._down = down
         for _ in range(CHECKS_PER_TICK):
             if not self._heap or self._heap[0][0] > station.now:
                 break
@@ -117,17 +124,39 @@ class Presence:
                 self._check(host)
 
     def _stands_in_for(self, slot: int) -> bool:
-        """Return whether this station publishes for the hosts of station `slot`, which is removed or down.
+        """Return whether this station publishes for the hosts of station `slot`, which is removed or silent."""
+        return slot in self.station.view.final or slot in self._down
 
-        A station that cannot reach most of the group may be the one that is cut off, and stands in for nobody.
+    def _silent_peers(self) -> set[int]:
+        """Return the peers that are silent, as far as the peers that this station hears confirm it.
+
+        If one of those hears a station that this one does not, it knows more, and the decision is left to it. So is
+        the decision about a far station, while a station of its cluster is heard.
         """
-        station = self.station
-        fifo = station.fifo
-        if slot in station.view.final:
-            return True
-        if not station.settings.failover or fifo.is_live(slot, station.now):
-            return False
-        return 2 * (1 + sum(fifo.is_live(peer, station.now) for peer in fifo.peers)) > 1 + len(fifo.peers)
+        now, fifo = self.station.now, self.station.fifo
+        silent = [peer for peer in fifo.peers if fifo.is_silent(peer, now) and not fifo.is_live(peer, now)]
+        if not silent:
+            return set()
+        heard = [peer for peer in fifo.peers if fifo.is_heard(peer, now)]
+        if not heard and fifo.copies > 1:
+            return set()  # the entries would be delivered only when they are no longer true
+        found = set()
+        for slot in silent:
+            witnesses = fifo.place.shape.near(slot, heard)
+            if slot not in fifo.place.far and any(slot not in fifo.silent_at.get(peer, ()) for peer in witnesses):
+                return set()
+            if slot not in fifo.place.far or not witnesses:
+                found.add(slot)
+        return found
+
+    def _may_wait(self, host: int) -> bool:
+        """Return whether this station is probably the one that is cut off, and no host here watches `host`.
+
+        Its entry would then only make the host attach again when the partition ends.
+        """
+        fifo = self.station.fifo
+        is_minority = 2 * len(self._down) > 1 + len(fifo.peers)
+        return is_minority and not self.subscribers(PRESENCE | host) and not self.subscribers(PRESENCE)
 
     def _is_attached(self, host: int) -> bool:
         return any(record.channel is not None and record.session_confirmed for record in self.station.records_of(host))
@@ -145,6 +174,9 @@ class Presence:
             return
         value = station.retained.get(PRESENCE | host)
         if value is None or value.order[2] or not (value.slot == station.own or self._stands_in_for(value.slot)):
+            return
+        if value.slot in self._down and self._may_wait(host):
+            self._schedule(host, station.now + max(RETRY, station.settings.presence_grace))
             return
         entry = station.hosts.get(host)
         self._write(Kind.OFFLINE, host, 0 if entry is None else entry.incarnation, *value.order[:2])

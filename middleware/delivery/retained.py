@@ -8,6 +8,8 @@ host that has lost its link names the last owner in its next HELLO, and any stat
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
+from itertools import chain
 
 from roamcast.middleware.model.effects import DeliverRetained
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
@@ -34,12 +36,33 @@ def accompanying(station: StationState, record: Record, topic: int, sub: Message
         return lambda _: None  # the retained message may have been sent after that end of the subscription
     following = {(item.slot, item.n) for item in behind}
 
-    def has_passed(slot: int, n: int) -> bool:
-        row = station.table.find(slot, n) if station.duplicates else None
-        is_covered = n <= entry(base, slot) if row is None else station.duplicates.covers(base, row)
-        return is_covered and (slot, n) not in following
+    def has_passed(covered: int, slot: int, n: int) -> bool:
+        if (slot, n) in following:
+            return False
+        if n <= entry(base, slot) and (slot, n) not in station.duplicates:
+            return True
+        row = _in_streams(station, covered, position or record.skip_to or 0)
+        return row is None or (station.duplicates.covers(base, row) and row.id not in following)
 
-    return lambda covered: station.retained.for_subscription(covered, position, has_passed)
+    return lambda covered: station.retained.for_subscription(covered, position, partial(has_passed, covered))
+
+
+def _in_streams(station: StationState, topic: int, after: int) -> Row | None:
+    """Return the entry with which subscribers receive the topic's retained message in their streams, or None.
+
+    For a duplicate, that is the message's first entry, which counts only if it lies after position `after`.
+    """
+    table, queues = station.table, station.queues
+    if (value := station.retained.get(topic)) is None:
+        return None
+    if (key := station.duplicates.key_of((value.slot, value.n))) is not None:
+        archived = (kept.row for kept in queues.read(topic, after))
+        logged = (row for _, row in table.on_topic(topic, after, value.position))
+        return next((row for row in chain(logged, archived) if (row.host, row.incarnation, row.number) == key), None)
+    if value.position >= table.first_logged:
+        return table.find(value.slot, value.n)
+    kept = next(queues.read(topic, value.position - 1), None)
+    return kept.row if kept is not None and kept.position == value.position else None
 
 
 def _spooled_after(record: Record, sub: MessageId) -> list[SpoolItem]:

@@ -47,6 +47,11 @@ class Duplicates:
         if not self._aliases[key]:
             del self._aliases[key]
 
+    def key_of(self, message: MessageId) -> Key | None:
+        """Return the message that the entry with this id duplicates; None if it is not a known duplicate."""
+        duplicate = self._by_id.get(message)
+        return None if duplicate is None else (duplicate.host, duplicate.incarnation, duplicate.number)
+
     def is_hidden(self, row: Row) -> bool:
         """Return whether `row` is a duplicate without an audience. A refusal always reaches the sender."""
         return row.id in self._by_id and row.kind is not Kind.REFUSED

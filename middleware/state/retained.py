@@ -39,7 +39,7 @@ def order_of(row: Row) -> tuple[int, int, int]:
 
 
 class RetainedMessages:
-    """The retained messages of one station, which depend only on the entries delivered there.
+    """The retained messages of one station, which depend only on the set of entries delivered there.
 
     Methods that change them return the writes that the caller must persist.
     """
@@ -143,8 +143,8 @@ class RetainedMessages:
         """Return the retained message to deliver with a SUB, or None if there is none or it follows in the stream.
 
         `position` is the SUB's log position, or None if the SUB is spooled; the caller must then check the rest of the
-        spool itself. The message accompanies the SUB if it precedes the SUB in the log, or if `has_passed(slot, n)`,
-        which means that the host skipped it at an earlier station.
+        spool itself. The message accompanies the SUB if it precedes the SUB in the log, or if it `has_passed`:
+        the host skipped it at an earlier station, or it is a duplicate whose first entry does not follow.
         """
         value = self._values.get(topic)
         if value is None:

@@ -27,6 +27,7 @@ class Delivery:
         self._live = sessions.live
         self._uplink = uplink
         self._control = control
+        self._presence.subscribers = self._subscriptions.subscribers
         station.causal.is_hidden = self._is_hidden
 
     def run(self, origin: int) -> None:
@@ -83,7 +84,10 @@ class Delivery:
         return station.retained.placed(row) if is_setting else []
 
     def _duplicate_placed(self, row: Row, place: PlaceRow) -> None:
-        """Remember a duplicate as an alias of the first entry. Only a refusal is passed on, to the sender."""
+        """Remember a duplicate as an alias of the first entry. Only a refusal is passed on, to the sender.
+
+        It still counts as a retained message, because another station may have delivered this entry first.
+        """
         station = self.station
         host_id = (row.host, row.incarnation)
         audience = NOBODY if row.kind is Kind.REFUSED else audience_of(row)
@@ -94,7 +98,8 @@ class Delivery:
         if row.kind in (Kind.SUB, Kind.NOSUB) and station.is_current(host_id):
             state = after_duplicate_change(before, row, station.topic_name)
         is_changed = state != before
-        station.persist(place, PutDuplicate(duplicate), *([station.registry.put(state)] if is_changed else []))
+        writes = [station.registry.put(state)] if is_changed else []
+        station.persist(place, PutDuplicate(duplicate), *writes, *self._retained(row))
         if is_changed:
             self._subscriptions.state_changed(host_id, before)
         if row.kind is Kind.REFUSED:

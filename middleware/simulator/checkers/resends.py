@@ -13,8 +13,7 @@ class Resends:
     def __init__(self, group: Group) -> None:
         self._group = group
         self._entries: dict[str, dict[MessageId, Kind]] = {}
-        self._retained_on: dict[str, int] = {}
-        """The topic number of each message that sets or clears a retained message."""
+        self._labels: dict[MessageId, str] = {}
 
     def stored(self, row: Row) -> None:
         """Note an entry that has become durable at some station."""
@@ -22,8 +21,7 @@ class Resends:
             item = decode_item(row.item)
             label = self._group.named[item.sender].label_of(item)
             self._entries.setdefault(label, {})[row.id] = row.kind
-            if row.kind in (Kind.RETAINED, Kind.CLEAR):
-                self._retained_on[label] = row.addressee
+            self._labels[row.id] = label
 
     def was_resent(self, label: str) -> bool:
         """Return whether several stations have accepted or refused the message."""
@@ -33,9 +31,9 @@ class Resends:
         """Return whether one station has accepted the message and another has refused it. Any host may then lack it."""
         return len({kind in (Kind.REFUSED, Kind.NOSUB) for kind in self._entries.get(label, {}).values()}) > 1
 
-    def disputed_topics(self) -> set[int]:
-        """Return the topics with a disputed retained message, on which the stations may disagree."""
-        return {topic for label, topic in self._retained_on.items() if self.is_disputed(label)}
+    def label_of(self, message: MessageId) -> str | None:
+        """Return the label of the host's message in the log entry with this id, or None."""
+        return self._labels.get(message)
 
     def survives(self, label: str) -> bool:
         """Return whether the message was resent and one of its entries is not beyond the cut of a lost station."""

@@ -13,20 +13,18 @@ from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.nodes.group import Group
 
 
-def _values(group: Group, checker: DeliveryChecker) -> tuple[dict[int, LastValue], list[str]]:
-    """Return the retained message of each undisputed topic, and a description of the differences between stations."""
-    disputed = set() if checker.resends is None else checker.resends.disputed_topics()
+def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
+    """Return the retained message of each topic, and a description of the differences between stations."""
     found: dict[int, tuple[int, LastValue]] = {}
     left = []
     serving = [slot for slot in group.slots if group.stations[slot].serves()]
     for slot in serving:
         group.stations[slot].disk.sync()
         for topic, value in group.stations[slot].disk.state.last.items():
-            if topic in disputed:
-                continue
             other, known = found.setdefault(topic, (slot, value))
-            is_resent = known.order[0] == value.order[0] and topic < PRESENCE and group.may_fail_over
-            if known.order != value.order and not is_resent:
+            if (known.order, known.slot, known.n) != (value.order, value.slot, value.n) and topic < PRESENCE:
+                left.append(f"topic {topic}: station {slot} has {value}, station {other} {known}")
+            elif known.order != value.order:
                 left.append(f"topic {topic}: station {slot} has {value.order}, station {other} {known.order}")
     for topic, (other, _) in found.items():
         lacking = [slot for slot in serving if topic not in group.stations[slot].disk.state.last]
@@ -35,16 +33,31 @@ def _values(group: Group, checker: DeliveryChecker) -> tuple[dict[int, LastValue
     return {topic: value for topic, (_, value) in found.items()}, left
 
 
+def _is_disputed(value: LastValue, checker: DeliveryChecker) -> bool:
+    """Return whether another station has refused this very message, so that earlier subscribers may lack it."""
+    resends = checker.resends
+    return resends is not None and resends.is_disputed(resends.label_of((value.slot, value.n)) or "")
+
+
+def _outdated(topic: str, value: LastValue | None, checker: DeliveryChecker) -> list[str]:
+    """Describe a retained message that a host has received, if it causally follows the one that the stations keep."""
+    label = None if value is None or checker.resends is None else checker.resends.label_of((value.slot, value.n))
+    newer = None if label is None else checker.topics.successor(topic, label)
+    return [] if newer is None else [f"stations retain {label} on {topic}, although {newer} follows it"]
+
+
 def values_differ(group: Group, checker: DeliveryChecker, names: Sequence[str], topics: Mapping[str, int]) -> list[str]:
     """Describe disagreements on retained messages among stations and the hosts `names`. `topics`: name -> number."""
-    values, left = _values(group, checker)
+    values, left = _values(group)
     if not topics or left:
         return left
     reported = {
         name: ((value.order[0], value.order[1]), value.cleared)
         for name, number in topics.items()
-        if (value := values.get(number)) is not None
+        if (value := values.get(number)) is not None and not _is_disputed(value, checker)
     }
+    for name, number in topics.items():
+        left += _outdated(name, values.get(number), checker)
     for name in names:
         differing = checker.topics.differing(checker.current[name], reported, by_slot=not group.may_fail_over)
         left += [differing] if differing else []
@@ -67,9 +80,9 @@ def subscriptions_differ(group: Group, checker: DeliveryChecker, names: Sequence
     return left
 
 
-def presence_differs(group: Group, checker: DeliveryChecker) -> list[str]:
+def presence_differs(group: Group) -> list[str]:
     """Describe the hosts whose published presence differs from their true state."""
-    values, left = _values(group, checker)
+    values, left = _values(group)
     for host in group.hosts:
         value = values.get(PRESENCE | host.number)
         attached = host.connection is not None and host.radio_on and not host.left

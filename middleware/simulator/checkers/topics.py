@@ -242,6 +242,13 @@ class TopicChecker:
 
     # ---- end of the run ----
 
+    def successor(self, topic: str, label: str) -> str | None:
+        """Return a retained message on `topic` that some host has received and that causally follows `label`."""
+        message = self._by_label[label]
+        received = (known for seen in self._seen.values() for known in seen.retained.get(topic, ()))
+        later = (known for known in received if known.past.get(message.sender, 0) >= message.index)
+        return next((known.label for known in later if known is not message and not self._is_gone(known)), None)
+
     def differing(self, identity: Identity, values: dict[str, tuple[Stamp, bool]], by_slot: bool = True) -> str | None:
         """Describe a topic whose retained message the host lacks, or return None.
 

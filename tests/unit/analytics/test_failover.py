@@ -332,7 +332,7 @@ def test_the_entries_of_a_resent_refusal_have_no_order() -> None:
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", range(1, sample_size(3, 15) + 1))
 def test_simulated_failovers_are_clean(seed: int, tmp_path: Path) -> None:
-    simulation, rule = simulated.run("failover", seed, skew=0)
+    simulation, rule = simulated.run("failover", seed, skew=0, outage_lead=0)
     assert not rule
     report = audit(simulated.logs(simulation))
     assert report.verdict == CLEAN, of_severity(report, "violation", UNDECIDED)

@@ -164,6 +164,12 @@ class Options(RunOptions):
     """Probability that a host is reinstalled during the outage. If it is not 0, a new host also starts then."""
     outage: str
     """One of `OUTAGES`: the way in which one station is taken out after the fault phase; empty for none."""
+    outage_lead: int
+    """The step ahead that the clock of that station takes shortly before."""
+    outage_revokes: bool
+    """Whether its hosts lose a permission to send meanwhile, which it learns only afterwards."""
+    dead_link: bool
+    """Whether the link between two stations then fails for a while."""
 
     def link_model(self) -> LinkModel:
         """Return the parameters of the links in the fault phase."""
@@ -274,6 +280,9 @@ _NO_FAILOVER = {
     "stops_count": 0,
     "new_devices": 0.0,
     "outage": "",
+    "outage_lead": 0,
+    "outage_revokes": False,
+    "dead_link": False,
 }
 
 
@@ -291,6 +300,9 @@ def _draw_failover(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str,
         "heartbeat": pick("failover heartbeat", 80 * MS, 250 * MS),
         "new_devices": pick("new_devices", 0.0, 0.2, 0.6),
         "outage": pick("outage", *OUTAGES),
+        "outage_lead": 0 if drawn["live"] else pick("outage_lead", 0, 0, 600 * SECOND),
+        "outage_revokes": bool(drawn["topics"]) and pick("outage_revokes", True, False),
+        "dead_link": drawn["presence"] and pick("dead_link", True, False),
     }
 
 

@@ -108,6 +108,23 @@ class Permissions:
         self._trace.report("permission", host, name, what)
         self.publish()
 
+    def revoke_in_partition(self, host: str, topic: str, cut_off: StationNode) -> None:
+        """Revoke a permission to send. The station `cut_off` does not learn of it before `end_partition`."""
+        key = (host, topic, "send")
+        self._denied[key] = None
+        self._since[key] = NEVER
+        self._trace.note("permission", *key, True)
+        self._version += 1
+        for station in self._group.stations.values():
+            if station is not cut_off:
+                station.set_topics(self._version, self.topics())
+
+    def end_partition(self) -> None:
+        """Let all stations learn what `revoke_in_partition` has revoked."""
+        if delayed := [key for key, since in self._since.items() if since == NEVER]:
+            self._since.update(dict.fromkeys(delayed, self._world.now))
+            self.publish()
+
     def joined(self, host: str) -> None:
         """Record the enrolment of a host, and publish its permissions."""
         self._joined[host] = self._world.now + self._options.duration // 4

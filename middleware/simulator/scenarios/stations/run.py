@@ -3,6 +3,7 @@
 1. Set-up: stations start and hosts are enrolled.
 2. Fault phase: hosts send and roam while the adversary injects faults.
 3. Outage phase, with failover: one station is out, and the hosts with a token must get everything meanwhile.
+   A dead link may follow, which must not affect presence.
 4. Away phase: faults end and some hosts stay absent. All logs must drain nevertheless.
 5. Return phase: hosts come back. All pending messages must arrive, and then the links must become idle.
 """
@@ -35,7 +36,7 @@ from roamcast.middleware.simulator.scenarios.stations.faults import Adversary
 from roamcast.middleware.simulator.scenarios.stations.new_devices import NewDevices
 from roamcast.middleware.simulator.scenarios.stations.operators import Operators
 from roamcast.middleware.simulator.scenarios.stations.options import Options, draw
-from roamcast.middleware.simulator.scenarios.stations.outage import Outage
+from roamcast.middleware.simulator.scenarios.stations.outage import DeadLink, Outage
 
 SETUP_MAX = 20 * SECOND
 OUTAGE_MAX = 20 * SECOND
@@ -159,17 +160,24 @@ class Simulation(Run[Options]):
             devices.enrol()
             self.advance_by(STEP)
             self._wait("no tokens", AWAY_MAX, lambda: outage.unprepared(hosts))
+        self.advance_by(outage.choose_victim())
         duration = self.options.duration // 2
         adversary.begin_load(duration)
-        outage.schedule(hosts, duration)
+        outage.schedule(hosts)
         self.advance_by(duration)
         outage.wake_sleepers()
         devices.start(hosts)
         names = [host.name for host in hosts if host.offers_token]
         self._wait("stalled by an outage", OUTAGE_MAX, lambda: devices.waiting() or self._missing(names))
         self.checker.reset_missing()
+        self._wait("online at a silent station", OUTAGE_MAX, outage.left_online)
         outage.end()
         self._outages += 1
+        if self.options.dead_link:
+            self._wait("logs do not drain", AWAY_MAX, lambda: outage.unprepared(hosts))
+            link = DeadLink(stream(self._seed, "dead link"), self.deployment)
+            self.advance_by(link.duration)
+            link.end()
 
     def _missing(self, names: list[str]) -> list[str]:
         found = self.checker.missing(names)
@@ -271,7 +279,7 @@ class Simulation(Run[Options]):
         return undrained(self.group) + self.operators.unfinished() + unsettled(self.group, living)
 
     def _presence(self) -> list[str]:
-        return presence_differs(self.group, self.checker) if self.options.presence else []
+        return presence_differs(self.group) if self.options.presence else []
 
     def _topic_differences(self, names: list[str]) -> list[str]:
         different_values = values_differ(self.group, self.checker, names, self.permissions.numbers())

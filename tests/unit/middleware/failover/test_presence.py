@@ -1,0 +1,126 @@
+"""The presence of hosts whose station is silent, and of those whose station only seems so."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.fifo_broadcast.layout import Layout
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.custody.on_topics import configure
+from tests.unit.middleware.failover.group import nothing
+
+BOUND = 20 * SECOND
+"""More than down-after, a heartbeat, presence-grace and the turns of the stations."""
+
+
+def watch(net, slot, **homes):
+    """Attach the hosts, and then a subscriber of all presence at `slot`."""
+    configure(net, presence=True)
+    *hosts, watcher = net.attach(**homes, watcher=slot)
+    watcher.subscribe("$presence/*")
+    net.run(SECOND)
+    watcher.deliveries.clear()
+    for host in hosts:
+        host.hellos.clear()
+    return watcher, *hosts
+
+
+def changes(watcher):
+    return [(delivery.sender, delivery.kind is Kind.ONLINE) for delivery in watcher.deliveries]
+
+
+def cut(net, *links):
+    net.lose = lambda source, target, frame: {source, target} in links
+
+
+def assert_undisturbed(net, watcher, *hosts):
+    net.run(3 * BOUND)
+    net.lose = nothing
+    net.run(BOUND)
+    assert changes(watcher) == []
+    assert [host.hellos for host in hosts] == [[]] * len(hosts)
+
+
+@pytest.mark.rules("silence_unconfirmed")
+def test_a_dead_link_leaves_the_hosts_of_both_stations_online(net):
+    hosts = watch(net, 2, ada=1, cy=3)
+    cut(net, {1, 3})
+    assert_undisturbed(net, *hosts)
+
+
+@pytest.mark.rules("silence_unconfirmed", slots=(1, 2, 3, 4), failover=False, copies=1)
+def test_so_does_a_chain_in_which_no_neighbour_hears_the_other_end(net):
+    hosts = watch(net, 1, ada=1, dan=4)
+    cut(net, {1, 3}, {1, 4}, {2, 4})
+    assert_undisturbed(net, *hosts)
+
+
+@pytest.mark.rules(slots=(1, 2, 3, 4, 5))
+@pytest.mark.parametrize("link", [{1, 2}, {1, 3}, {3, 5}], ids=str)
+def test_so_does_a_dead_link_in_a_cluster(net, link):
+    for slot in net.slots:
+        net.tick(slot, lambda core: core.set_layout(Layout(((1, 2, 3), (3, 4, 5)))))
+    hosts = watch(net, 2, ada=1, cy=3, eve=5)
+    cut(net, link)
+    assert_undisturbed(net, *hosts)
+
+
+@pytest.mark.rules(slots=(1, 2, 3, 4))
+def test_a_dead_link_does_not_hide_a_dead_station(net):
+    watcher, _, dan = watch(net, 2, ada=1, dan=4)
+    cut(net, {1, 3})
+    dan.reach = set()
+    net.kill(4)
+    net.run(BOUND)
+    assert changes(watcher) == [("dan", False)]
+
+
+def assert_offline_until_the_return(net, *dead):
+    watcher, ada = watch(net, 2, ada=1)
+    ada.reach = {1}
+    for slot in dead:
+        net.kill(slot)
+    net.run(BOUND)
+    assert changes(watcher) == [("ada", False)]
+    for slot in dead:
+        net.start(slot)
+    configure(net, presence=True)
+    net.wait_for(lambda: ada.station, 10 * BOUND)
+    net.run(BOUND)
+    assert changes(watcher) == [("ada", False), ("ada", True)]
+
+
+@pytest.mark.rules("nobody_stands_in", failover=False, copies=1)
+def test_the_hosts_of_a_dead_station_go_offline_without_failover(net):
+    assert_offline_until_the_return(net, 1)
+
+
+@pytest.mark.rules("nobody_stands_in", slots=(1, 2))
+def test_and_in_a_group_of_two(net):
+    assert_offline_until_the_return(net, 1)
+
+
+@pytest.mark.rules("nobody_stands_in", failover=False, copies=1)
+def test_and_for_a_subscriber_at_the_last_station(net):
+    assert_offline_until_the_return(net, 1, 3)
+
+
+@pytest.mark.rules("minority_publishes", failover=False, copies=1)
+def test_a_station_that_is_cut_off_disturbs_no_host_that_it_has_no_subscriber_for(net):
+    hosts = watch(net, 2, ada=2, cy=3)
+    cut(net, {1, 2}, {1, 3})
+    assert_undisturbed(net, *hosts)
+
+
+@pytest.mark.rules("uncopied_presence")
+def test_nor_any_host_if_it_needs_a_second_copy(net):
+    configure(net, presence=True)
+    ada, local = net.attach(ada=2, local=1, old="local")
+    local.subscribe("$presence/ada")
+    ada.hellos.clear()
+    cut(net, {1, 2}, {1, 3})
+    net.run(3 * BOUND)
+    net.lose = nothing
+    net.run(BOUND)
+    assert ada.hellos == []

@@ -1,0 +1,122 @@
+"""All stations keep the same retained message, whichever entry of a resent message each has delivered first."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.model.host_frames import Msg, Uack
+from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.conftest import WALL
+from tests.unit.middleware.custody.on_topics import configure
+from tests.unit.middleware.failover.group import COLLECTED
+
+
+def cut_off(net, slot):
+    net.hold = lambda source, target, frame: slot in (source, target)
+
+
+def retained_everywhere(net):
+    """Return what a new subscriber gets at each station."""
+    net.drain()
+    readers = net.attach(r1=1, r2=2, r3=3)
+    for reader in readers:
+        reader.subscribe()
+    net.run(SECOND)
+    return [reader.got[1:] for reader in readers]
+
+
+def resend_at(net, sender, slot, body):
+    """Let the sender's station, which is cut off, accept a retained message, and then resend it at `slot`."""
+    sender.misses = (Uack, Msg)
+    sender.publish(body, retain=True)
+    sender.misses = ()
+    sender.move(slot)
+    net.wait_for(lambda: not sender.core.status()["outbox"])
+
+
+@pytest.mark.rules("duplicate_not_retained", copies=1)
+def test_a_message_that_one_station_accepts_and_another_refuses_is_retained_everywhere(net):
+    (ada,) = net.attach(ada=1)
+    ada.publish("v1", retain=True)
+    cut_off(net, 1)
+    configure(net, 2, 3, mute=[ada])
+    resend_at(net, ada, 2, "v2")
+    assert retained_everywhere(net) == [["=v2"]] * 3
+
+
+@pytest.mark.rules("peer_clocks_ignored", copies=1)
+def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
+    net.skews[1] = 600 * SECOND
+    for slot in (2, 3):
+        net.tick(slot, lambda core: core.peer_clock(1, 600 * SECOND))
+    (ada,) = net.attach(ada=1)
+    ada.publish("v1", retain=True)
+    cut_off(net, 1)
+    net.run(SECOND)
+    resend_at(net, ada, 2, "v2")
+    ada.publish("v3", retain=True)
+    assert {fault.event for fault in net.faults if fault.level == "alarm"} == {"live-refused"}
+    net.faults.clear()
+    assert retained_everywhere(net) == [["=v3"]] * 3
+
+
+def test_a_host_cannot_push_the_clocks_along(net):
+    (ada,) = net.attach(ada=1)
+    uplink = net.cores[1].uplink
+    original = uplink._timestamp
+    for step in range(1, 6):
+        uplink._timestamp = lambda frame, step=step: original(stamped(frame, WALL + net.now + step * 240 * SECOND))
+        ada.publish("far ahead", retain=True)
+    assert 240 * SECOND <= net.cores[1].station.hlc - WALL - net.now <= 300 * SECOND
+
+
+def stamped(frame, timestamp):
+    return replace(frame, timestamp=timestamp)
+
+
+@pytest.mark.rules("duplicate_not_retained", copies=1)
+def test_stations_agree_on_two_messages_with_equal_timestamps(net):
+    ada, bob = net.attach(ada=1, bob=2)
+    timestamp = WALL + net.now + 60 * SECOND
+    for core in net.cores.values():
+        core.uplink._timestamp = lambda frame: timestamp
+    cut_off(net, 1)
+    bob.publish("of bob", retain=True)
+    resend_at(net, ada, 3, "of ada")
+    assert retained_everywhere(net) == [["=of ada"]] * 3
+
+
+@pytest.mark.rules("duplicate_follows", copies=1)
+@pytest.mark.parametrize("absence", [0, COLLECTED, 3 * COLLECTED])
+def test_a_subscription_between_the_two_entries_brings_the_message(net, absence):
+    ada, bob = net.attach(ada=1, bob=1)
+    cut_off(net, 1)
+    resend_at(net, ada, 2, "v")
+    bob.misses = (Msg,)
+    bob.subscribe()
+    bob.suspend()
+    net.release()
+    net.run(absence)
+    bob.misses = ()
+    bob.move(1)
+    net.drain()
+    assert bob.got == ["+t", "=v"]
+
+
+@pytest.mark.rules("first_entry_ignored", copies=1)
+@pytest.mark.parametrize("absence", [0, COLLECTED])
+def test_a_subscription_before_both_entries_gets_the_message_once(net, absence):
+    ada, bob = net.attach(ada=1, bob=1)
+    bob.misses = (Msg,)
+    bob.subscribe()
+    bob.suspend()
+    cut_off(net, 1)
+    resend_at(net, ada, 2, "v")
+    net.release()
+    net.run(absence)
+    bob.misses = ()
+    bob.move(1)
+    net.drain()
+    assert bob.got == ["+t", "v"]
