@@ -134,6 +134,9 @@ class Sessions:
 
     def _lacks_loss_notice(self, record: Record) -> bool:
         """Return whether the session's WELCOME must report a gap for a lost station. The host keeps its backlog."""
+        return self._is_loss_unpublished(record) and record.lossy != record.lossy_confirmed
+
+    def _is_loss_unpublished(self, record: Record) -> bool:
         return not set(record.lossy).issubset(self.station.registry.state(record.host_id[0]).lossy)
 
     def announce_loss(self) -> None:
@@ -207,6 +210,7 @@ class Sessions:
         record.last_epoch = record.session_epoch
         order, record.join = record.join, 0
         reported_loss = self._lacks_loss_notice(record)
+        record.lossy_confirmed = record.lossy
         if order:
             log_session(station, record, 0, 0, gap or reported_loss)
             session = (record.session_epoch, record.base_cursor + record.shift)
@@ -218,7 +222,7 @@ class Sessions:
             )
         else:
             station.save(record)
-        if reported_loss and station.may_write:  # otherwise the next WELCOME repeats the gap
+        if self._is_loss_unpublished(record) and station.may_write:  # otherwise another station repeats the gap
             station.publish([HostProgress(*record.host_id, lossy=record.lossy)])
         station.touched[record] = None
         former, record.former = record.former, 0

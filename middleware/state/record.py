@@ -105,6 +105,8 @@ class Record:
     """The last `Pong.stable` of the session."""
     lossy: tuple[int, ...] = ()
     """The lost stations of whose gap the host knows once it has the newest WELCOME."""
+    lossy_confirmed: tuple[int, ...] = ()
+    """`lossy` of the last confirmed session. The host's replicated state follows only when its entry is delivered."""
     stations: tuple[tuple[str, int, str, bytes], ...] = ()
     """The stations that the session's WELCOME has listed."""
     ping_us: int = 0

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Hello, Msg, Uack
+from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
@@ -112,6 +112,21 @@ def test_a_loss_is_reported_once_and_not_to_later_hosts():
             host.move(slot)
         net.run(COLLECTED)
     assert (cy.got, late.got) == (["Discontinuity"], [])
+
+
+@pytest.mark.parametrize("slot", [2, 3])
+def test_a_gap_is_not_repeated_if_only_the_next_hello_confirms_it(slot):
+    net = Group(1, 2, 3, copies=1)
+    (cy,) = net.attach(cy=2)
+    cy.suspend()
+    lose(net, 1)
+    cy.misses = (Ack, Ping, Detach)
+    cy.move(2)
+    cy.suspend()
+    cy.misses = ()
+    cy.move(slot)
+    net.run(COLLECTED)
+    assert cy.got == ["Discontinuity"]
 
 
 def test_a_loss_is_reported_when_the_last_station_has_been_upgraded():
