@@ -243,6 +243,7 @@ MUTANTS = (
         "pending_sub_ignored",
         "Nothing is kept for a subscription that the host has not acknowledged.",
         Edit("middleware/state/registry.py", "_topics", "", "return set(state.subs)"),
+        Edit("middleware/state/registry.py", "_has_one_more_change", "", "return False"),
     ),
     Mutant(
         "backlog_at_home_only",
