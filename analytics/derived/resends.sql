@@ -18,6 +18,9 @@ sent AS (
     SELECT f.*, m.id IS NOT NULL AS is_marked,
         {{ each('f.p# IS NOT NULL AND NOT coalesce(m.m#, false) AS delivers#') }},
         f.kind IN ({{ Kind.REFUSED }}, {{ Kind.NOSUB }}) AS is_refused,
+        f.size{% for part in ('f.slot', 'f.n') %}
+            - CASE WHEN {{ part }} < 24 THEN 1 WHEN {{ part }} < 256 THEN 2 WHEN {{ part }} < 65536 THEN 3
+                WHEN {{ part }} < 4294967296 THEN 5 ELSE 9 END{% endfor %} AS size_without_id,
         f.kind = {{ Kind.REFUSED }} OR f.n > {{ lookup('f.slot', cuts, NEVER) }} AS is_separate
     FROM facts f LEFT JOIN marks m ON m.id = f.id
     WHERE {{ among('f.kind', SENT_KINDS) }}),
@@ -28,9 +31,11 @@ resent AS (
     FROM sent LEFT JOIN (SELECT *, true AS has_failed_over FROM failed_over) USING (host, incarnation)
     GROUP BY host, incarnation, number
     HAVING count(*) > 1 AND bool_or(is_marked OR has_failed_over IS NOT NULL)
-        {% for fact in ('kind', 'addressee', 'size') %}
+        {% for fact in ('kind', 'addressee') %}
         AND coalesce(min(if(is_refused, NULL, {{ fact }})) = max(if(is_refused, NULL, {{ fact }})), true)
         {% endfor %}
+        AND coalesce(min(if(is_refused, NULL, size)) = max(if(is_refused, NULL, size))
+            OR min(if(is_refused, NULL, size_without_id)) = max(if(is_refused, NULL, size_without_id)), true)
         AND {{ each('count(if(delivers#, 1, NULL)) <= 1', ' AND ') }})
 SELECT c.id, if(c.is_separate, c.id, r.message) AS message, if(c.is_separate, 1, r.copies) AS copies,
     r.is_contested AND c.kind <> {{ Kind.REFUSED }} AS is_contested

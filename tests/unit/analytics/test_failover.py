@@ -275,6 +275,26 @@ def test_a_duplicate_with_other_content_is_a_violation() -> None:
     assert "sent_twice" in kinds(audit(world.segments()), "violation")
 
 
+@pytest.mark.parametrize(("growth", "is_violation"), [(1, False), (2, True)])
+def test_a_duplicate_may_be_larger_by_the_encoding_of_its_id(growth: int, is_violation: bool) -> None:
+    world = story()
+    for _ in range(24):
+        world.send(C)
+    world.spread()
+    for host in (A, B, C):
+        world.ack(host)
+    first = world.send(C)
+    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    world.number[C] -= 1
+    second = world.send(C)
+    world.spread()
+    assert first[1] >= 24 > second[1]
+    for station, duplicate in ((1, second), (2, first)):
+        world.log(station, "duplicate", len(world.order[station]), *duplicate)
+        world.change(station, "order", {"slot": first[0], "n": first[1]}, size=40 + growth)
+    assert ("sent_twice" in kinds(audit(world.segments()), "violation")) == is_violation
+
+
 def test_a_failover_does_not_excuse_the_loss_of_another_message() -> None:
     world, _, _ = resent_broadcast()
     lost = world.send(B)
