@@ -22,6 +22,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
 from roamcast.mss_station.system.ports import ReservedPort
@@ -46,7 +47,8 @@ class Relay:
     """The thread that runs the proxies; a context manager. Closing it resets every connection."""
 
     def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
+        with ThreadPoolExecutor(1) as maker:  # Ctrl-C in this thread could leave a loop that cannot be closed
+            self._loop = maker.submit(asyncio.new_event_loop).result()
         self._thread = threading.Thread(target=self._loop.run_forever, name="relay", daemon=True)
         self._thread.start()
         self.proxies: list[Proxy] = []
