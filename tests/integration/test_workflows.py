@@ -61,7 +61,7 @@ def attach(terminal: Terminal, host: str, station: str) -> Agent:
 
 def test_a_setting_reaches_the_other_station(shared_group):
     run(shared_group, "mss-station config set north settings/away-max 14d")
-    run(shared_group, "mss-station config list north --settings", "...Time that a host may be absent...")
+    run(shared_group, "mss-station config list north --settings", "...Time that a message may wait...")
     run_until(shared_group, "mss-station config get south settings/away-max", "14d")
 
 
