@@ -46,7 +46,7 @@ Without it, a client could exhaust the file descriptors, or advance libzmq's rou
 
 
 class Standing(Enum):
-    """What the configuration now says about the User-Id of an open connection."""
+    """The standing of an open connection's User-Id under the current configuration."""
 
     TRUSTED = auto()
     """An active peer."""

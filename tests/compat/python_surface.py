@@ -23,7 +23,7 @@ MODULES = (
     "middleware.fifo_broadcast.core",
 )
 DOCUMENTED_MODULES = ("mh_agent", "mss_station", "mss_station.testing", "transport.codec", "transport.segment")
-"""What is recorded of later releases. The modules above and the names below stay as 0.1.0 had them."""
+"""The recorded parts of later releases. The modules above and the names below stay as 0.1.0 had them."""
 NAMES = (
     "analytics.cli:main",
     "mss_station.cli:main",

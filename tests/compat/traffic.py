@@ -23,7 +23,7 @@ LARGE_BYTES = 40_000
 
 @dataclass
 class History:
-    """What the application of one host has done. It is carried over when the host's agent is replaced."""
+    """The history of one host's application. It is carried over when the host's agent is replaced."""
 
     sent: list[str] = field(default_factory=list)
     """The audience of each message: a host, `TOPIC` or `EVERYBODY`. Messages are numbered from 1."""

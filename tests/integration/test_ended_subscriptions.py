@@ -1,4 +1,4 @@
-"""What subscribers get when a topic is closed or removed, with real stations."""
+"""The events that subscribers get when a topic is closed or removed, with real stations."""
 
 from __future__ import annotations
 

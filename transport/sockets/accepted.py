@@ -32,7 +32,7 @@ def wire_bytes(size: int) -> int:
 
 
 class Intake(NamedTuple):
-    """What the kernel knows about a connection."""
+    """The kernel's view of a connection."""
 
     taken: int
     """The bytes that libzmq has read from it, including the handshake."""

@@ -18,7 +18,7 @@ SUBSCRIPTIONS = (*TOPICS, *map(Presence.topic, NAMES))
 
 @dataclass
 class View:
-    """What a new subscriber gets at one station."""
+    """The events that a new subscriber gets at one station."""
 
     retained: dict[str, tuple[int, str]] = field(default_factory=dict)
     """Topic -> the time in the stamp of its retained message, and the uid."""

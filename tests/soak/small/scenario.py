@@ -1,4 +1,4 @@
-"""What a seed determines: the group, and the order of its faults."""
+"""The scenario of a seed: the group, and the order of its faults."""
 
 from __future__ import annotations
 

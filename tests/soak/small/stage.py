@@ -1,4 +1,4 @@
-"""What the faults of a run share."""
+"""The state that the faults of a run share."""
 
 from __future__ import annotations
 

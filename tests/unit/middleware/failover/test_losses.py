@@ -1,4 +1,4 @@
-"""What applications see when a station is lost with the only copy of a message, or returns with an old store."""
+"""Deliveries after a station is lost with the only copy of a message, or returns with an old store."""
 
 from __future__ import annotations
 
