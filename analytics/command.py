@@ -54,7 +54,15 @@ class Audit:
         self._request = request
         folder = LogFolder(engine, request.logs)
         trusted, doubts = keys.load(folder, request.keys)
-        self._source = Source(engine=engine, segments=folder, group=request.group, keys=trusted, doubts=doubts, say=say)
+        self._source = Source(
+            engine=engine,
+            segments=folder,
+            group=request.group,
+            keys=trusted,
+            doubts=doubts,
+            state_before=lambda day: carried.load_before(output, day),
+            say=say,
+        )
 
     def run(self, on_reopened: Callable[[str, str], None] = lambda day, verdict: None) -> dict[str, Any]:
         """Return the content of the day's report.json. `on_reopened` gets each earlier day and its new verdict."""
@@ -77,7 +85,7 @@ class Audit:
         if day == WHOLE:
             night = audit_whole(self._source)
         else:
-            night = audit_night(self._source, day, carried.load_before(self._output, day))
+            night = audit_night(self._source, day, self._source.state_before(day))
         pinned = self._request.keys
         return night, About(
             day=day,

@@ -44,6 +44,8 @@ class Carried:
     """The last accepted segment of each log, as (seq, end of the hash chain in hexadecimal)."""
     read_from: dict[Log, int] = field(default_factory=dict)
     """The first segment of each log that the next night reads."""
+    settled_segments: dict[str, int] = field(default_factory=dict)
+    """The last segment that later nights do not need, by the name of its upload folder (ID-GENERATION)."""
     floor: dict[int, int] = field(default_factory=dict)
     """The first unsettled entry of each origin, by slot."""
     stamps: dict[int, dict[int, int]] = field(default_factory=dict)
@@ -77,6 +79,10 @@ class Carried:
             for slot, events in sorted(self.events.items())
         ]
 
+    def files(self) -> dict[str, bytes]:
+        """Return the content of the state's files by name, in the order in which they are written."""
+        return {STATE: self.text().encode()}
+
     def text(self) -> str:
         """Return the state as JSON. Equal states give equal text."""
         plain = {
@@ -84,6 +90,7 @@ class Carried:
             "held_since": self.held_since, "cut": self.cut,
             "heads": [[*log, *head] for log, head in sorted(self.heads.items())],
             "read_from": [[*log, seq] for log, seq in sorted(self.read_from.items())],
+            "settled_segments": dict(sorted(self.settled_segments.items())),
             "floor": sorted(self.floor.items()),
             "stamps": [[slot, sorted(stamp.items())] for slot, stamp in sorted(self.stamps.items())],
             "numbers": [[*client, number] for client, number in sorted(self.numbers.items())],
@@ -107,6 +114,7 @@ class Carried:
             plain["cut"],
             {(slot, generation): (seq, end) for slot, generation, seq, end in plain["heads"]},
             {(slot, generation): seq for slot, generation, seq in plain["read_from"]},
+            {folder: int(seq) for folder, seq in plain.get("settled_segments", {}).items()},
             dict(plain["floor"]),
             {slot: dict(stamp) for slot, stamp in plain["stamps"]},
             {(host, incarnation): number for host, incarnation, number in plain["numbers"]},

@@ -7,7 +7,7 @@ when it is made. The one exception is that a later segment proves that its log i
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -55,6 +55,8 @@ class Source:
     """None: signatures are not checked."""
     doubts: Sequence[Mapping[str, Any]] = ()
     """The findings about the keys."""
+    state_before: Callable[[str], Carried] = lambda day: Carried()
+    """Returns the latest state before a day."""
     sizes: Sizes = field(default_factory=Sizes)
     say: Say = silent
 

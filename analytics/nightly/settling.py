@@ -11,7 +11,7 @@ from typing import Any
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.days import DAY
-from roamcast.analytics.model.evidence import SegmentFile
+from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.model.options import Head
 from roamcast.analytics.nightly.carried import Carried, Log, Row
@@ -53,11 +53,13 @@ def settled(report: Report, carried: Carried, day: str, hold: int) -> Carried:
     left_behind = carried.left_behind - {clients[client] for client in came_back(report, carried)}
     left_behind |= {clients[row["client"]] for row in workspace.fetch("left_behind")}
     heads = _heads(report, carried)
+    read_from = _read_from(report, heads)
     return Carried(
         day=day,
         cut=max(cut, carried.cut),
         heads=heads,
-        read_from=_read_from(report, heads),
+        read_from=read_from,
+        settled_segments=carried.settled_segments | _settled_segments(report, read_from),
         floor=floor,
         stamps=carried.stamps | _stamps(report),
         numbers=numbers,
@@ -112,6 +114,14 @@ def _read_from(report: Report, heads: Mapping[Log, Head]) -> dict[Log, int]:
         if file.log in first and (continues or file.file in unsettled):
             first[file.log] = min(first[file.log], file.header["seq"])
     return first
+
+
+def _settled_segments(report: Report, read_from: Mapping[Log, int]) -> dict[str, int]:
+    return {
+        f"{file.header['id']}-{file.log[1]:016x}": read_from[file.log] - 1
+        for file in _station_files(report)
+        if file.status == OK and read_from.get(file.log, 0) > 1
+    }
 
 
 def _stamps(report: Report) -> dict[int, dict[int, int]]:

@@ -15,7 +15,6 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from roamcast.analytics.checks.report import SCHEMAS, Report
-from roamcast.analytics.nightly.carried import STATE
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.page import page
@@ -52,7 +51,9 @@ def publish(output: Output, night: Night, about: About, reopened: Sequence[str] 
         for name, table in (("findings", report.findings), ("hosts", figures.host_table)):
             _write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)
         _write_text(create, HTML, page(content))
-        _write_text(create, STATE, night.state.text())
+        for name, data in night.state.files().items():
+            with create(name) as file:
+                file.write(data)
         _write_text(create, JSON, json.dumps(content, indent=1, ensure_ascii=True, allow_nan=False) + "\n")
     return content
 

@@ -14,8 +14,9 @@ def path_of(directory: Path, day: str) -> Path:
 
 
 def save(directory: Path, state: Carried) -> None:
-    path_of(directory, state.day).parent.mkdir(parents=True, exist_ok=True)
-    path_of(directory, state.day).write_text(state.text())
+    (directory / state.day).mkdir(parents=True, exist_ok=True)
+    for name, data in state.files().items():
+        (directory / state.day / name).write_bytes(data)
 
 
 def load_before(directory: Path, day: str) -> Carried:
