@@ -52,6 +52,7 @@ def audit(
         UnsupportedLocation: A URL is malformed, or no installed package serves it.
         EngineError: Spark failed, or the logs cannot be listed or reached.
         PublishError: `out` cannot be reached or written, or another audit is running in it.
+        OSError: Access to a file in `out`, or to `keys`, is refused.
     """
     day = parse_day(str(date), today())
     staging = None if staging is None else str(staging)

@@ -6,7 +6,6 @@ also yields one row of the kind `SUMMARY`, which is all that the driver reads.
 
 from __future__ import annotations
 
-import errno
 import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -15,6 +14,7 @@ from typing import Any, BinaryIO
 import numpy as np
 import pyarrow as pa
 
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.ingest.bounds import chosen, only_possible
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
@@ -75,13 +75,20 @@ class Decoder:
     """Events from this time on are left out; 0 for none."""
 
     def of_file(self, file: int, path: str, open_file: Callable[[], BinaryIO]) -> Iterator[pa.RecordBatch]:
-        """Yield the rows of the file with the number `file`. `path` is its name in reports."""
+        """Yield the rows of the file with the number `file`. `path` is its name in reports.
+
+        Raises:
+            EngineError: A segment cannot be read, which says nothing about its content.
+        """
         try:
             with open_file() as stream:
                 segment = self._read(stream, path)
+        except FileNotFoundError:  # removed since the listing; the check of the hash chains tells if it was needed
+            return
         except OSError as error:
-            status = DAMAGED if path.endswith(SUFFIX) else FOREIGN
-            segment = Segment({}, {}, status, f"{path} ({error.strerror or error})")
+            if path.endswith(SUFFIX) or not isinstance(error, PermissionError):
+                raise unreadable(path, error) from None
+            segment = Segment({}, {}, FOREIGN, f"{path} ({error.strerror})")
         if segment is not None:
             yield from self.of_segment(file, segment)
 
@@ -106,7 +113,8 @@ class Decoder:
         if need == PEEK:
             return Segment(header, {}, OPEN, path)
         if stream.seek(0, 2) > BYTES_MAX:
-            raise OSError(errno.EFBIG, "larger than a segment can be")
+            status = DAMAGED if path.endswith(SUFFIX) else FOREIGN
+            return Segment({}, {}, status, f"{path} (larger than a segment can be)")
         stream.seek(len(head))
         return decode(head + stream.read(), path, self.keys)
 
@@ -118,6 +126,11 @@ class Decoder:
             is_early = np.asarray(columns["wall"]) < self.until
             events[event] = columns if is_early.all() else chosen(columns, is_early)
         return replace(segment, events=events)
+
+
+def unreadable(path: str, error: OSError) -> EngineError:
+    """Return the error that ends a run which cannot read a file or folder of the logs."""
+    return EngineError(f"{path}: cannot be read ({error.strerror or error}); make it readable and try again")
 
 
 def event_batches(file: int, segment: Segment, seq: int) -> Iterator[pa.RecordBatch]:

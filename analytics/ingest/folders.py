@@ -16,7 +16,7 @@ from typing import BinaryIO, Protocol
 import pyarrow as pa
 
 from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
-from roamcast.analytics.ingest.decoding import SCHEMA, Decoder
+from roamcast.analytics.ingest.decoding import SCHEMA, Decoder, unreadable
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.storage.locations import Location
 from roamcast.analytics.storage.remote import open_remote
@@ -76,8 +76,8 @@ class LogFolder:
     def __len__(self) -> int:
         return len(self._names)
 
-    def key_files(self, bytes_max: int) -> Iterator[tuple[str, bytes | OSError]]:
-        """Yield the relative path of each keys.json, with its first bytes or the reason why it cannot be read."""
+    def key_files(self, bytes_max: int) -> Iterator[tuple[str, bytes]]:
+        """Yield the relative path of each keys.json, with its first bytes. Raises EngineError."""
         if self._reader is not None:
             yield from self._reader.read_files(self._root, self._key_files, bytes_max)
             return
@@ -85,8 +85,10 @@ class LogFolder:
             try:
                 with _open(self._root, name) as stream:
                     yield name, stream.read(bytes_max)
+            except FileNotFoundError:  # removed since the listing
+                continue
             except OSError as error:
-                yield name, error
+                raise unreadable(printable(self.shown + name), error) from None
 
     def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
         """See `SegmentSource`."""
@@ -117,20 +119,25 @@ def _is_hidden(name: str) -> bool:
 
 
 def _open(root: str, name: str) -> BinaryIO:
-    """Open a file. Raises OSError if that file cannot be read, and EngineError if its store cannot be reached."""
+    """Open a file. Raises OSError, or EngineError if its store fails."""
     if "://" not in root:
         return Path(root, name).open("rb")
     system, path = Location(root).open()
-    return open_remote(system, f"{path}/{name}", root, EngineError, cache_type="none")
+    return open_remote(system, f"{path}/{name}", f"{root}/{name}", EngineError, cache_type="none")
 
 
 def _local_files(root: str) -> list[str]:
     """Return the relative paths of the files in visible folders. Links are followed, but a folder is listed once."""
     if not os.path.isdir(root):
         raise EngineError(f"{root}: no such directory")
+
+    def fail(error: OSError) -> None:
+        if not isinstance(error, FileNotFoundError) and os.path.basename(error.filename) != "lost+found":
+            raise unreadable(printable(error.filename), error)
+
     names: list[str] = []
     listed = set()
-    for folder, subfolders, files in os.walk(root, followlinks=True):
+    for folder, subfolders, files in os.walk(root, onerror=fail, followlinks=True):
         if (real := os.path.realpath(folder)) in listed:
             subfolders.clear()
             continue

@@ -60,18 +60,11 @@ def load(logs: LogFolder, pinned: Path | None = None) -> tuple[Keys, list[Findin
 
     Raises:
         ValueError, OSError: The pinned file cannot be used.
+        EngineError: An uploaded file cannot be read.
     """
     if pinned is not None:
         return from_file(pinned), []
-    texts: dict[str, bytes] = {}
-    unreadable: list[Finding] = []
-    for name, content in logs.key_files(FILE_BYTES_MAX + 1):
-        if isinstance(content, OSError):
-            unreadable.append(_damaged(logs.shown + name, content.strerror or str(content)))
-        else:
-            texts[name] = content
-    keys, findings = from_uploads(texts, logs.shown)
-    return keys, unreadable + findings
+    return from_uploads(dict(logs.key_files(FILE_BYTES_MAX + 1)), logs.shown)
 
 
 def from_file(path: Path) -> Keys:

@@ -20,6 +20,7 @@ from roamcast.transport.durable_files import try_lock
 
 LOCK = ".lock"
 OLD = ".old"
+NEW = ".new"
 
 
 class DirectoryOutput:
@@ -51,7 +52,7 @@ class DirectoryOutput:
 
     def folders_with(self, name: str) -> list[str]:
         """See `Output`."""
-        return sorted(path.parent.name for path in self.root.glob(f"[!.]*/{name}"))
+        return sorted(path.name for path in self.root.glob("[!.]*") if _has(path, name))
 
     def open(self, path: str) -> BinaryIO:
         """See `Output`."""
@@ -73,6 +74,16 @@ class DirectoryOutput:
         finally:
             shutil.rmtree(part, ignore_errors=True)
 
+    def put(self, name: str, content: bytes) -> None:
+        """See `Output`."""
+        try:
+            with _created(self.root, f".{name}{NEW}") as file:
+                file.write(content)
+            os.replace(self.root / f".{name}{NEW}", self.root / name)
+            _sync_folder(self.root)
+        except OSError as error:
+            raise PublishError(f"{self.root / name}: could not be written ({error})") from None
+
     def _recover(self) -> None:
         for old in self._hidden(OLD):
             target = old.with_name(old.name.split(".")[1])
@@ -84,7 +95,18 @@ class DirectoryOutput:
             shutil.rmtree(part)
 
     def _hidden(self, suffix: str) -> list[Path]:
-        return sorted([*self.root.glob(f".*.*{suffix}"), *self.root.glob(f"[!.]*/.*.*{suffix}")])
+        return sorted(path for depth in range(3) for path in self.root.glob(f"{'[!.]*/' * depth}.*.*{suffix}"))
+
+
+def _has(folder: Path, name: str) -> bool:
+    """Return whether a folder has a file. Raises OSError if that cannot be told, which `glob` takes for a no."""
+    try:
+        (folder / name).stat()
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ENOTDIR) or not folder.name[0].isdigit():  # such as lost+found
+            return False
+        raise
+    return True
 
 
 @contextmanager

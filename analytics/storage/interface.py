@@ -44,3 +44,6 @@ class Output(Protocol):
         Raises:
             PublishError: It could not be written. The previous content is unchanged.
         """
+
+    def put(self, name: str, content: bytes) -> None:
+        """Create or replace a small file in the folder itself, atomically. Raises PublishError."""

@@ -16,7 +16,7 @@ from typing import BinaryIO, NamedTuple
 
 from roamcast.analytics.storage.interface import PART, Create, PublishError
 from roamcast.analytics.storage.locations import Location
-from roamcast.analytics.storage.remote import open_remote, reaching
+from roamcast.analytics.storage.remote import is_file, open_remote, reaching
 from roamcast.transport.url_secrets import shown
 
 MANIFEST = "manifest.json"
@@ -68,7 +68,7 @@ class ObjectStoreOutput:
         with reaching(self._url, PublishError):
             uploads = self._unfinished()
             in_place = (folder for folder in self._children() if not folder.startswith(".") and folder not in uploads)
-            found = [folder for folder in in_place if self._system.isfile(f"{self._root}/{folder}/{name}")]
+            found = [folder for folder in in_place if is_file(self._system, f"{self._root}/{folder}/{name}")]
         found += (folder for folder, upload in uploads.items() if "/" not in folder and name in upload.files)
         return sorted(found)
 
@@ -82,8 +82,8 @@ class ObjectStoreOutput:
             if name not in upload.files:
                 raise FileNotFoundError(errno.ENOENT, "No such file or directory", self.shown(path))
             with suppress(FileNotFoundError):  # the upload has been put in place meanwhile
-                return open_remote(self._system, f"{upload.part}/{name}", self._url, PublishError)
-        return open_remote(self._system, f"{self._root}/{path}", self._url, PublishError)
+                return open_remote(self._system, f"{upload.part}/{name}", self.shown(path), PublishError)
+        return open_remote(self._system, f"{self._root}/{path}", self.shown(path), PublishError)
 
     @contextmanager
     def replacing(self, folder: str, run: str) -> Iterator[Create]:
@@ -114,6 +114,13 @@ class ObjectStoreOutput:
             raise PublishError(
                 f"{self.shown(folder)}: was uploaded but not put in place ({error}); the next run does that"
             ) from None
+
+    def put(self, name: str, content: bytes) -> None:
+        """See `Output`."""
+        try:
+            self._system.pipe_file(f"{self._root}/{name}", content)
+        except Exception as error:
+            raise PublishError(f"{self.shown(name)}: could not be written ({error})") from None
 
     @staticmethod
     def _is_storage_error(error: BaseException) -> bool:
@@ -162,7 +169,7 @@ class ObjectStoreOutput:
                 self._system.cp_file(f"{upload.part}/{name}", f"{target}/{name}")
         except FileNotFoundError:
             self._system.invalidate_cache()
-            if self._system.isfile(f"{upload.part}/{MANIFEST}"):
+            if is_file(self._system, f"{upload.part}/{MANIFEST}"):
                 raise
             return  # a run that started meanwhile has put it in place
         self._system.invalidate_cache()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import io
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,18 +13,28 @@ from roamcast.transport.url_secrets import shown
 
 @contextmanager
 def reaching(url: str, failure: type[Exception]) -> Iterator[None]:
-    """Raise `failure` if the store behind `url` fails. An `OSError` about one file is passed on."""
+    """Raise `failure` if a request for `url` fails, unless the store lacks the file or denies access."""
     try:
         yield
+    except FileNotFoundError:
+        raise FileNotFoundError(errno.ENOENT, "No such file or directory", shown(url)) from None
     except Exception as error:
-        if isinstance(error, OSError) and not isinstance(error, ConnectionError | TimeoutError):
-            raise
         cause = shown(str(error), url) or type(error).__name__
+        if isinstance(error, PermissionError):
+            raise PermissionError(errno.EACCES, f"the store refuses access: {cause}", shown(url)) from None
         raise failure(f"{shown(url)}: cannot be read ({cause}); check the connection and try again") from None
 
 
+def is_file(system: Any, path: str) -> bool:
+    """Return whether a file exists. Unlike fsspec's `isfile`, this does not take a failed request for a no."""
+    try:
+        return bool(system.info(path)["type"] == "file")
+    except FileNotFoundError:
+        return False
+
+
 def open_remote(system: Any, path: str, url: str, failure: type[Exception], **options: Any) -> BinaryIO:
-    """Open a file for reading. Opening and reading it raise as in `reaching`."""
+    """Open the file that messages call `url`. Opening and reading it raise as in `reaching`."""
     with reaching(url, failure):
         return cast(BinaryIO, _RemoteFile(system.open(path, "rb", **options), url, failure))
 

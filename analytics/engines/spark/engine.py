@@ -25,7 +25,7 @@ TASKS_MIN = 8
 """Unless there are fewer files."""
 
 READING = {
-    "spark.sql.files.ignoreCorruptFiles": "true",  # the check of the hash chains reports such a file as missing
+    "spark.sql.files.ignoreCorruptFiles": "false",  # a file that cannot be read is not missing
     "spark.sql.files.ignoreMissingFiles": "true",
     "spark.sql.files.openCostInBytes": str(128 << 10),
     "spark.sql.execution.arrow.maxRecordsPerBatch": "1",
@@ -206,7 +206,7 @@ class SparkEngine:
 
     def _files(self, urls: str | list[str]) -> DataFrame:
         reader = self.session.read.format("binaryFile").options(recursiveFileLookup="true", __globPaths__="false")
-        return reader.load(urls)
+        return reader.option("ignoredPathSegmentRegex", r"^\.").load(urls)  # by default, names with _ are hidden too
 
     def _keep_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: pa.Schema) -> None:
         self._register(name, self._store.save_mapped(name, frame, task, ddl(schema)))

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import uuid
 from collections.abc import Iterator
+from contextlib import closing
 
 import fsspec
 import pytest
-from moto.server import ThreadedMotoServer
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from tests.integration.analytics.jvm import FAST_JAVA
+from tests.integration.analytics.s3_server import S3Server
 
 
 @pytest.fixture(scope="session")
@@ -25,16 +26,15 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkEngine]:
 
 
 @pytest.fixture(scope="module")
-def s3_endpoint() -> Iterator[str]:
-    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
-    server.start()
-    yield "http://{}:{}".format(*server.get_host_and_port())
-    server.stop()
+def s3_server() -> Iterator[S3Server]:
+    with closing(S3Server()) as server:
+        yield server
 
 
 @pytest.fixture
-def bucket(s3_endpoint: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+def bucket(s3_server: S3Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """The URL of a new bucket. This process and its children reach only the test's server, with dummy keys."""
+    s3_endpoint = s3_server.url
     for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
     for name, value in {

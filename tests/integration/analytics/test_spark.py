@@ -84,10 +84,10 @@ def read(on: Engine, url: str) -> tuple[list[dict[str, Any]], list[str], int]:
 
 
 def untidy(logs: Path) -> Path:
-    (logs / "more").mkdir(parents=True)
+    (logs / "_restored").mkdir(parents=True)
     paths = write(story(), logs)
     shutil.copy(paths[3], logs / "copy")
-    shutil.move(paths[0], logs / "more")
+    shutil.move(paths[0], logs / "_restored")
     paths[1].write_bytes(paths[1].read_bytes()[:-9])
     (logs / "noise.rclog").write_bytes(bytes(range(256)) * 9)
     (logs / "notes.txt").write_text("no segment")
@@ -106,11 +106,11 @@ def test_an_untidy_folder_is_read_as_the_local_engine_reads_it(spark: SparkEngin
 
 def test_a_file_system_that_only_hadoop_has(spark: SparkEngine, tmp_path: Path) -> None:
     logs = untidy(tmp_path / "logs")
-    (logs / "more" / "keys.json").write_text("0123456789")
+    (logs / "_restored" / "keys.json").write_text("0123456789")
     spark.session._jsc.hadoopConfiguration().set("fs.viewfs.mounttable.site.link./all", f"file:{tmp_path}")
     url = "viewfs://site/all/logs"
     assert repr(read(spark, url)) == repr(read(engine(), str(logs))).replace(str(logs), url)
-    assert list(LogFolder(spark, url).key_files(4)) == [("more/keys.json", b"0123")]
+    assert list(LogFolder(spark, url).key_files(4)) == [("_restored/keys.json", b"0123")]
     with pytest.raises(EngineError, match="no such directory"):
         LogFolder(spark, "viewfs://site/all/none")
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import json
+import os
 import random
 import sys
 from asyncio import CancelledError
@@ -246,3 +248,27 @@ def test_logs_of_two_groups(logs: Path, tmp_path: Path, capsys: pytest.CaptureFi
     assert "'g' and 'h'" in capsys.readouterr().err
     assert audit(logs, "--date", DAY, "--group", "h") == 0
     assert report(logs)["run"]["group"] == "h"  # type: ignore[index]
+
+
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EIO])
+@pytest.mark.parametrize(("owner", "call", "name"), [(Path, "open", "s2-1.rclog"), (os, "scandir", "logs")])
+def test_what_cannot_be_read_is_not_called_damaged_or_missing(
+    logs: Path,
+    owner: object,
+    call: str,
+    name: str,
+    number: int,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    real = getattr(owner, call)
+
+    def failing(path: Path, *arguments: object, **options: object) -> object:
+        if Path(str(path)).name == name:
+            raise OSError(number, os.strerror(number), str(path))
+        return real(path, *arguments, **options)
+
+    monkeypatch.setattr(owner, call, failing)
+    assert audit(logs, "--date", DAY) == 3
+    assert f"{name}: cannot be read ({os.strerror(number)})" in capsys.readouterr().err
+    assert not (logs.parent / "out" / DAY).exists()

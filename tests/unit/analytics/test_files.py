@@ -7,6 +7,9 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.transport.segment.format import SegmentHeader
@@ -149,8 +152,8 @@ def test_a_segment_counts_under_any_name(tmp_path: Path) -> None:
     assert "segment_damaged" in audit(tmp_path).findings.column("kind").to_pylist()
 
 
-def test_a_file_that_cannot_be_read_is_damaged(tmp_path: Path) -> None:
+def test_a_file_that_cannot_be_read_stops_the_audit(tmp_path: Path) -> None:
     write(story(), tmp_path)
     (tmp_path / "unreadable.rclog").symlink_to("/proc/self/mem")  # permissions do not stop root
-    [finding] = audit(tmp_path).findings.to_pylist()
-    assert finding["kind"] == "segment_damaged" and "unreadable.rclog (Input/output error)" in finding["witness"]
+    with pytest.raises(EngineError, match=r"unreadable\.rclog: cannot be read"):
+        audit(tmp_path)
