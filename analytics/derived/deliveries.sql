@@ -31,15 +31,15 @@ WHERE low <= high
 -- A duplicate has no audience, except that a refusal always reaches the sender. A message that lies in the ranges of a
 -- member and of its wildcard counts once, for the wildcard.
 WITH offered AS (
-    SELECT station, position, id, slot, n, message, kind, scope, target, hlc, wall, is_resent
+    SELECT station, position, id, slot, n, message, kind, scope, target, hlc, sent_at, is_resent
     FROM placements WHERE NOT repeats_settled
     {% if any('repeats') %}
     UNION ALL
-    SELECT r.station, r.position, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.wall, x.is_resent
+    SELECT r.station, r.position, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.sent_at, x.is_resent
     FROM repeats r JOIN entries x ON x.id = r.id
     {% endif %})
 SELECT r.session, r.client, r.e, r.station, r.base, r.acked, r.reported, r.left_at,
-    x.position, x.id, x.message, x.kind, x.hlc, x.wall AS sent_at, x.is_resent
+    x.position, x.id, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
 FROM {{ with_via('offered', 'target', any('wildcards')) }} x
 JOIN ranges r
     ON r.station = x.station AND r.scope = x.scope AND r.target = x.via AND {{ in_bucket('x.position', 'r.bucket') }}

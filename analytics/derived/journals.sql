@@ -34,6 +34,9 @@ FROM (
     SELECT client, place + 1, 0 FROM journal_sends)
 GROUP BY client
 
+-- query journaled_clients if any('journals')
+SELECT client FROM journals
+
 -- table holes if any('files', 'is_cut_short')
 -- The places between a segment that a killed agent left and the next one.
 WITH extents AS (
@@ -85,7 +88,7 @@ SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journa
     c.place > j.last_place AS is_after_journal,
     g.log IS NULL AND c.acked AND {{ 'h.client IS NOT NULL' if any('holes') else 'false' }} AS is_in_hole,
     g.log IS NULL AND coalesce(
-        (c.acked AND NOT c.reported) OR x.kind = {{ Kind.REFUSED }}
+        (c.acked AND NOT c.reported AND c.place > j.last_place) OR x.kind = {{ Kind.REFUSED }}
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM timed_claims c

@@ -68,10 +68,10 @@ JOIN tallies t ON t.id = r.id AND t.is_doubtful = r.is_testified
 -- table all_entries
 -- `message` identifies a message: the entry's id, or the lowest id of a message that was resent (see resends.sql).
 -- (`scope`, `target`) is the audience. For presence, which has no sender, `place` is the rank of the host's
--- incarnation.
+-- incarnation. `sent_at` is the time of acceptance, which precedes replication; a hybrid clock may also be ahead.
 SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.placings,
     {{ each('f.p#, f.w#') }},
-    c.client,
+    least(f.hlc, f.wall) AS sent_at, c.client,
     c.client IS NOT NULL AND {{ among('f.kind', SENT_KINDS) }} AS is_sent,
     f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled,
     f.n <= {{ lookup('f.slot', cuts, NEVER) }} AS is_within_cut,
@@ -107,7 +107,8 @@ SELECT * FROM all_entries WHERE NOT is_settled
 SELECT *
 FROM (
     SELECT k.station, {{ pick('x.p', 'k.station') }} AS position, {{ pick('x.w', 'k.station') }} AS placed_at,
-        x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.wall, x.is_resent, x.repeats_settled
+        x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.wall, x.sent_at, x.is_resent,
+        x.repeats_settled
     FROM entries x CROSS JOIN {{ all_slots('k', 'station') }})
 WHERE position IS NOT NULL
 

@@ -32,12 +32,19 @@ LEFT JOIN progress p ON p.client = s.client AND p.e = s.e
 WHERE s.turn = 1
 
 -- table resumptions if any('resumed_events')
--- The sessions that began with a resume token.
-SELECT client, station, e, alone <> 0 AS alone, acked, wall
+-- The sessions that began with a resume token. `given` is the host's own report; version 0.2.0 did not log it.
+SELECT client, station, e, alone <> 0 AS alone, acked, given, wall
 FROM (
-    SELECT *, row_number() OVER (PARTITION BY client, e, station ORDER BY wall, seg, off) AS turn
-    FROM resumed_events JOIN clients USING (host, incarnation))
+    SELECT c.client, r.*, t.given,
+        row_number() OVER (PARTITION BY c.client, r.e, r.station ORDER BY r.wall, r.seg, r.off, t.seg, t.off) AS turn
+    FROM resumed_events r
+    JOIN clients c ON c.host = r.host AND c.incarnation = r.incarnation
+    LEFT JOIN token_events t ON t.host = r.host AND t.incarnation = r.incarnation AND t.e = r.e AND t.station = r.station)
 WHERE turn = 1
+
+-- query unlogged_tokens if any('resumptions', 'given IS NULL')
+SELECT count(*) AS count FROM resumptions {% if any('journals') %}ANTI JOIN journals USING (client){% endif %}
+WHERE given IS NULL AND wall >= {{ since }}
 
 -- table token_bases if any('resumptions')
 -- The base of a token session covers what the application has `received`, acknowledged or not. An agent that restarts
@@ -45,17 +52,19 @@ WHERE turn = 1
 WITH tokens AS (
     SELECT s.session, s.client, s.le, s.seen, s.gap, s.wall, k.slot,
         {{ item('s.base', 'k.slot') }} AS base, {{ item('r.acked', 'k.slot') }} AS acked,
-        {{ item('if(s.gap, r.acked, s.base)', 'k.slot') }} AS received
+        {{ item('if(s.gap, r.acked, s.base)', 'k.slot') }} AS received,
+        {{ item('coalesce(r.given, s.base)', 'k.slot') }} AS given
     FROM logged_sessions s JOIN resumptions r USING (client, e, station) CROSS JOIN {{ all_slots('k') }})
 SELECT *, greatest(least(acked, received), least(received, min(if(seen, base, NULL)) OVER later)) AS kept
 FROM tokens
 WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED PRECEDING)
 
 -- table token_progress if any('token_bases')
--- How far a session came according to the token of the session that continues it.
+-- How far a session came according to the token of the session that continues it. What that session's base
+-- covers beyond the host's own report was skipped, not delivered.
 WITH probes AS (
     SELECT p.session, t.session AS successor, t.wall, p.station, t.slot, v.is_ack,
-        CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept ELSE t.acked END AS had
+        least(t.given, CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept ELSE t.acked END) AS had
     FROM token_bases t JOIN logged_sessions p ON p.client = t.client AND p.e = t.le
     CROSS JOIN (VALUES (true), (false)) AS v (is_ack))
 SELECT session, max(if(is_ack, covered, NULL)) AS acked, max(covered) AS given, max(wall) AS left_at
@@ -92,7 +101,7 @@ FROM logged_sessions s CROSS JOIN {{ all_slots('k') }}
 -- table spools if any('session_events', 'size(spool) > 0')
 -- The messages that a session replays at positions below 0. `message` is null if no log has the entry.
 SELECT s.session, s.client, s.e, s.pair_index - shiftright(size(s.spool), 1) AS position,
-    {{ id('s.pair_slot', 's.pair_value') }} AS id, x.message, x.scope, x.kind, x.addressee, x.hlc, x.wall AS sent_at,
+    {{ id('s.pair_slot', 's.pair_value') }} AS id, x.message, x.scope, x.kind, x.addressee, x.hlc, x.sent_at,
     coalesce(x.repeats_settled, false) AS repeats_settled
 FROM {{ pairs('logged_sessions', 'spool') }} s
 LEFT JOIN entries x ON x.id = {{ id('s.pair_slot', 's.pair_value') }}

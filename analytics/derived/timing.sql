@@ -1,7 +1,7 @@
 -- Latencies and handoff gaps. They span the clocks of two stations, so they can be negative.
 
 -- table latencies
--- Histograms, as model/tables.py describes them. A delivery's latency ends with its acknowledgement.
+-- Histograms, as model/tables.py describes them. A latency runs from the acceptance to the acknowledgement.
 WITH timed AS (
     SELECT client, station, CAST(floor(wall / {{ HOUR }}) AS BIGINT) AS hour,
         {{ histogram_bucket('wall - sent_at') }} AS bucket
@@ -13,7 +13,7 @@ FROM timed
 GROUP BY GROUPING SETS ((client, bucket), (hour, bucket), (station, bucket))
 UNION ALL
 SELECT 'station', station, bucket, count(*)
-FROM (SELECT station, {{ histogram_bucket('placed_at - wall') }} AS bucket FROM placements
+FROM (SELECT station, {{ histogram_bucket('placed_at - sent_at') }} AS bucket FROM placements
       WHERE station <> slot AND placed_at >= {{ since }})
 GROUP BY station, bucket
 

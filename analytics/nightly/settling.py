@@ -23,6 +23,7 @@ GIVE_UP_DAYS = 7
 CARRIED_EVENTS = (
     events.SESSION,
     events.RESUMED,
+    events.TOKEN,
     events.ACK,
     events.MEMBER,
     events.CLOSED,

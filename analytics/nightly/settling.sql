@@ -71,6 +71,11 @@ SELECT station, wall, client, e, if(alone, 1, 0) AS alone, acked
 FROM resumptions SEMI JOIN kept_sessions USING (client, e)
 ORDER BY client, e, station
 
+-- query carried_token if any('token_events')
+SELECT station, wall, client, e, given FROM resumptions SEMI JOIN kept_sessions USING (client, e)
+WHERE given IS NOT NULL
+ORDER BY client, e, station
+
 -- query carried_ack
 SELECT max_by(station, c) AS station, max_by(wall, c) AS wall, client, e, max(c) AS c
 FROM acks SEMI JOIN kept_sessions USING (client, e)

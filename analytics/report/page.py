@@ -35,10 +35,10 @@ WORDS = (
     ("Message 2:17", "The 17th message that station 2 brought into the group. Station 2, where it was sent, is "
      "its origin."),
     ("Delivery", "A message that a host has acknowledged. It counts in the hour of the acknowledgement."),
-    ("Latency", "The time from a message's log entry at its origin to its acknowledgement at the host's station, so it "
-     "spans two clocks. p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
+    ("Latency", "The time from a message's acceptance at its origin to its acknowledgement at the host's station, so "
+     "it spans two clocks. p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
     ("Past deadline", "The share of the live messages for a station's hosts that missed their deadline there."),
-    ("Relay", "The time from a message's log entry at its origin to its log entry at this station."),
+    ("Relay", "The time from a message's acceptance at its origin to its log entry at this station."),
     ("Handoff", "A host moves to another station. The gap runs from its last acknowledgement before the move to the "
      "first one after it, so it includes time in which nothing was sent."),
     ("Session 3, position 20", "The delivery, in a host's third session, of position 20 of its station's order. "
@@ -91,6 +91,7 @@ def _verdict(summary: Mapping[str, Any]) -> str:
     notes = ""
     if remedy := summary["missing"]["remedy"]:
         notes += f'<p class="note"><b>What to do:</b> {with_code(remedy)}</p>'
+    notes += f'<p class="note"><b>Evidence:</b> {escape(summary["evidence"]["sentence"])}</p>'
     if summary["provisional"]:
         notes += '<p class="note">Provisional: the day is audited again when the missing logs arrive.</p>'
     if summary["run"]["reopened"]:

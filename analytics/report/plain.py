@@ -22,6 +22,7 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     parts = [f"{summary['verdict'].upper()}: {summary['sentence']}"]
     if remedy := summary["missing"]["remedy"]:
         parts.append(f"What to do: {remedy}")
+    parts.append(f"Evidence: {summary['evidence']['sentence']}")
     if summary["provisional"]:
         parts.append("Provisional: the day is judged again when the missing logs have come.")
     parts += _violations(summary)

@@ -19,6 +19,7 @@ from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATIO
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import live
+from roamcast.analytics.report.basis import basis
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.positions import Positions
@@ -71,6 +72,7 @@ def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: F
         "day": about.day,
         "verdict": report.verdict,
         "sentence": "",
+        "evidence": basis(report),
         "provisional": night.state.provisional,
         "counts": {
             "messages": figures.messages(),

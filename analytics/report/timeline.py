@@ -190,11 +190,11 @@ class Timelines:
         text = f"{entry['slot']}:{entry['n']} is accepted: {self._described(entry)}"
         if entry["sender"] is not None and entry["scope"] is not None:
             text += f", sent at {place_text(entry['place'])}"
-        return _Event(entry["wall"], entry["slot"], text)
+        return _Event(min(entry["hlc"], entry["wall"]), entry["slot"], text)
 
     def _received(self, row: Row) -> _Event:
         verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
-        text = f"{verb} {row['slot']}:{row['n']} in session {row['e']}, position {row['position']}"
+        text = f"{verb} {row['slot']}:{row['n']} in session {row['e']}, position {row['position']}{_inferred(row)}"
         text += "" if row["kind"] is None else f": {self._described(row)}"
         return _Event(row["wall"] or 0, row["station"], text)
 
@@ -237,7 +237,11 @@ class Timelines:
 def _delivered(row: Row) -> _Event:
     verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
     text = f"{shown(row['name'], NAME_MAX)} {verb} it in session {row['e']}, position {row['position']}"
-    return _Event(row["wall"] or 0, row["station"], text)
+    return _Event(row["wall"] or 0, row["station"], text + _inferred(row))
+
+
+def _inferred(delivery: Row) -> str:
+    return " (inferred from its token)" if delivery["is_acked"] and delivery["wall"] is None else ""
 
 
 def _is_cut(rows: Sequence[Row]) -> bool:

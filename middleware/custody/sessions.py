@@ -17,7 +17,7 @@ from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.delivery.subscriptions import ALL_SUBS, Subscriptions
 from roamcast.middleware.live.service import Live
-from roamcast.middleware.model.delivery_log import RESUMED
+from roamcast.middleware.model.delivery_log import RESUMED, TOKEN
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import (
     JOINED_AT,
@@ -171,6 +171,7 @@ class Sessions:
         station = self.station
         if hello.token is not None:
             station.log(RESUMED, *record.host_id, hello.epoch, alone, station.view.void(hello.token.acked))
+            station.log(TOKEN, *record.host_id, hello.epoch, hello.token.given)
         log_session(station, record, hello.last_epoch, hello.cursor, record.gap or self._lacks_loss_notice(record))
 
     def _welcome(self, record: Record, hello: Hello, ended: tuple[tuple[int, int, str], ...]) -> Welcome:

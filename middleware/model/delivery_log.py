@@ -38,6 +38,9 @@ RESUMED = "resumed"
 """The session that the next `SESSION` event of this host describes carries the resume token. Its `base` may cover
 messages that the application has received and not acknowledged; `acked` does not. `alone` is true if the former station
 did not answer, so that the previous session may still be open there."""
+TOKEN = "token"
+"""The host's own report for the session of the preceding `RESUMED` event: `given` covers what its application has
+received. The session's `base` is the station's conclusion, so the two can be compared."""
 DUPLICATE = "duplicate"
 """The entry of the preceding `ORDER` event repeats a message that its sender had sent through another station. No host
 receives it, unless it is a refusal."""
@@ -145,6 +148,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     UNTOLD: {"taken": INT, "handed": INT},
     RESUMED: {"host": INT, "incarnation": WORD, "e": INT, "alone": INT, "acked": INTS},
     DUPLICATE: {"position": INT, "slot": INT, "n": INT},
+    TOKEN: {"host": INT, "incarnation": WORD, "e": INT, "given": INTS},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

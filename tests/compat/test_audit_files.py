@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 import pytest
 from pyarrow import parquet
@@ -32,8 +33,29 @@ def outputs(directory: Path, day: str) -> Surface:
     for path in directory.rglob("*.parquet"):
         if day in (name := str(path.relative_to(directory))):
             columns = [f"column {field.name} of {field.type}" for field in parquet.read_schema(path)]
-            surface[name] = [*columns, f"{parquet.read_metadata(path).num_rows} rows"]
+            table = parquet.read_table(path, partitioning=None)
+            is_histogram = path.stem == "latencies"  # its buckets have changed; see `without_replication`
+            size = f"{sum(table['count'].to_pylist())} durations" if is_histogram else f"{table.num_rows} rows"
+            surface[name] = [*columns, size]
     return surface
+
+
+def without_replication(current: Any, recorded: Any, wait_us: int, key: str = "") -> Any:
+    """Undo the one intended change: a latency now starts at the acceptance, and the releases started after the commit.
+
+    A percentile may therefore exceed the recorded one by `wait_us` and a bucket, and a histogram keeps only its total.
+    """
+    if key == "histogram":
+        return recorded if sum(bar[2] for bar in current) == sum(bar[2] for bar in recorded) else current
+    if isinstance(current, dict):
+        inherited = key if key.endswith("_us") else ""
+        return {name: without_replication(current[name], recorded[name], wait_us, inherited or name) for name in current}
+    if isinstance(current, list) and len(current) == len(recorded):
+        return [without_replication(*pair, wait_us) for pair in zip(current, recorded, strict=True)]
+    if not key.endswith(("p50_us", "p99_us")) or current is None:
+        return current
+    lowest = recorded or 0  # null if all recorded latencies were negative
+    return recorded if lowest <= current <= 1.04 * (1.04 * lowest + wait_us) else current
 
 
 def check_audit(auditor: Deployment, day: str, keys: str) -> None:
@@ -42,8 +64,13 @@ def check_audit(auditor: Deployment, day: str, keys: str) -> None:
     assert code == 0, output + errors
     recorded = json.loads((auditor.home / "audit" / day / "report.json").read_text())
     current = json.loads((auditor.home / "new" / day / "report.json").read_text())
+    messages = parquet.read_table(auditor.home / "audit" / day / "tables" / "messages.parquet").to_pylist()
+    wait_us = max(message["wall"] - message["hlc"] for message in messages)
+    for ranking in (report["hosts"][name] for report in (recorded, current) for name in ("worst", "slowest")):
+        ranking.sort(key=lambda row: row["host"])  # they are ranked by latency
     for key in ("verdict", "provisional", "counts", "findings", "stations", "hosts", "latency"):
-        assert without_additions(current[key], recorded[key]) == recorded[key], key
+        comparable = without_replication(without_additions(current[key], recorded[key]), recorded[key], wait_us)
+        assert comparable == recorded[key], key
     assert breaking_changes(outputs(auditor.home / "audit", day), outputs(auditor.home / "new", day)) == []
 
 

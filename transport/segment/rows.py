@@ -91,6 +91,7 @@ CODES_OF_EVENTS: Final = (
     log.HEARD,
     log.RESUMED,
     log.DUPLICATE,
+    log.TOKEN,
 )
 """An event's index here is its code in stored log tails: append only."""
 

@@ -9,8 +9,10 @@ import pytest
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.histograms import NEGATIVE
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.report.basis import basis
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
@@ -42,7 +44,7 @@ def kinds(report: Report, severity: str) -> set[object]:
 
 
 def resume(world: World, host: int, station: int, given: list[int], acked: list[int], alone: bool = False) -> None:
-    """Start a session from a resume token."""
+    """Start a session from a resume token, as a station of version 0.2.0 logs it."""
     last, cursor, who = world.e[host], world.acked[host], (host, INCARNATION[host])
     world.e[host], world.at[host], world.acked[host], world.base[host] = last + 1, station, -1, list(given)
     world.log(station, "resumed", *who, last + 1, alone, list(acked))
@@ -98,6 +100,45 @@ def test_a_base_beyond_the_order_of_the_former_station_is_a_violation() -> None:
     world.send(B)
     resume(world, C, 2, world.vector[2], world.had(C))
     assert kinds(audit(world.segments()), "violation") == {"missing"}
+
+
+def skipped_at_an_attach(logs_token: bool) -> World:
+    """Return a world in which station 2 starts cid's session after a broadcast that cid has not received."""
+    world = story()
+    had = world.had(C)
+    world.send(B)
+    world.spread()
+    resume(world, C, 2, world.vector[2], had)
+    if logs_token:
+        world.log(2, "token", C, INCARNATION[C], world.e[C], had)
+    world.send(B)
+    world.spread()
+    world.ack(C)
+    return world
+
+
+@pytest.mark.parametrize(("logs_token", "journals"), [(True, ()), (True, (C,)), (False, (C,))])
+def test_a_base_beyond_the_token_is_a_violation(logs_token: bool, journals: tuple[int, ...]) -> None:
+    report = audit(skipped_at_an_attach(logs_token).segments(journals=journals))
+    assert [(row["host"], row["n"]) for row in of_severity(report, "violation") if row["kind"] == "missing"] == [
+        ("cid", 5)
+    ]
+    assert basis(report)["sessions_unverified"] == 0
+
+
+def test_the_verdict_says_that_the_token_was_not_logged() -> None:
+    evidence = basis(audit(skipped_at_an_attach(logs_token=False).segments(journals=(A,))))
+    assert (evidence["hosts"], evidence["journals"], evidence["sessions_unverified"]) == (3, 1, 1)
+    assert "1 of 3 hosts has a journal" in evidence["sentence"] and "resume token" in evidence["sentence"]
+
+
+def test_latency_starts_before_the_origin_orders_a_message() -> None:
+    world = story()
+    slot, n = world.send(A)
+    world.spread()
+    world.ack(B)
+    world.find(slot, "order", slot=slot, n=n)[0] = world.now = world.now + 1  # it has waited for the second copy
+    assert NEGATIVE not in audit(world.segments()).latencies.column("bucket").to_pylist()
 
 
 def resent_broadcast() -> tuple[World, tuple[int, int], tuple[int, int]]:

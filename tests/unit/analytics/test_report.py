@@ -30,7 +30,7 @@ from tests.unit.analytics.test_anomalies import CASES, EVIDENCE
 
 KEYS = {
     "schema", "day", "verdict", "sentence", "provisional", "counts", "missing", "findings", "stations", "hosts",
-    "latency", "gaps", "hours", "run", "live",
+    "latency", "gaps", "hours", "run", "live", "evidence",
 }  # fmt: skip
 
 
@@ -54,6 +54,7 @@ def test_a_clean_night() -> None:
     assert one["segments_closed"] + two["segments_closed"] == counts["segments"]
     assert made["hosts"]["clean"] == 3 and [row["host"] for row in made["hosts"]["worst"]]
     assert "CLEAN: On" in text(made) and "1 station1" in text(made)
+    assert "Evidence: The stations' logs; 0 of 3 hosts have a journal. Only a journal shows" in text(made)
 
 
 def test_the_keys_are_those_of_the_page_that_explains_them(pytestconfig: pytest.Config) -> None:
