@@ -49,7 +49,9 @@ def without_replication(current: Any, recorded: Any, wait_us: int, key: str = ""
         return recorded if sum(bar[2] for bar in current) == sum(bar[2] for bar in recorded) else current
     if isinstance(current, dict):
         inherited = key if key.endswith("_us") else ""
-        return {name: without_replication(current[name], recorded[name], wait_us, inherited or name) for name in current}
+        return {
+            name: without_replication(current[name], recorded[name], wait_us, inherited or name) for name in current
+        }
     if isinstance(current, list) and len(current) == len(recorded):
         return [without_replication(*pair, wait_us) for pair in zip(current, recorded, strict=True)]
     if not key.endswith(("p50_us", "p99_us")) or current is None:
