@@ -40,7 +40,7 @@ from examples.demo.deliveries import Deliveries
 from examples.demo.history import Event, History, load
 from examples.demo.losses import Loss, Losses
 from examples.demo.ordering import Order
-from examples.demo.presence import Presence
+from examples.demo.presence import Presence, find_stand_ins
 from examples.demo.retained import RetainedMessages
 from examples.demo.subscriptions import Subscriptions
 from examples.demo.verdict import Case, Message, Verdict
@@ -252,6 +252,7 @@ class _Checker:
         """Check subscriptions, retained messages and presence."""
         values = RetainedMessages(self.case, history.attached, self.losses)
         renewed = {host for host, events in self.events.items() if any(event.kind == "lost" for event in events)}
+        stand_ins = find_stand_ins(self.events.values())
         for host in self.hosts:
             events = self.events.get(host, [])
             revoked = {topic: times for (name, topic), times in history.revoked.items() if name == host}
@@ -262,7 +263,7 @@ class _Checker:
                 if self.is_recipient(message, host):
                     self._require(message, host)
             values.walk(host, events, subscribed.at_the_end)
-            Presence(self.case, host, renewed).walk(events)
+            Presence(self.case, host, renewed, stand_ins).walk(events)
         values.compare()
 
     def _describe_loss(self, message: Message, host: str, counted: dict[str, int]) -> str:

@@ -18,7 +18,7 @@ Every line has `event`, `host` and `t` (microseconds of the machine's monotonic 
     request       The host is about to subscribe to `topic` (`state` "in") or to unsubscribe ("out").
     change        A Subscription event, with `topic` and `state`.
     change_acked  That event was acknowledged during the session `epoch` (0: while detached).
-    presence      A Presence event about the host `of`, with `attempt` and `online`.
+    presence      A Presence event about the host `of`, with `attempt`, `online` and `stamp`; `retain` if retained.
     attached      The session `epoch` is open. Another thread writes this, so it is not in program order.
     revoke        The operator is about to revoke the host's permission to receive on `topic`.
 

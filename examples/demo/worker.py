@@ -324,7 +324,8 @@ class Host(threading.Thread):
         if isinstance(event, Message):
             self._log.write("retained", self.host, uid=unpack(event), topic=event.topic, stamp=event.stamp)
         elif isinstance(event, Presence):
-            self._log.write("presence", self.host, of=event.host, attempt=event.attempt, online=event.online)
+            value = {"of": event.host, "attempt": event.attempt, "online": event.online, "stamp": event.stamp}
+            self._log.write("presence", self.host, retain=event.retained, **value)
         elif isinstance(event, Subscription):
             self._log.write("change", self.host, topic=event.topic, state=event.state, reason=event.reason)
             if event.state != "subscribed":

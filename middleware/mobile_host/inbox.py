@@ -27,7 +27,7 @@ cursor makes that acknowledgement durable, so after a crash the retained message
 The retained messages of a wildcard are outside the order too, but the cursor does not wait for them: see
 `retained_pages.py`.
 
-**Presence** that is older than presence already delivered for the same host is skipped, and counts as acknowledged.
+**Presence** that is outdated (`presence_order.py`) is skipped, and counts as acknowledged.
 """
 
 from __future__ import annotations
@@ -48,7 +48,8 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.live_age import LiveAge
-from roamcast.middleware.mobile_host.optional_facts import Fingerprint
+from roamcast.middleware.mobile_host.optional_facts import Fingerprint, PresenceValue, Present
+from roamcast.middleware.mobile_host.presence_order import PresenceOrder
 from roamcast.middleware.mobile_host.repeats import Repeats, fingerprint
 from roamcast.middleware.mobile_host.resume_token import TokenTracker
 from roamcast.middleware.mobile_host.retained_pages import RetainedPages, Transfer
@@ -72,6 +73,7 @@ class Entry:
         "n",
         "number",
         "pos",
+        "presence",
         "retained",
         "retained_entry",
         "size",
@@ -89,6 +91,8 @@ class Entry:
         """For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number."""
         self.fingerprint: Fingerprint | None = None
         """Set for a message in a session with a resume token."""
+        self.presence: PresenceValue | None = None
+        """Set for delivered presence."""
         self.last_epoch = 0
         """The session in which it was last received."""
         self.pos = 0
@@ -169,8 +173,7 @@ class Inbox:
         self.live_delivered = 0
         self.live_expired = 0
         """Live messages that were dropped, because they were too old or the buffer was full."""
-        self._presence: dict[tuple[str, int], tuple[int, bool]] = {}
-        """(host, incarnation) -> (epoch, is offline) of its last delivered presence."""
+        self._presence = PresenceOrder(image.presences)
         self._subscribed: dict[str, MessageId] = {}
         """Topic -> the id of this host's last delivered SUB."""
         self._late: dict[MessageId, Entry] = {}
@@ -434,7 +437,7 @@ class Inbox:
             entry, item, own = self._buffer.popleft()
             self._dequeued += 1
             if item.kind not in PLAIN_KINDS:
-                if item.kind in PRESENCE_KINDS and self._is_old_presence(item):
+                if item.kind in PRESENCE_KINDS and self._is_old_presence(entry, item):
                     entry.acked = True
                     if entry.transfer is not None:
                         self.pages.release(entry.transfer, entry.size)
@@ -469,14 +472,9 @@ class Inbox:
         self._delivered.append(notice)
         return notice
 
-    def _is_old_presence(self, item: Item) -> bool:
-        """Return whether newer presence of this incarnation was delivered. If not, record this as the newest."""
-        host = (item.sender, item.incarnation32)
-        order = (item.number, item.kind is Kind.OFFLINE)
-        if order < self._presence.get(host, order):
-            return True
-        self._presence[host] = order
-        return False
+    def _is_old_presence(self, entry: Entry, item: Item) -> bool:
+        entry.presence = self._presence.admit(item, entry.retained)
+        return entry.presence is None
 
     def ack(self, token: int) -> None:
         """Acknowledge all deliveries up to `token`. Raises LocalProtocolError for a token that was never delivered."""
@@ -485,6 +483,7 @@ class Inbox:
         notices: list[Notice] = []
         delivered = self._delivered
         in_session: list[Entry] = []
+        presences: list[PresenceValue] = []
         has_transfer = False
         while delivered and delivered[0].token <= token:
             entry = delivered.popleft()
@@ -497,6 +496,8 @@ class Inbox:
                 has_transfer = True
             if entry.fingerprint is not None:
                 self.repeats.unsaved[entry.fingerprint] = entry.slot, entry.n
+            if entry.presence is not None:
+                presences.append(entry.presence)
             if self.resume.is_valid:
                 if not entry.settled:
                     self.resume.sub_acknowledged(entry.number)
@@ -506,6 +507,8 @@ class Inbox:
                 in_session.append(entry)
         if has_transfer:
             self.facts += self.pages.take_unsaved()
+        if presences:
+            self.facts.append(Present(tuple(presences)))
         if notices:
             self._ack_notices(notices)
         self.advance()

@@ -11,6 +11,7 @@ drops it when it compacts the state, so each must have a safe meaning when it is
     LastChange   nothing; only a compacted state has it
     Received     the Token that covers its messages (the same Save)
     Stable       nothing; if it is lost, some messages are remembered for longer
+    Present      the Acked, LateAck or Token that covers its events (the same Save)
 """
 
 from __future__ import annotations
@@ -24,11 +25,17 @@ from roamcast.middleware.model.rows import MessageId, Vector, entry
 SESSION: Final = -1
 UNSTABLE_MAX: Final = 1_000
 """The number of `Received` messages that the state keeps. The oldest is forgotten first."""
+PRESENCES_MAX: Final = 10_000
+"""The number of hosts whose presence the state keeps. The one that has been unchanged for longest is dropped first."""
 
 Fingerprint = tuple[str, int, int, int]
 """A message's sender, the low 32 bits of its incarnation, its sequence number, and a checksum of topic and body."""
 Unstable = dict[Fingerprint, MessageId]
 """The acknowledged messages that may exist at only one station, oldest first."""
+PresenceValue = tuple[str, int, int, bool]
+"""A host, the low 32 bits of its incarnation, its epoch, and whether it is offline."""
+Presences = dict[tuple[str, int], tuple[int, bool]]
+"""The two halves of each `PresenceValue`, oldest first."""
 
 
 @lazy_dataclass(frozen=True)
@@ -69,8 +76,15 @@ class Stable:
     vector: Vector
 
 
-OptionalFact = Proof | Lost | LastChange | Received | Stable
-OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable)
+@lazy_dataclass(frozen=True)
+class Present:
+    """The application has acknowledged these Presence events; see presence_order.py."""
+
+    values: tuple[PresenceValue, ...]
+
+
+OptionalFact = Proof | Lost | LastChange | Received | Stable | Present
+OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable, Present)
 """Append only. An unknown index is skipped."""
 
 
@@ -95,12 +109,21 @@ def received(unstable: Unstable) -> Received:
     return Received(tuple([(*message, *ident) for message, ident in unstable.items()]))
 
 
+def update_presences(presences: Presences, fact: Present) -> None:
+    """Apply `fact` to `presences`."""
+    for value in fact.values:
+        presences.pop(value[:2], None)
+        presences[value[:2]] = value[2:]
+    for oldest in list(islice(presences, max(0, len(presences) - PRESENCES_MAX))):
+        del presences[oldest]
+
+
 def pack(fact: OptionalFact) -> list[Any]:
     """Return the field values of the `Acked` fact that stands for `fact`."""
     values: list[Any]
     match fact:
-        case Received(messages):
-            values = [value for message in messages for value in message]
+        case Received(rows) | Present(rows):
+            values = [value for row in rows for value in row]
         case Proof(proof):
             values = [proof]
         case Stable(vector):
@@ -118,6 +141,12 @@ def unpack(index: int, pairs: Any) -> OptionalFact | None:
         return None
     kind, values = OPTIONAL_FACTS[index], [value for _, value in pairs]
     if kind is Received:
-        return Received(tuple(zip(*(values[start::6] for start in range(6)), strict=True)))
+        return Received(_rows(values, 6))
+    if kind is Present:
+        return Present(_rows(values, 4))
     fact: OptionalFact = Stable(tuple(values)) if kind is Stable else kind(*values)
     return fact
+
+
+def _rows(values: list[Any], width: int) -> tuple[Any, ...]:
+    return tuple(zip(*(values[start::width] for start in range(width)), strict=True))

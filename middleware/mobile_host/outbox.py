@@ -153,13 +153,6 @@ class Outbox:
         for number in leading(self.unreplicated, upto):
             del self.unreplicated[number]
 
-    def lost(self, absent: Container[int]) -> list[int]:
-        """Remove and return the stored numbers in `absent`, which no remaining station has."""
-        lost = [number for number in self.unreplicated if number in absent]
-        for number in lost:
-            del self.unreplicated[number]
-        return lost
-
     def renumber(self) -> tuple[list[int], list[tuple[int, int]]]:
         """Start a new incarnation. Return the removed numbers of unknown outcome, and (old, new) of the others."""
         unknown = self.stored(self.highest_sent)

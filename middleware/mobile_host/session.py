@@ -175,8 +175,7 @@ class Session:
             self.inbox.notify(StateLost(0))
         self.outbox.message_bytes_max = frame.message_bytes_max
         absent = frozenset(frame.absent)
-        for first, last in _runs(frame.absent, frame.absent_from):
-            self.outcomes.lose(first, last)
+        self._lose(frame.absent, frame.absent_from)
         self._keep(frame.proof)
         self._stored(frame.last_number, None, absent)
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
@@ -283,7 +282,7 @@ class Session:
                 self.liveness.wait(frame, self.now)
             case Fates(epoch, absent):
                 if epoch == self._epoch:
-                    self._lost(frozenset(absent))
+                    self._lose(absent)
             case LiveRefused(code, text, tag):
                 self._effects.report("live-refused", code=code, text=text)
                 self._effects.emit(self.drop_live(-tag, code))
@@ -422,10 +421,10 @@ class Session:
                 self._effects.emit(Receipt(number, "stored", last_id if number == last_number else None))
         return bool(removed)
 
-    def _lost(self, absent: Container[int]) -> None:
+    def _lose(self, absent: Sequence[int], absent_from: int = 0) -> None:
         """Emit `lost` receipts for the stored messages in `absent`, which no remaining station has."""
-        for number in self.outbox.lost(absent):
-            self.outcomes.fail(Receipt(number, "lost"))
+        for first, last in _runs(absent, absent_from):
+            self.outcomes.lose(first, last)
 
     def _passed(self, passed: tuple[tuple[int, int], ...]) -> None:
         """Record, for a later SEEN, up to which number of each slot nothing is pending for this host."""

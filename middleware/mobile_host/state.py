@@ -38,6 +38,8 @@ from roamcast.middleware.mobile_host.optional_facts import (
     LastChange,
     Lost,
     OptionalFact,
+    Presences,
+    Present,
     Proof,
     Received,
     Stable,
@@ -417,6 +419,7 @@ class AgentImage:
     last_change: int = 0
     """See `LastChange`."""
     unstable: Unstable = field(default_factory=dict)
+    presences: Presences = field(default_factory=dict)
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -447,6 +450,8 @@ class AgentImage:
                 optional_facts.remember(self.unstable, fact)
             case Stable():
                 optional_facts.forget(self.unstable, fact)
+            case Present():
+                optional_facts.update_presences(self.presences, fact)
             case Lost():
                 self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
             case LastChange(number):
@@ -527,6 +532,7 @@ class AgentImage:
             (Proof(self.proof), self.proof),
             (LastChange(self.last_change), self.last_change != self.highest),
             (optional_facts.received(self.unstable), self.unstable),
+            (Present(tuple((*host, *order) for host, order in self.presences.items())), self.presences),
         ]
         used = [fact for fact, content in optional if content]
         used += [*self.failed.values(), *self.lost_ranges]
@@ -554,6 +560,7 @@ class AgentImage:
         self.proof = b""
         self.last_change = checkpoint.highest
         self.unstable = {}
+        self.presences = {}
         self.unfinished = Unfinished()
         self.token = Token((), ())
         self.timestamps = {}

@@ -22,7 +22,6 @@ SCENARIO = Scenario(
     copies="2",
     episodes=(Episode("kill", ("slow", "crash")), Episode("restore", ("sleep",))),
     fault_s=(0.3, 1.0),
-    follows_presence=False,  # in a failover, "offline" can overtake the messages of a host
 )
 
 

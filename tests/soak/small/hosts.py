@@ -35,7 +35,7 @@ class Hosts:
     def __init__(self, group: Group, scenario: Scenario) -> None:
         self._group = group
         self._seed = scenario.seed
-        self._kept = [TOPICS[0], Presence.topic("*")] if scenario.follows_presence else [TOPICS[0]]
+        self._kept = [TOPICS[0], Presence.topic("*")]
         self.workers = [Worker(group.directory, name) for name in ("w1", "w2")]
         self.worker_of = {host: self.workers[index % 2] for index, host in enumerate(NAMES)}
         self.absent: set[str] = set()

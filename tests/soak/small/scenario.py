@@ -43,8 +43,6 @@ class Scenario:
     episodes: tuple[Episode, ...]
     fault_s: tuple[float, float] = (0.3, 5.0)
     """The range of a fault's duration. It includes the 3 s after which stations and agents give up on a station."""
-    follows_presence: bool = True
-    """Whether the hosts subscribe to each other's presence. The stations must agree on presence in either case."""
 
     @classmethod
     def of(cls, seed: int) -> Scenario:

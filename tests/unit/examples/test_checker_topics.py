@@ -17,7 +17,7 @@ FIELDS = {
     "change": ("topic", "state"),
     "change_acked": ("topic", "epoch"),
     "attached": ("epoch",),
-    "presence": ("of", "attempt", "online"),
+    "presence": ("of", "attempt", "online", "stamp"),
     "revoke": ("topic",),
 }
 
@@ -315,3 +315,11 @@ def test_presence_never_goes_back_in_time() -> None:
     assert run(script + "B presence A 2 on\n").out_of_order == 1
     assert run(script + "B presence A 1 off\n").witnesses == ["B received an outdated Presence of A: attempt 1"]
     assert run(script + "B presence A 3 on\nB start\nB presence A 2 off\n").good
+    assert run(script + "B presence A 4 on\nB start\nB presence A 3 off\n").out_of_order == 1
+
+
+def test_only_the_offline_of_another_station_may_overtake_a_message() -> None:
+    script = "A start\nB start\nB presence A 1 on 5/1\nA sent x\nB presence A 1 off 9/{}\n"
+    script += "B delivered x\nB acked x\nA delivered x\nA acked x\n"
+    assert run(script.format(2)).good
+    assert run(script.format(1)).witnesses == ["B received x of A, which was reported offline"]

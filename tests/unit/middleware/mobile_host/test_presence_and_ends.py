@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Discontinuity, Save, StateLost, SubscriptionEnded
-from roamcast.middleware.mobile_host.state import SubsEnded, Welcomed
+from roamcast.middleware.mobile_host.state import AgentImage, SubsEnded, Welcomed, from_plain, to_plain
 from roamcast.middleware.model.host_frames import Ack, Msg, Reset, TopicData, Unsubscribed
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
@@ -38,6 +38,32 @@ def test_presence_is_delivered_with_attempt_and_never_backwards(subscribed):
     assert {g.sender for g in delivered} == {"bob"}
     rig.ack(delivered[-1])
     assert rig.disk.cursor == 9
+
+
+def test_presence_does_not_go_backwards_after_a_restart(subscribed):
+    rig = subscribed
+    rig.msg(0, 1, (1, seen(rig, 1, 4, Kind.ONLINE)))
+    rig.ack(rig.take())
+    compacted = AgentImage()
+    for fact in rig.disk.snapshot():
+        compacted.apply(from_plain(to_plain(fact)))
+    assert compacted.presences == rig.disk.presences == {("bob", 7): (4, False)}
+    rig.crash()
+    rig.attach(at=1)
+    rig.msg(1, 3, (2, seen(rig, 2, 3, Kind.OFFLINE)), (3, seen(rig, 3, 4, Kind.OFFLINE)))
+    assert [(g.number, g.kind) for g in rig.take_all()] == [(4, Kind.OFFLINE)]
+
+
+def test_a_subscription_after_a_restart_begins_with_the_value_of_the_station(rig):
+    """The stations know an older value if the newer one was lost with a station."""
+    rig.attach()
+    rig.msg(0, 1, (1, seen(rig, 9, 5, Kind.ONLINE)))
+    rig.ack(rig.take())
+    rig.crash()
+    rig.attach(at=1)
+    rig.submit_on(Kind.SUB, "$presence/bob")
+    rig.msg(1, 3, (3, rig.sub(topic="$presence/bob")), (3, seen(rig, 4, 4, Kind.OFFLINE)))
+    assert [(g.kind, g.retained) for g in rig.take_all()] == [(Kind.SUB, False), (Kind.OFFLINE, True)]
 
 
 def test_old_presence_alone_is_passed_and_acknowledged(subscribed):

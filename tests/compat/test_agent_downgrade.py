@@ -1,0 +1,57 @@
+"""An application's update can be rolled back: release 0.2.0 skips the facts that later agents add to their state."""
+
+from __future__ import annotations
+
+import zlib
+from contextlib import closing
+
+import cbor2
+
+from roamcast.mh_agent import Presence
+from roamcast.mh_agent.state_file import StateFile
+from roamcast.mh_agent.state_log import StateLog
+from roamcast.middleware.mobile_host import optional_facts as facts
+from roamcast.mss_station.testing import LocalGroup
+from tests.compat.conftest import only
+from tests.compat.releases import V0_2
+from tests.compat.test_released_fields import python
+from tests.support.waiting import TIMEOUT_S
+
+EXAMPLES = (
+    facts.Proof(b"proof"),
+    facts.Lost(7, 1, 2),
+    facts.LastChange(1),
+    facts.Received((("ada", 7, 1, 99, 1, 5),)),
+    facts.Stable((0, 4)),
+    facts.Present((("ada", 7, 3, True),)),
+)
+RELEASED_APPLICATION = """
+import sys
+from roamcast.mh_agent import Agent, Message
+with Agent(sys.argv[1], state=sys.argv[2]) as bob:
+    bob.send("bob", "third")
+    for event in bob:
+        print(event.text if isinstance(event, Message) else type(event).__name__)
+        if getattr(event, "text", "") == "third":
+            break
+"""
+
+
+@only(V0_2)
+def test_a_released_agent_continues_from_a_state_with_every_optional_fact(released_code, tmp_path):
+    assert tuple(map(type, EXAMPLES)) == facts.OPTIONAL_FACTS
+    state = tmp_path / "state"
+    with LocalGroup(1, settings={"failover": "on", "presence": "on"}) as group:
+        ada, bob = group.agent("ada"), group.agent("bob", state=state)
+        bob.subscribe(Presence.topic("ada")).wait(TIMEOUT_S)
+        ada.send("bob", "first")
+        events = [bob.receive(TIMEOUT_S) for _ in range(3)]
+        events[-1].ack()
+        assert [type(event).__name__ for event in events] == ["Subscription", "Presence", "Message"]
+        bob.close()
+        with closing(StateLog(StateFile(state), cbor2.dumps, cbor2.loads, zlib.crc32)) as log:
+            assert log.initial_image.presences
+            log.save(EXAMPLES)
+        assert ada.send("bob", "second").wait(TIMEOUT_S) == "stored"
+        output = python(RELEASED_APPLICATION, str(group.credential("bob")), str(state), code=released_code)
+    assert output.split() == ["second", "third"]
