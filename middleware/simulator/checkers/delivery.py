@@ -43,8 +43,10 @@ class DeliveryChecker:
         self._gaps_allowed = gaps_allowed
         self._warned: set[str] = set()
         """The hosts that have been notified of a gap or a lost state, or that were enrolled after a loss."""
-        self.has_expired: Callable[[str], bool] = lambda host: False
-        """Returns whether a host has ever expired."""
+        self.lives: Callable[[str], list[int]] = lambda host: []
+        """Returns a host's `HostState.life` at each station."""
+        self._life_when_sent: dict[str, int] = {}
+        """By label: the lowest of the addressee's `lives` at the time of sending."""
         self.losses = losses
         self.resends: Resends | None = None
         """The record of messages that entered the log twice, if hosts can fail over in this run."""
@@ -134,6 +136,8 @@ class DeliveryChecker:
         message = Sent(label, host, to, None if to in self.gone else known, time, 0, 0, {}, topic=topic, kind=kind)
         self.messages.append(message)
         self.by_label[label] = message
+        if message.known and to is not None:
+            self._life_when_sent[label] = min(self.lives(to), default=0)
         self._enter(identity, message)
 
     def _enter(self, identity: Identity, message: Sent) -> None:
@@ -274,6 +278,11 @@ class DeliveryChecker:
     def _is_disputed(self, message: Sent) -> bool:
         return self.resends is not None and self.resends.is_disputed(message.label)
 
+    def _was_expired(self, label: str, addressee: str) -> bool:
+        """Return whether any station has taken the addressee for expired since the message was sent."""
+        before = self._life_when_sent.get(label, 0)
+        return before % 2 == 1 or max(self.lives(addressee), default=0) > before
+
     def _refused(self, time: int, host: str, label: str, reference: object) -> None:
         """Check a refusal. Receipts are not acknowledged, so it may repeat, but only for the same entry `reference`."""
         message = self.by_label[label]
@@ -283,7 +292,7 @@ class DeliveryChecker:
             )
         if message.kind not in ("send", "retain"):
             return  # a refused subscription is also delivered in order, and checked there
-        if message.known and message.to is not None and message.topic is None and self.has_expired(message.to):
+        if message.known and message.to is not None and message.topic is None and self._was_expired(label, message.to):
             message.known = None
         mistaken = message.known is True if message.topic is None else not self.topics.refused(message)
         if mistaken or (message.to is None and message.topic is None):

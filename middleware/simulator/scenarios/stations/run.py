@@ -70,7 +70,7 @@ class Simulation(Run[Options]):
         self.permissions = self.deployment.permissions
         self.checker.topics.permissions = self.permissions
         self.checker.resends = self.deployment.resends
-        self.checker.has_expired = self._has_expired
+        self.checker.lives = self._lives
         self.operators = Operators(seed, self.deployment, losses)
         self._seed = seed
         self._outages = 0
@@ -270,10 +270,10 @@ class Simulation(Run[Options]):
 
     # ---- conditions ----
 
-    def _has_expired(self, name: str) -> bool:
+    def _lives(self, name: str) -> list[int]:
         number = self.group.named[name].number
         states = (station.disk.state.host_states.get(number) for station in self.stations.values())
-        return any(state is not None and state.life for state in states)
+        return [state.life for state in states if state is not None]
 
     def _leftovers(self, living: list[LiveHost]) -> list[str]:
         return undrained(self.group) + self.operators.unfinished() + unsettled(self.group, living)
