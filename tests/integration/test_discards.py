@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from contextlib import ExitStack
 
@@ -192,3 +193,40 @@ def test_a_backup_is_restored(start, tmp_path):
     with Agent(group.credential("ada")) as ada, Agent(group.credential("bob")) as bob:
         assert [receipt.key for receipt in ada.receipts()] == [receipt.key for receipt in lost]
         assert read(bob, "later") == [GAP, "kept", "later"]
+
+
+def test_the_recipient_leaves(start):
+    group = start()
+    office, phone = group.agent("office"), group.agent("phone")
+    store(office, "phone", "discarded")
+    phone.leave()
+    assert phone.status["state"] == "ended"
+    until(lambda: logged(group.station("s1"), "backlog-discarded", "phone"), "the operator is told")
+    assert "'phone'" in refusal(office, "phone")
+
+
+@pytest.mark.parametrize(
+    "command", [("remove", "news"), ("revoke", "news", "receive", "*")], ids=lambda words: words[0]
+)
+def test_a_subscription_is_ended(start, command):
+    group = start(topics=["news"])
+    station = group.station("s1")
+    office, phone = group.agent("office"), group.agent("phone")
+    phone.subscribe("news")
+    read(phone, "<subscribed>")
+    phone.close()
+    assert office.broadcast("discarded", "news").wait(TIMEOUT_S) == "stored"
+    station_command("topics", command[0], station.directory, *command[1:])
+    until(lambda: logged(station, "unsubscribed", "phone"), "the operator is told")
+    store(office, "phone", "later")
+    assert read(group.agent("phone"), "later") == ["<ended>", "later"]
+
+
+def test_a_station_is_lost_with_mail_for_it(start):
+    group = start(2)
+    sender = group.station("s2")
+    group.cut("s1", "s2")
+    station_command("message", sender.directory, "s1", "discarded")
+    destroy(group, "s1")
+    until(lambda: sender.status()["mail"]["lost"], "the operator is told")
+    assert json.loads(station_command("messages", sender.directory, "--json")) == {"lost": [1], "to": "s1"}

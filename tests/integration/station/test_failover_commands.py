@@ -13,6 +13,7 @@ from roamcast.mh_agent import Agent, Discontinuity, Message
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.station.status import ISOLATED
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.errors import RetirementDone
 from tests.integration.station.test_failover import attach, failover_group
 from tests.support.joining import JoiningStation, invite
 
@@ -62,6 +63,32 @@ def test_a_refreshed_credential_recovers_a_host_whose_only_known_station_is_dest
         message = ann.receive(timeout=20)
         assert isinstance(message, Message) and message.body == b"while you slept"
         assert ann.status["station"] == "s2"
+
+
+def test_replacing_stations_names_the_sleeper_that_a_later_failure_cuts_off(
+    make_group: MakeGroup, until: Until, run: Run
+) -> None:
+    group, sleeper = failover_group(make_group, until, 3)
+    with Agent(sleeper) as ann:
+        assert ann.wait_for(lambda: ann.status["stations"] == ["s1", "s2", "s3"], timeout=20)
+    for name in ("s4", "s5"):
+        JoiningStation(group, name).join(invite(group)).done()
+        new = group.start(name)
+        until(lambda new=new: new.status()["group"]["serving"] and new.status()["uplinks"] == "open")
+    assert "too few" not in run("stations", "retire", group.path("s1"), "s2")
+    assert isinstance(group.running["s2"].join(), RetirementDone)
+    assert "1 host may know too few of the remaining stations: ann" in run("stations", "retire", group.path("s1"), "s3")
+    assert isinstance(group.running["s3"].join(), RetirementDone)
+    group.running["s1"].stop()
+
+    with Agent(group.enrol("bob", at="s5")) as bob:
+        assert bob.send("ann", b"while you slept").wait(timeout=20) == "stored"
+    with Agent(sleeper) as ann:
+        assert ann.wait_for(lambda: "unreachable" in str(ann.status["problem"]), timeout=60)
+    run("hosts", "refresh", new.path, sleeper)
+    with Agent(sleeper) as ann:
+        message = ann.receive(timeout=60)
+        assert isinstance(message, Message) and message.body == b"while you slept"
 
 
 def test_status_shows_tokens_and_isolation(make_group: MakeGroup, until: Until, run: Run) -> None:
