@@ -102,28 +102,23 @@ class Faults:
 
     @contextmanager
     def _change_network(self) -> Iterator[str]:
-        """Reset the connections of the hosts behind proxies, which stay on the new network."""
+        """Reset the connections of all hosts, which stay on the new network."""
         network = self._rng.choice(HOST_NETWORKS)
-        hosts, proxies = self._shaped_links()
-        for proxy in proxies:
+        for proxy in self._host_links():
             proxy.shape(PROFILES[network], self._rng.getrandbits(32))
             proxy.cut()
-        yield f"{hosts} hosts to {network}"
+        yield f"all hosts to {network}"
 
     @contextmanager
     def _silence_hosts(self) -> Iterator[str]:
-        hosts, proxies = self._shaped_links()
-        for proxy in proxies:
+        for proxy in self._host_links():
             proxy.blackhole()
-        yield f"{hosts} hosts"
-        for proxy in proxies:
+        yield "all hosts"
+        for proxy in self._host_links():
             proxy.heal()
 
-    def _shaped_links(self) -> tuple[int, list[Proxy]]:
-        """Return the number of hosts that have a shaped network, and their proxies."""
-        shaped = self._fleet.proxies
-        proxies = [proxy for by_station in shaped.values() for proxy in by_station.values()]
-        return sum(len(worker.hosts) for worker in shaped), proxies
+    def _host_links(self) -> list[Proxy]:
+        return [proxy for by_station in self._fleet.proxies.values() for proxy in by_station.values()]
 
     @contextmanager
     def _sleep(self) -> Iterator[str]:

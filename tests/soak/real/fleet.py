@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import subprocess
 import time
 from collections.abc import Callable, Iterable
@@ -34,9 +33,9 @@ class Fleet:
         self._worker_of = {host: self.workers[index % plan.processes] for index, host in enumerate(self.hosts)}
         self.proxies = {
             worker: {station.hosts: relay.proxy(station.hosts) for station in cluster.stations}
-            for worker in self.workers[: math.ceil(plan.processes * plan.shaped)]
+            for worker in self.workers
         }
-        """The proxy in front of each station's endpoint, for each process whose hosts have a shaped network."""
+        """The proxy in front of each station's endpoint, for each process."""
         self.progress = Progress(cluster.directory / "logs", self.hosts)
 
     def enrol(self) -> None:
@@ -56,7 +55,7 @@ class Fleet:
             worker.start()
         for host, worker in self._worker_of.items():
             file = home / "hosts" / f"{host}.toml"
-            routes = {endpoint: proxy.endpoint for endpoint, proxy in self.proxies.get(worker, {}).items()}
+            routes = {endpoint: proxy.endpoint for endpoint, proxy in self.proxies[worker].items()}
             file.write_text(with_routes(file.read_text(), routes))
             journal = str(home / "journals" / host)
             worker.open(host, file, seed=self._plan.seed, journal=journal, poll_s=self._plan.poll_s)

@@ -16,8 +16,6 @@ class Plan:
     attached: int = 1_000
     processes: int = 20
     """The number of agent processes. The hosts of each share a network. Hundreds in one would wait for its GIL."""
-    shaped: float = 0.2
-    """The share of the processes whose links pass through proxies. One relay cannot carry a reconnection of all."""
     rate: float = 30.0
     """Messages per second in the whole fleet."""
     broadcasts: float = 0.001
