@@ -23,7 +23,7 @@ See docs/internals/fifo-broadcast.md and docs/internals/clusters.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from roamcast.middleware.fifo_broadcast.announcing import Announcing
 from roamcast.middleware.fifo_broadcast.forwarding import Forwarding
@@ -68,6 +68,7 @@ class FifoEntity(PeerState):
         super().__init__(own, view, settings, table, layout)
         self._early: dict[int, dict[int, Row]] = {}
         """The entries that have arrived ahead of a gap, by origin and number."""
+        self._acknowledged: dict[int, dict[int, int]] = {}
         self._repair = Repair(self)
         self._forwarding = Forwarding(self)
         self._announcing = Announcing(self)
@@ -192,6 +193,15 @@ class FifoEntity(PeerState):
 
     # ---- acknowledgements ----
 
+    def acknowledged_by(self, peer: int) -> Mapping[int, int]:
+        """Return, by slot, the last entry of each stream that `peer` has reported as stored in this run."""
+        return self._acknowledged.get(peer, {})
+
+    def stored_of_open_streams(self) -> tuple[tuple[int, int], ...]:
+        """Return (slot, n) of the last stored entry of each stream that is not being ended."""
+        closed = self.view_exchange.view.closed
+        return tuple((slot, self.table.origins[slot].stored) for slot in sorted(self._early) if slot not in closed)
+
     def receive_claims(self, sender: int, claims: Claims, now: int) -> list[Effect]:
         """Merge a peer's CLAIMS, schedule requests for missing entries, and return effects that report faults."""
         own_stored = self.table.origins[self.own].stored
@@ -210,6 +220,7 @@ class FifoEntity(PeerState):
                 return [self._rollback_alarm(sender, slot, value)]
         if near := sender in self.accepted.claims:
             self._merge(sender, claims, now)
+        self._acknowledged.setdefault(sender, {}).update(claims.stored)
         for slot, value in claims.stored:
             if slot == self.own:
                 self.copies_at[sender] = max(value, self.copies_at.get(sender, 0))

@@ -103,6 +103,8 @@ class Link:
     """The number of the sender's newest station mail, to any station."""
     mail_yours: int = 0
     """The highest number of the receiver's station mail that the sender knows of."""
+    stored: tuple[tuple[int, int], ...] = ()
+    """(slot, n) of each open stream that the sender stores."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -117,6 +119,8 @@ class WentBack:
     """The highest number of the receiver's station mail that the sender knows of."""
     mail_acked: int = 0
     """The highest number of the sender's station mail that the receiver has acknowledged."""
+    entries_acked: tuple[tuple[int, int], ...] = ()
+    """(slot, n) of the streams in which the receiver's `Link` has less than it has acknowledged."""
 
 
 @dataclass(slots=True, frozen=True)

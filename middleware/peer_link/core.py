@@ -13,8 +13,8 @@ in one of three states:
 
 A store that was restored from a backup must not assign numbers that peers have already seen. Each side therefore
 compares a `Link` with its own records. The sender has rolled back if it reports a lower start count, the same count
-with another boot id (a copied directory), a lower number of its own log entries or station mail, or less of the
-receiver's mail than it has acknowledged. The receiver answers `WentBack`, and the sender stops.
+with another boot id (a copied directory), a lower number of its own log entries or station mail, or less of any
+stream or of the receiver's mail than it has acknowledged. The receiver answers `WentBack`, and the sender stops.
 
 A healthy station's `Link` can look the same if newer entries or mail overtook it through a third station. The receiver
 of `WentBack` therefore compares the report with its current counters, and resends `Link` if they refute it. A boot id
@@ -49,10 +49,12 @@ from roamcast.middleware.peer_link.effects import (
     MailCounters,
     Member,
     NoMail,
+    NoStreams,
     Remember,
     SayLink,
     Seen,
     Stop,
+    StreamCounters,
 )
 
 RETRY_MIN = SECOND
@@ -167,7 +169,7 @@ SKEW_MAX = 300 * SECOND
 REMEDY = (
     "this station's store is older than what its peers have seen, so it would reuse message numbers. The directory is "
     "an old copy, or a newer copy is running elsewhere. Stop all copies but the newest, or restore the newer directory "
-    "and start again. If the newer directory is permanently lost, replace this station: mss-station recover DIR"
+    "and start again. If the newer directory is lost or is refused too, replace this station: mss-station recover DIR"
 )
 UPGRADE_REMEDY = (
     "stations link only if the major versions match. Upgrade all stations of the group and restart them, in any order. "
@@ -190,6 +192,7 @@ class Links:
         highest: returns the highest number known in a slot's stream.
         alone: assign numbers without waiting for any peer (`mss-station run --alone`).
         mail: the counters of station mail.
+        streams: the counters of the stored entries.
     """
 
     def __init__(
@@ -200,9 +203,11 @@ class Links:
         highest: Callable[[int], int],
         alone: bool,
         mail: MailCounters | None = None,
+        streams: Callable[[], StreamCounters] = NoStreams,
     ) -> None:
         self._me = me
         self._highest = highest
+        self._streams = streams
         self._alone = alone
         self._mail = mail or NoMail()
         self._peers: dict[int, LinkPeer] = {}
@@ -334,8 +339,7 @@ class Links:
             return self._take_effects()
         if self._has_rolled_back(peer, frame):
             self._notice("alarm", "peer_store_went_back", peer, frame)
-            mail = self._mail.known_of(frame.slot), self._mail.acknowledged_by(frame.slot)
-            self._effects.append(Answer(channel, WentBack(peer.seen.starts, self._highest(frame.slot), *mail)))
+            self._effects.append(Answer(channel, self._report(peer, frame)))
             return self._take_effects()
         self._accept(peer, frame, now, wall)
         self._bind(channel, peer)
@@ -432,20 +436,32 @@ class Links:
         self._stop(peer, report)
         return True
 
+    def _report(self, peer: LinkPeer, frame: Link) -> WentBack:
+        """Return what this station has seen of the peer that has sent `frame`."""
+        slot, mail = peer.member.slot, self._mail
+        acked = self._streams().acknowledged_by(slot)
+        missing = tuple((stream, acked[stream]) for stream, n in frame.stored if n < acked.get(stream, 0))
+        return WentBack(peer.seen.starts, self._highest(slot), mail.known_of(slot), mail.acknowledged_by(slot), missing)
+
+    def _missing(self, report: WentBack) -> list[tuple[int, int, int]]:
+        """Return (slot, acknowledged, stored) of the streams in which this store has less than the report."""
+        stored = dict(self._streams().stored_of_open_streams())
+        return [(slot, n, stored[slot]) for slot, n in report.entries_acked if n > stored.get(slot, n)]
+
     def _report_is_ahead(self, peer: LinkPeer, report: WentBack) -> bool:
         """Return whether the peer's report exceeds this station's current counters."""
-        mail = self._mail
+        mail, slot = self._mail, peer.member.slot
         ahead = report.highest > self._highest(self._me.slot) or report.mail_sent > mail.sent_number
-        return ahead or report.mail_acked > mail.known_of(peer.member.slot)
+        return ahead or report.mail_acked > mail.known_of(slot) or bool(self._missing(report))
 
     def _has_rolled_back(self, peer: LinkPeer, frame: Link) -> bool:
         """Return whether the peer's `Link` shows that the peer has rolled back."""
         if frame.boot == peer.seen.boot and frame.starts == peer.seen.starts:
             return False
-        mail = self._mail
-        slot = frame.slot
-        older = frame.mail_own < mail.known_of(slot) or frame.mail_yours < mail.acknowledged_by(slot)
-        return older or frame.starts <= peer.seen.starts or frame.highest_own < self._highest(slot)
+        seen = self._report(peer, frame)
+        has_sent_less = frame.highest_own < seen.highest or frame.mail_own < seen.mail_sent
+        has_received_less = bool(seen.entries_acked) or frame.mail_yours < seen.mail_acked
+        return frame.starts <= seen.starts or has_sent_less or has_received_less
 
     def _on_went_back(self, peer: LinkPeer, report: WentBack, now: int) -> None:
         if report.starts >= self._me.starts or self._report_is_ahead(peer, report):
@@ -498,6 +514,7 @@ class Links:
             wall=wall,
             mail_own=self._mail.sent_number,
             mail_yours=self._mail.known_of(peer.member.slot),
+            stored=self._streams().stored_of_open_streams(),
         )
 
     def _stop(self, peer: LinkPeer, report: WentBack) -> None:
@@ -507,6 +524,8 @@ class Links:
         theirs = f"{peer.member.id} has seen start {report.starts}, number {report.highest}, mail {report.mail_sent}"
         if report.mail_acked > mail.known_of(slot):
             theirs += f"; its mail {report.mail_acked} was acknowledged, but this store has {mail.known_of(slot)}"
+        for stream, acked, stored in self._missing(report):
+            theirs += f"; entry {stream}:{acked} was acknowledged, but this store has {stored} of that stream"
         self._effects.append(Stop(f"{REMEDY} ({mine}; {theirs})"))
 
     def _notice(self, level: str, event: str, peer: LinkPeer, frame: Link) -> None:

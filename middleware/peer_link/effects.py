@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -54,6 +55,28 @@ class MailCounters(Protocol):
 
     def acknowledged_by(self, peer: int) -> int:
         """Return the highest number of this station's mail that `peer` has acknowledged."""
+
+
+class StreamCounters(Protocol):
+    """The counters of log entries that a handshake compares."""
+
+    def stored_of_open_streams(self) -> tuple[tuple[int, int], ...]:
+        """Return (slot, n) of the last stored entry of each stream that is not being ended."""
+
+    def acknowledged_by(self, peer: int) -> Mapping[int, int]:
+        """Return, by slot, the last entry of each stream that `peer` has reported as stored in this run."""
+
+
+class NoStreams:
+    """The `StreamCounters` of a station without entries."""
+
+    def stored_of_open_streams(self) -> tuple[tuple[int, int], ...]:
+        """Return no stream."""
+        return ()
+
+    def acknowledged_by(self, peer: int) -> Mapping[int, int]:
+        """Return no stream."""
+        return {}
 
 
 class NoMail:

@@ -458,6 +458,7 @@ class PeerPort:
                     self._linked(slot)
                 case Stop(text):
                     self.rollback_reason = text
+                    self._metrics.notice(Notice("alarm", "store-went-back", {"evidence": "handshake"}))
                 case Notice():
                     self._metrics.notice(effect)
                 case Reject():

@@ -79,7 +79,8 @@ def test_false_claims_of_a_rollback_stop_no_station(group, proof):
     assert all(station.running for station in group.stations)
 
 
-def test_a_quiet_station_that_was_rolled_back_stops(group, tmp_path):
+@pytest.mark.parametrize("peers_restart", [False, True])
+def test_a_quiet_station_that_was_rolled_back_stops(group, tmp_path, peers_restart):
     ada, bob = group.agent("ada", "s1"), group.agent("bob", "s1")
     quiet = group.station("s3")
     until(lambda: not any(station.status()["rows"] for station in group.stations), "the logs are empty")
@@ -91,8 +92,18 @@ def test_a_quiet_station_that_was_rolled_back_stops(group, tmp_path):
     bob.close()
     until(lambda: not any(station.status()["rows"] for station in group.stations), "the message is collected")
     quiet.kill()
-    shutil.rmtree(quiet.directory)
+    quiet.directory.rename(tmp_path / "newer")
     shutil.copytree(tmp_path / "copy", quiet.directory)
+    peers = group.station("s1"), group.station("s2")
+    for peer in peers if peers_restart else ():  # they forget the acknowledgements, and link with the copy
+        peer.kill()
+        peer.start()
     quiet.spawn()
     assert quiet.wait_end() == 3 and "store-went-back" in quiet.output()
-    assert group.station("s1").running and group.station("s2").running
+    assert all(peer.running for peer in peers)
+    if not peers_restart:
+        shutil.rmtree(quiet.directory)
+        (tmp_path / "newer").rename(quiet.directory)
+        quiet.start()
+        group.agent("cy", "s3").send("bob", "from the newer directory")
+        assert next_text(group.agent("bob")) == "from the newer directory"

@@ -45,6 +45,7 @@ class Station:
     ) -> None:
         self.slot = slot
         self.known: dict[int, int] = {}
+        self.acknowledged: dict[int, dict[int, int]] = {}
         self.remembered: dict[int, Seen] = {}
         self.slots = slots
         self.alone = alone
@@ -53,7 +54,20 @@ class Station:
     def restart(self, starts: int, boot: int) -> None:
         me = Identity("g", f"s{self.slot}", self.slot, 100 + self.slot, boot, starts)
         members = [Member(slot, f"s{slot}", 100 + slot) for slot in self.slots if slot != self.slot]
-        self.links = Links(me, members, self.remembered, lambda slot: self.known.get(slot, 0), self.alone)
+        self.links = Links(
+            me,
+            members,
+            self.remembered,
+            lambda slot: self.known.get(slot, 0),
+            self.alone,
+            streams=lambda: self,
+        )
+
+    def stored_of_open_streams(self):
+        return tuple(sorted(self.known.items()))
+
+    def acknowledged_by(self, peer):
+        return self.acknowledged.get(peer, {})
 
     def keep(self, effects: list[LinkEffect]) -> list[LinkEffect]:
         self.remembered.update({effect.slot: effect.seen for effect in effects if isinstance(effect, Remember)})
@@ -412,3 +426,26 @@ def test_a_peer_that_leaves_the_configuration_loses_its_channels() -> None:
     b.links.set_members([Member(3, "s3", 103)], {})
     assert b.links.slot_of("ab") is None
     assert [entry["slot"] for entry in b.links.status(0)] == [3]
+
+
+def test_a_copy_that_lacks_acknowledged_entries_stops_and_leaves_its_start_count_to_the_newer_directory() -> None:
+    a, b = Station(1), Station(2)
+    link_pair(a, b)
+    b.acknowledged[1] = {3: 152}
+    a.known[3] = 71
+    a.restart(starts=2, boot=8)
+    (stop,) = link_pair(a, b)
+    assert isinstance(stop, Stop) and "entry 3:152 was acknowledged, but this store has 71" in stop.text
+    a.known[3] = 152
+    a.restart(starts=2, boot=9)
+    assert Linked(2) in link_pair(a, b)
+
+
+def test_a_link_that_an_acknowledgement_has_overtaken_is_repeated() -> None:
+    a, b = Station(1), Station(2)
+    a.known[3] = 2
+    late = next_link(a)
+    a.known[3] = 3
+    b.acknowledged[1] = {3: 3}
+    assert a.links.answered(2, answer(b.links.introduced("ab", 1, late, 0, WALL)), PROBE, WALL) == []
+    assert Linked(2) in link_pair(a, b, PROBE)
