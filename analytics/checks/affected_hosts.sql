@@ -23,7 +23,7 @@ SELECT 'undecided' AS severity, client, reason FROM exposed_clients
 SELECT g.client, min(g.place) AS place, min_by(g.wall, g.log) AS wall
 FROM journal_rows g
 LEFT JOIN logged_sessions s ON s.client = g.client AND s.e = g.e
-LEFT JOIN order_extents x ON x.station = s.station
+LEFT JOIN order_ends x ON x.station = s.station
 LEFT JOIN (SELECT client, min(e) AS e FROM logged_sessions GROUP BY client) oldest ON oldest.client = g.client
 WHERE if(s.e IS NULL, g.e > coalesce(oldest.e, 0), g.c > coalesce(x.highest, 0))
 GROUP BY g.client

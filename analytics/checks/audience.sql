@@ -14,7 +14,7 @@ WHERE l.is_enrolled AND l.turn = 1 AND d.position > 0 AND x.kind = {{ Kind.BROAD
 SELECT d.*, x.scope, x.target, {{ each('x.p#') }}, x.slot, x.n, sender.host AS sender_host, c.host
 FROM deliveries d
 JOIN clients c ON c.client = d.client
-LEFT JOIN entries x ON x.id = d.id
+LEFT JOIN known_entries x ON x.id = d.id AND d.message IS NOT NULL
 LEFT JOIN clients sender ON sender.client = x.client
 WHERE d.position < 0 OR d.station = 0
 

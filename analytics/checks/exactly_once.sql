@@ -12,7 +12,11 @@ WITH audiences AS (
 required AS (SELECT * FROM messages WHERE is_within_cut AND NOT is_contested)
 SELECT a.client, m.message
 FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
-WHERE {{ n_of('m.message') }} > {{ pick('a.s', slot_of('m.message')) }}
+WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.s', slot_of('m.message')) }}
+{% if any('carried_owed') %}
+UNION ALL
+SELECT client, message FROM backlog SEMI JOIN required USING (message) WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
+{% endif %}
 {% if any('subscribed_messages') %}
 UNION ALL
 SELECT client, message FROM subscribed_messages SEMI JOIN required USING (message)
@@ -82,7 +86,7 @@ WITH unpaid AS (
     {% if any('journals') %}
     ANTI JOIN (
         SELECT j.client, x.message FROM journals j JOIN clients c USING (client)
-        JOIN entries x ON x.target = c.host AND x.kind = {{ Kind.REFUSED }}
+        JOIN known_entries x ON x.target = c.host AND x.kind = {{ Kind.REFUSED }}
         {% if any('withheld') %}
         UNION ALL
         SELECT client, message FROM withheld SEMI JOIN subscribed_messages USING (client, session, message)
@@ -95,7 +99,7 @@ covered AS (
         bool_or(x.n <= p.unverified) AS is_unverified
     FROM unpaid u
     JOIN lifetimes l ON l.client = u.client
-    JOIN entries x ON x.message = u.message
+    JOIN known_entries x ON x.message = u.message
     LEFT JOIN host_progress p ON p.client = u.client AND p.slot = x.slot
     GROUP BY u.client, u.message, u.by_journal, l.is_active
     HAVING bool_and(x.n > {{ pick('l.s', 'x.slot') }}))
@@ -128,7 +132,7 @@ SELECT client, message, hlc FROM undelivered WHERE fate = 'pending' AND NOT by_j
 WITH covering AS (
     SELECT u.client, u.message, u.fate, u.by_journal, u.wall, min(b.session) AS session
     FROM undelivered u
-    JOIN entries x ON x.message = u.message
+    JOIN known_entries x ON x.message = u.message
     LEFT JOIN bases b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
     WHERE u.fate IN ('missing', 'unverified')
     GROUP BY u.client, u.message, u.fate, u.by_journal, u.wall)

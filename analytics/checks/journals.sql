@@ -30,7 +30,7 @@ WHERE c.log < c.latest
 -- check journal_facts_differ if any('journals')
 -- says {host} received {message} as number {journaled} of its sender, the stations say {logged}
 SELECT g.client, g.id AS message, x.wall, g.number AS journaled, x.number AS logged
-FROM journal_rows g JOIN entries x ON x.id = g.id
+FROM journal_rows g JOIN known_entries x ON x.id = g.id
 WHERE g.number <> x.number AND x.client IS NOT NULL
 
 -- check taken_differs if any('journals')

@@ -5,10 +5,10 @@
 
 -- table ranges
 -- A session delivered the entries of an audience at positions `low` to `high` that its base does not cover.
-WITH probes AS (SELECT session, station, slot, base AS had FROM bases),
+WITH probes AS (SELECT session, client, station, slot, base AS had FROM bases),
 reach AS (
     SELECT s.*, greatest(f.position, 1) AS low
-    FROM sessions s JOIN {{ first_beyond('probes', 'session') }} f ON f.session = s.session
+    FROM sessions s JOIN {{ first_beyond('probes', 'session', any('carried_owed')) }} f ON f.session = s.session
     WHERE f.position IS NOT NULL),
 audiences AS (
     SELECT session, {{ TO_ALL }} AS scope, 0 AS target, 0 AS low, {{ NEVER }} AS high FROM logged_sessions
@@ -37,27 +37,37 @@ WITH offered AS (
     UNION ALL
     SELECT r.station, r.position, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.sent_at, x.is_resent
     FROM repeats r JOIN entries x ON x.id = r.id
+    {% endif %}),
+matched AS (
+    SELECT r.*, x.position, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
+    FROM {{ with_via('offered', 'target', any('wildcards')) }} x
+    JOIN ranges r
+        ON r.station = x.station AND r.scope = x.scope AND r.target = x.via AND {{ in_bucket('x.position', 'r.bucket') }}
+    {% if any('carried_owed') %}
+    UNION ALL
+    SELECT r.*, {{ pick('x.p', 'r.station') }}, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
+    FROM {{ with_via('backlog', 'target', any('wildcards')) }} x
+    JOIN ranges r ON r.client = x.client AND r.scope = x.scope AND r.target = x.via
+    WHERE r.bucket = shiftright(r.low, {{ bucket_bits }})
     {% endif %})
-SELECT r.session, r.client, r.e, r.station, r.base, r.acked, r.reported, r.left_at,
-    x.position, x.id, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
-FROM {{ with_via('offered', 'target', any('wildcards')) }} x
-JOIN ranges r
-    ON r.station = x.station AND r.scope = x.scope AND r.target = x.via AND {{ in_bucket('x.position', 'r.bucket') }}
+SELECT m.session, m.client, m.e, m.station, m.base, m.acked, m.reported, m.left_at,
+    m.position, m.id, m.message, m.kind, m.hlc, m.sent_at, m.is_resent
+FROM matched m
 {% if any('wildcards') %}
 ANTI JOIN (SELECT DISTINCT session, target, low, high FROM ranges SEMI JOIN wildcards ON topic = target) w
-    ON w.session = r.session AND w.target = {{ wildcard_of('r.target') }} AND x.position BETWEEN w.low AND w.high
+    ON w.session = m.session AND w.target = {{ wildcard_of('m.target') }} AND m.position BETWEEN w.low AND w.high
 {% endif %}
 {% if any('duplicate_events') %}
-ANTI JOIN suppressed d ON d.station = x.station AND d.id = x.id AND x.kind <> {{ Kind.REFUSED }}
+ANTI JOIN suppressed d ON d.station = m.station AND d.id = m.id AND m.kind <> {{ Kind.REFUSED }}
 {% endif %}
-WHERE x.position BETWEEN r.low AND r.high AND x.n > {{ item('r.base', 'x.slot') }}
+WHERE m.position BETWEEN m.low AND m.high AND m.n > {{ item('m.base', 'm.slot') }}
 
 -- table covered_by_alias if any('aliases')
 -- The entries that a session skipped because its base covers another entry with the same number.
 SELECT DISTINCT d.session, d.id
 FROM in_ranges d
-JOIN entries x ON x.id = d.id
-JOIN entries a ON a.client = x.client AND a.number = x.number AND a.is_resent AND a.is_within_cut
+JOIN known_entries x ON x.id = d.id
+JOIN known_entries a ON a.client = x.client AND a.number = x.number AND a.is_resent AND a.is_within_cut
 WHERE d.is_resent AND d.kind <> {{ Kind.REFUSED }} AND a.n <= {{ item('d.base', 'a.slot') }}
 
 -- view spooled

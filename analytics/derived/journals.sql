@@ -16,8 +16,10 @@ WHERE f.client IS NOT NULL
 -- The rows are in the order of delivery whatever they say about positions, so `place` never decreases.
 WITH unsettled AS (
     SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
-    FROM given_rows g LEFT JOIN entries x ON x.id = {{ id('g.slot', 'g.n') }}
-    WHERE g.is_usable AND g.n >= {{ lookup('g.slot', floor, 0) }} AND NOT coalesce(x.repeats_settled, false))
+    FROM given_rows g LEFT JOIN known_entries x ON x.id = {{ id('g.slot', 'g.n') }}
+    {% if any('carried_owed') %}LEFT JOIN backlog b ON b.client = g.client AND b.id = x.id{% endif %}
+    WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
+        AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_owed') }}))
 SELECT client, log, e, c, place, id, message, hlc, number, wall, seg, off, path
 FROM {{ scan('unsettled', 'client', 'log', max={'place': place('e', 'c')}) }}
 
@@ -65,7 +67,7 @@ absent AS (
 -- Presence that is older than what the application may have, possibly as a retained message, which no journal records.
 SELECT a.client, a.session, a.e, a.message
 FROM absent a
-JOIN entries newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic AND newer.place = a.place
+JOIN known_entries newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic AND newer.place = a.place
     AND (newer.number > a.number OR (newer.number = a.number AND newer.kind > a.kind))
 LEFT JOIN journal_rows g ON g.client = a.client AND g.message = newer.message
 WHERE a.kind >= {{ Kind.ONLINE }} AND (
@@ -94,7 +96,7 @@ SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journa
 FROM timed_claims c
 JOIN journals j ON j.client = c.client
 LEFT JOIN journaled g ON g.client = c.client AND g.message = c.message
-LEFT JOIN entries x ON x.id = c.id
+LEFT JOIN known_entries x ON x.id = c.id AND c.message IS NOT NULL
 {% if any('holes') %}
 LEFT JOIN (SELECT DISTINCT k.client, k.place FROM claims k JOIN holes o ON o.client = k.client
            WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place

@@ -58,12 +58,20 @@ SELECT o.*, row_number() OVER (PARTITION BY o.id ORDER BY o.station <> o.slot, o
 FROM order_rows o SEMI JOIN tallies t ON t.id = o.id AND t.is_doubtful
 
 -- view facts
+-- One row per entry of the logs or of the backlog.
 {% set columns = 'id, slot, n, wall, station = slot AS has_origin, ' ~ FACTS | join(', ') %}
-SELECT r.*, t.placings, {{ each('t.p#, t.w#') }}
+SELECT r.id, r.slot, r.n, r.wall, r.has_origin, {{ FACTS | join(', ') }}, t.placings, {{ each('t.p#, t.w#') }},
+    false AS is_backlog
 FROM (
     SELECT {{ columns }}, false AS is_testified FROM order_rows WHERE station = slot
     {% if any('testimonies') %}UNION ALL SELECT {{ columns }}, true FROM testimonies WHERE turn = 1{% endif %}) r
 JOIN tallies t ON t.id = r.id AND t.is_doubtful = r.is_testified
+{% if any('carried_entries') %}
+ANTI JOIN backlog_entries b ON b.id = r.id
+UNION ALL
+SELECT id, slot, n, wall, has_origin, {{ FACTS | join(', ') }}, placings, {{ each('p#, w#') }}, true
+FROM backlog_entries
+{% endif %}
 
 -- table all_entries
 -- `message` identifies a message: the entry's id, or the lowest id of a message that was resent (see resends.sql).
@@ -73,9 +81,10 @@ SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, 
     {{ each('f.p#, f.w#') }},
     least(f.hlc, f.wall) AS sent_at, c.client,
     c.client IS NOT NULL AND {{ among('f.kind', SENT_KINDS) }} AS is_sent,
-    f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled,
+    f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled, f.is_backlog,
     f.n <= {{ lookup('f.slot', cuts, NEVER) }} AS is_within_cut,
-    {{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AS repeats_settled,
+    {{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AND NOT f.is_backlog
+        AS repeats_settled,
     CASE WHEN f.kind >= {{ Kind.ONLINE }} THEN f.taken_e ELSE {{ place('f.taken_e', 'f.taken_c') }} END AS place,
     CASE
         WHEN f.kind = {{ Kind.BROADCAST }} THEN {{ TO_ALL }}
@@ -101,6 +110,10 @@ LEFT JOIN clients c ON c.host = f.host AND c.incarnation = f.incarnation AND f.k
 
 -- view entries
 SELECT * FROM all_entries WHERE NOT is_settled
+
+-- view known_entries
+-- `entries` and those of the backlog (see backlog.sql).
+SELECT * FROM all_entries WHERE NOT is_settled OR is_backlog
 
 -- view placements
 -- `entries` with one row per station that ordered the entry.

@@ -4,17 +4,25 @@
 SELECT c.client, c.host, c.incarnation, c.name, coalesce(j.join_rank, 0) AS join_rank
 FROM clients c LEFT JOIN joins j ON j.client = c.client ORDER BY c.client
 
--- query published_messages if any('entries')
+-- query published_messages if any('order_events') or any('carried_entries')
 SELECT slot, n, kind, coalesce(client, -1) AS client, number, hlc, place, addressee, size, wall, has_origin
-FROM entries ORDER BY slot, n
+FROM known_entries ORDER BY slot, n
 
 -- query published_stamps if any('stamp_changes')
 -- A change repeats only if its origin logged the entry twice.
 SELECT {{ 'DISTINCT' if any('testimonies') }} slot, entry, n, value FROM stamp_changes
 ORDER BY slot, entry, n, value
 
--- query published_orders if any('order_events')
+-- query published_orders if any('order_events') or any('carried_entries')
+-- Of the backlog, only what was delivered during the night.
 SELECT station, position, slot, n, wall, seg, off FROM orders WHERE n >= {{ lookup('slot', floor, 0) }}
+{% if any('carried_entries') %}
+UNION ALL
+SELECT k.station, {{ pick('x.p', 'k.station') }}, x.slot, x.n, {{ pick('x.w', 'k.station') }}, 0, 0
+FROM backlog_entries x SEMI JOIN claims c ON c.id = x.id AND c.message IS NOT NULL
+CROSS JOIN {{ all_slots('k', 'station') }}
+WHERE {{ pick('x.p', 'k.station') }} IS NOT NULL
+{% endif %}
 ORDER BY station, position
 
 -- query published_sessions if any('session_events')

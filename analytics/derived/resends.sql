@@ -42,18 +42,19 @@ SELECT c.id, if(c.is_separate, c.id, r.message) AS message, if(c.is_separate, 1,
 FROM sent c JOIN resent r USING (host, incarnation, number)
 
 -- view messages
--- One row per message, with its first position at each station.
+-- One row per message, including those of the backlog, with its first position at each station.
 {% if any('aliases') %}
 SELECT message, min(scope) AS scope, min(target) AS target, min(kind) AS kind, min(client) AS client,
     min(number) AS number, min(place) AS place, min(addressee) AS addressee, min(copies) AS copies, min(hlc) AS hlc,
     min(wall) AS wall, least({{ each('min(w#)') }}, {{ NEVER }}) AS first_wall, {{ each('min(p#) AS p#') }},
-    bool_and(is_within_cut) AS is_within_cut, bool_or(is_contested) AS is_contested
-FROM entries
+    bool_and(is_within_cut) AS is_within_cut, bool_or(is_contested) AS is_contested,
+    bool_or(is_backlog) AS is_backlog
+FROM known_entries
 WHERE NOT repeats_settled
 GROUP BY message
 {% else %}
 SELECT message, scope, target, kind, client, number, place, addressee, copies, hlc, wall,
-    least({{ each('w#') }}, {{ NEVER }}) AS first_wall, {{ each('p#') }}, is_within_cut, is_contested
-FROM entries
+    least({{ each('w#') }}, {{ NEVER }}) AS first_wall, {{ each('p#') }}, is_within_cut, is_contested, is_backlog
+FROM known_entries
 WHERE NOT repeats_settled
 {% endif %}

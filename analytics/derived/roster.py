@@ -12,6 +12,7 @@ import pyarrow as pa
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.model.backlog import Backlog, Packed
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OPEN, TORN, SegmentFile
 from roamcast.analytics.model.options import Options
 
@@ -57,8 +58,11 @@ class Roster:
 
 
 def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
-    """Create the relations `clients`, `files`, `succession` and `carried_stamps`, and define the slots."""
-    slots = sorted({slot for row in workspace.fetch("logged_slots") for slot in row.values()})
+    """Create the relations `clients`, `files`, `succession` and those that are carried, and define the slots."""
+    backlog = options.backlog or Backlog.empty()
+    _offer(workspace, "carried_entries", backlog.entries)
+    _offer(workspace, "carried_owed", backlog.owed)
+    slots = sorted({*backlog.slots, *(slot for row in workspace.fetch("logged_slots") for slot in row.values())})
     host_names = {row["host"]: row["name"] for row in workspace.fetch("logged_names")}
     journals = [file for file in loaded.segments if not file.is_station]
     clients = _clients(workspace, host_names, journals)
@@ -69,12 +73,21 @@ def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
     roster = Roster(slots, clients, names, workspace.fetch("logged_closures"), _broken(journals, owners))
 
     # A vector needs at least one column, and no station has slot 0.
-    workspace.define(slots=slots or [0], cuts=roster.cuts, lost=roster.lost)
+    workspace.define(slots=slots or [0], backlog_slots=backlog.slots, cuts=roster.cuts, lost=roster.lost)
     workspace.put("clients", _client_rows(roster, options), CLIENTS)
     workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)
     workspace.put("succession", _succession_rows(roster), SUCCESSION)
     workspace.put("carried_stamps", _stamp_rows(options), CARRIED_STAMPS)
     return roster
+
+
+def _offer(workspace: Workspace, name: str, table: Packed) -> None:
+    file = table.file
+    workspace.offer(
+        name,
+        file.metadata.num_rows,
+        lambda stored: workspace.engine.generate(stored, file.num_row_groups, table.row_group, file.schema_arrow),
+    )
 
 
 def _author(journal: SegmentFile) -> tuple[str, int]:

@@ -15,6 +15,7 @@ SELECT DISTINCT host, incarnation FROM order_events WHERE host <> 0
     if any(event ~ '_events') %}
 UNION SELECT host, incarnation FROM {{ event }}_events
 {% endfor %}
+{% if any('carried_entries') %}UNION SELECT host, incarnation FROM carried_entries WHERE host <> 0{% endif %}
 
 -- query logged_names if any('host_events')
 -- The last name of each host.

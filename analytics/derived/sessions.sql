@@ -63,15 +63,15 @@ WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED 
 -- How far a session came according to the token of the session that continues it. What that session's base
 -- covers beyond the host's own report was skipped, not delivered.
 WITH probes AS (
-    SELECT p.session, t.session AS successor, t.wall, p.station, t.slot, v.is_ack,
+    SELECT p.session, p.client, t.session AS successor, t.wall, p.station, t.slot, v.is_ack,
         least(t.given, CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept ELSE t.acked END) AS had
     FROM token_bases t JOIN logged_sessions p ON p.client = t.client AND p.e = t.le
     CROSS JOIN (VALUES (true), (false)) AS v (is_ack))
 SELECT session, max(if(is_ack, covered, NULL)) AS acked, max(covered) AS given, max(wall) AS left_at
 FROM (
     SELECT b.session, b.is_ack, b.wall, least(b.position - 1, coalesce(x.highest, 0)) AS covered
-    FROM {{ first_beyond('probes', 'session, successor, wall, station, is_ack') }} b
-    LEFT JOIN order_extents x ON x.station = b.station)
+    FROM {{ first_beyond('probes', 'session, successor, wall, station, is_ack', any('carried_owed')) }} b
+    LEFT JOIN order_ends x ON x.station = b.station)
 GROUP BY session
 
 -- view sessions
@@ -104,7 +104,11 @@ SELECT s.session, s.client, s.e, s.pair_index - shiftright(size(s.spool), 1) AS 
     {{ id('s.pair_slot', 's.pair_value') }} AS id, x.message, x.scope, x.kind, x.addressee, x.hlc, x.sent_at,
     coalesce(x.repeats_settled, false) AS repeats_settled
 FROM {{ pairs('logged_sessions', 'spool') }} s
-LEFT JOIN entries x ON x.id = {{ id('s.pair_slot', 's.pair_value') }}
+{% if any('carried_owed') %}
+LEFT JOIN backlog b ON b.client = s.client AND b.id = {{ id('s.pair_slot', 's.pair_value') }}
+{% endif %}
+LEFT JOIN known_entries x ON x.id = {{ id('s.pair_slot', 's.pair_value') }}
+    {% if any('carried_owed') %}AND (NOT x.is_backlog OR b.id IS NOT NULL){% endif %}
 
 -- view members
 SELECT client, host, incarnation, station, what, base, wall FROM member_events JOIN clients USING (host, incarnation)

@@ -10,7 +10,8 @@
 -- that every station suppressed repeats one that an earlier night has settled.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
-        x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, {{ each('x.p#') }}
+        x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
+        {{ each('x.p#') }}
     FROM all_entries x
     {% if any('duplicate_events') %}
     ANTI JOIN (SELECT id, count(*) AS marks FROM suppressed GROUP BY id) d
@@ -19,13 +20,13 @@ WITH sources AS (
     WHERE x.scope = {{ TO_SENDER }}
     UNION ALL
     SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}), coalesce(x.number, 0), true,
-        coalesce(x.place, 0), s.n < {{ lookup('s.slot', floor, 0) }}, false, true, {{ each('NULL') }}
+        coalesce(x.place, 0), s.n < {{ lookup('s.slot', floor, 0) }}, false, true, false, {{ each('NULL') }}
     FROM subscribed_events s
     JOIN clients c ON c.host = s.host AND c.incarnation = s.incarnation
     LEFT JOIN all_entries x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }} AND x.client = c.client)
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
-    {{ each('min(p#) AS p#') }}
+    bool_or(is_backlog) AS is_backlog, {{ each('min(p#) AS p#') }}
 FROM sources
 GROUP BY client, topic, change
 
@@ -33,7 +34,7 @@ GROUP BY client, topic, change
 -- A settled change that precedes all unsettled entries at every station counts only if the last night has carried it.
 SELECT c.*, row_number() OVER (PARTITION BY c.client, c.topic ORDER BY c.number, c.change) AS turn
 FROM logged_changes c CROSS JOIN (SELECT {{ each('min(p#) AS p#') }} FROM entries) unsettled
-WHERE c.is_carried OR NOT c.is_settled OR {{ each('coalesce(c.p# >= unsettled.p#, false)', ' OR ') }}
+WHERE c.is_carried OR c.is_backlog OR NOT c.is_settled OR {{ each('coalesce(c.p# >= unsettled.p#, false)', ' OR ') }}
 
 -- table wildcards if any('changes', 'topic >= ' ~ FAMILIES_FROM)
 -- The wildcards that some host uses.
@@ -85,7 +86,7 @@ FROM (
     SELECT s.client, s.turn, o.station, {{ pick('x.p', 'o.station') }} AS position
     FROM named m
     JOIN busy_sessions s ON s.session = m.session
-    JOIN entries x ON x.message = m.message AND x.scope = {{ TO_TOPIC }}
+    JOIN known_entries x ON x.message = m.message AND x.scope = {{ TO_TOPIC }}
     JOIN succession o ON o.slot = s.station
     UNION ALL
     SELECT s.client, s.turn, s.station, r.given FROM busy_sessions s JOIN sessions r ON r.session = s.session) looked_up
@@ -327,6 +328,17 @@ FROM bucketed r JOIN {{ with_via('entries', 'target', any('wildcards')) }} x
 WHERE x.n > r.low AND x.n <= r.high AND NOT x.repeats_settled
 GROUP BY r.client, x.message, r.target
 HAVING count(*) = min(x.copies)
+{% if any('carried_owed') %}
+UNION ALL
+SELECT client, message, min(session)
+FROM (
+    SELECT x.client, x.message, max(r.session) AS session
+    FROM {{ with_via('backlog', 'target', any('wildcards')) }} x
+    SEMI JOIN audiences a ON a.client = x.client AND a.scope = x.scope AND a.target = x.via
+    JOIN reached r ON r.client = x.client AND r.slot = x.slot AND r.low < x.n
+    GROUP BY x.client, x.message, x.id)
+GROUP BY client, message
+{% endif %}
 
 -- table subscribed_messages if any('passings')
 -- The passings that require a delivery. A message must be required in the order of the session's station and of every

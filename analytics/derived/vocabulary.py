@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
 from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
 from roamcast.analytics.model.ids import E_BITS, N_BITS, NEVER, SLOT_BITS
@@ -44,8 +45,7 @@ CONSTANTS: dict[str, Any] = {
     "DELIVERED_KINDS": set(Kind) - CONTROL_KINDS,
     "PUBLISHED_KINDS": TOPIC_KINDS | PRESENCE_KINDS,
     "SUBSCRIPTION_KINDS": SUBSCRIPTION_KINDS,
-    # The columns of an `order` event on which all stations must agree
-    "FACTS": ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size"),
+    "FACTS": FACTS,
     # The scopes of audiences. The target is 0, a host's number, a topic's number or a client.
     "TO_NOBODY": 0,
     "TO_ALL": 1,

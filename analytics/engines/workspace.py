@@ -32,7 +32,7 @@ class Workspace:
         self._prefix = f"audit_{secrets.token_hex(4)}_"
         self._steps = {step.name: step for step in all_steps() if step.kind != "check"}
         self._relations: dict[str, str] = {}
-        self._unsent: dict[str, pa.Table] = {}
+        self._unsent: dict[str, Callable[[str], None]] = {}
         self._sizes: dict[str, int] = {}
         self._answers: dict[tuple[str, str], bool] = {}
         self._variables: dict[str, Any] = {"any": self.any, "count": self.count, "vector": self._vector}
@@ -64,9 +64,15 @@ class Workspace:
     def put(self, name: str, rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> None:
         """Define or replace a small relation with the driver's rows."""
         table = pa.Table.from_pylist(list(rows), schema)
+        self.offer(
+            name, len(table), lambda stored: self.engine.generate(stored, 1, lambda _: table.to_batches(), schema)
+        )
+
+    def offer(self, name: str, size: int, store: Callable[[str], None]) -> None:
+        """Like `create`, for a relation of `size` rows that is stored only if a query refers to it."""
         self.discard(name)
-        self._unsent[name] = table
-        self._sizes[name] = table.num_rows
+        self._unsent[name] = store
+        self._sizes[name] = size
 
     def declare(self, name: str, sql: str, size: int) -> None:
         """Add a view whose number of rows is known."""
@@ -85,7 +91,7 @@ class Workspace:
         return self._answers[name, where]
 
     def count(self, name: str) -> int:
-        """Return the number of rows of a relation from `put` or `declare`."""
+        """Return the number of rows of a relation from `put`, `offer` or `declare`."""
         return self._sizes[name]
 
     def applies(self, step: Step) -> bool:
@@ -135,15 +141,12 @@ class Workspace:
         def resolve(reference: re.Match[str]) -> str:
             keyword, name = reference.groups()
             if name in self._unsent:
-                self._send(name, self._unsent.pop(name))
+                self.create(name, self._unsent.pop(name))
             elif name not in self._relations and name in self._steps:
                 self._build(self._steps[name])
             return f"{keyword} {self._relations.get(name, name)}"
 
         return _REFERENCE.sub(resolve, sql)
-
-    def _send(self, name: str, table: pa.Table) -> None:
-        self.create(name, lambda stored: self.engine.generate(stored, 1, lambda _: table.to_batches(), table.schema))
 
     def _build(self, step: Step) -> None:
         if step.kind == "fixpoint":

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import io
 import os
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path, PurePosixPath
@@ -23,11 +24,14 @@ from roamcast.analytics.storage.remote import open_remote
 from roamcast.transport.segment.keys import KEYS_NAME
 from roamcast.transport.url_secrets import shown
 
+_UPLOADED = re.compile(r"(?:^|/)([^/]+)/([0-9]{8,18})\.rclog$")
+
 
 class SegmentSource(Protocol):
     """Segments that are numbered from 0."""
 
-    def __len__(self) -> int: ...
+    def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
+        """Return the segments whose names do not show that they are settled. See `Carried.settled_segments`."""
 
     def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
         """Store the rows of some segments as the relation `name`."""
@@ -39,8 +43,9 @@ class Segments:
 
     segments: Sequence[Segment]
 
-    def __len__(self) -> int:
-        return len(self.segments)
+    def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
+        """See `SegmentSource`. These segments have no names."""
+        return range(len(self.segments))
 
     def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
         """See `SegmentSource`."""
@@ -75,6 +80,11 @@ class LogFolder:
 
     def __len__(self) -> int:
         return len(self._names)
+
+    def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
+        """See `SegmentSource`."""
+        matches = enumerate(map(_UPLOADED.search, self._names))
+        return [file for file, match in matches if not (match and 0 < int(match[2]) <= settled.get(match[1], 0))]
 
     def key_files(self, bytes_max: int) -> Iterator[tuple[str, bytes]]:
         """Yield the relative path of each keys.json, with its first bytes. Raises EngineError."""

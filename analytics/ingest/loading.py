@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from typing import Any
@@ -61,14 +61,23 @@ class Loaded:
         return pa.Table.from_pylist([_row(segment) for segment in self.segments], tables.SEGMENTS)
 
 
-def load(workspace: Workspace, source: SegmentSource, decoder: Decoder, carried: Sequence[Segment] = ()) -> Loaded:
+def load(
+    workspace: Workspace,
+    source: SegmentSource,
+    decoder: Decoder,
+    carried: Sequence[Segment] = (),
+    settled: Mapping[str, int] | None = None,
+) -> Loaded:
     """Decode the segments in tasks, and declare the views of their events and of the `carried` ones.
+
+    `settled` has the last settled segment of each upload folder. Files up to that number are not opened.
 
     Raises:
         EngineError: The engine failed, or the segments belong to several groups.
     """
-    workspace.say(f"reading {len(source)} files")
-    files = _decode(workspace, "events", source, range(len(source)), decoder)
+    unsettled = source.unsettled(settled or {})
+    workspace.say(f"reading {len(unsettled)} files")
+    files = _decode(workspace, "events", source, unsettled, decoder)
     ignored = [file for file in files if file.status == FOREIGN]
     files = [file for file in files if file.status != FOREIGN]
     read = [file for file in files if decoder.wanted(file.header) == READ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from roamcast.analytics.model.backlog import Backlog
 from roamcast.analytics.model.days import DAY
 
 MARGIN = 600_000_000
@@ -66,6 +67,8 @@ class Options:
     """Slot -> the vector timestamp of its last settled entry."""
     numbers: Mapping[tuple[int, int], int] = field(default_factory=dict)
     """(host, incarnation) -> its last settled sequence number."""
+    backlog: Backlog | None = None
+    """The settled entries that hosts still await."""
     mail_unsure: frozenset[int] = frozenset()
     """The stations for whose logs earlier nights have stopped waiting."""
     has_subscriptions: bool = True

@@ -1,25 +1,32 @@
 """The state carried between nightly runs: the cut below which all is settled, and the events still needed.
 
-Each day has one JSON file. A run starts from an earlier day's file and never from its own, so repeating a run gives the
-same result. The size grows with hosts and stations, not with messages.
+A run starts from an earlier day's state and never from its own, so repeating a run gives the same result. The JSON file
+grows with hosts and stations. The backlog, which grows with pending messages, is in two Parquet files beside it.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Any
 
 import numpy as np
 
+from roamcast.analytics.model.backlog import Backlog, Packed
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Before
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 SCHEMA = 1
+
+STATE = "state.json"
+"""The file of a day's state. It lies beside the report, so that both are published together."""
+
+BACKLOG_FILES = ("state-entries.parquet", "state-owed.parquet")
 
 Log = tuple[int, int]
 """(slot, generation) of a station's log."""
@@ -39,7 +46,7 @@ class Carried:
     held_since: str = ""
     """The first of the consecutive provisional days that end with this one. Empty if this day is not provisional."""
     cut: int = 0
-    """The cut W in microseconds. Every message that was sent before it is settled."""
+    """The cut W in microseconds. Every message that was sent before it is settled, or in the backlog."""
     heads: dict[Log, tuple[int, str]] = field(default_factory=dict)
     """The last accepted segment of each log, as (seq, end of the hash chain in hexadecimal)."""
     read_from: dict[Log, int] = field(default_factory=dict)
@@ -57,13 +64,15 @@ class Carried:
     events: dict[int, dict[str, list[Row]]] = field(default_factory=dict)
     """The events that the next night needs, by slot and event name, such as memberships and unsettled sessions."""
     left_behind: frozenset[tuple[int, int]] = frozenset()
-    """The (host, incarnation) of each client that was away so long that its pending messages have been settled."""
+    """The (host, incarnation) of each client whose pending messages were settled without entering the backlog."""
     has_subscriptions: bool = True
     """Whether `events` has the subscriptions in force. The state of an older version lacks them."""
     reported: frozenset[str] = frozenset()
     """The keys of the findings that have been reported, so that the next night does not repeat them."""
     mail_unsure: frozenset[int] = frozenset()
     """The stations whose missing logs are no longer awaited. Findings about their station mail are undecided."""
+    backlog: Backlog | None = None
+    """The settled entries that hosts still await, if there are any."""
 
     def before(self) -> Before:
         """Return the starting point of the completeness check."""
@@ -81,7 +90,10 @@ class Carried:
 
     def files(self) -> dict[str, bytes]:
         """Return the content of the state's files by name, in the order in which they are written."""
-        return {STATE: self.text().encode()}
+        return {name: table.data for name, table in self._tables().items()} | {STATE: self.text().encode()}
+
+    def _tables(self) -> dict[str, Packed]:
+        return dict(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.owed), strict=True)) if self.backlog else {}
 
     def text(self) -> str:
         """Return the state as JSON. Equal states give equal text."""
@@ -98,13 +110,14 @@ class Carried:
             "events": [[slot, dict(sorted(of.items()))] for slot, of in sorted(self.events.items())],
             "left_behind": sorted(self.left_behind), "has_subscriptions": self.has_subscriptions,
             "reported": sorted(self.reported), "mail_unsure": sorted(self.mail_unsure),
+            "backlog": {name: table.digest for name, table in self._tables().items()},
         }  # fmt: skip
         return json.dumps(plain, separators=(",", ":")) + "\n"
 
     @classmethod
-    def parsed(cls, text: str) -> Carried:
-        """Parse the result of `text`. Raises ValueError if it is not a state of this schema."""
-        plain = json.loads(text)
+    def parsed(cls, read: Callable[[str], bytes]) -> Carried:
+        """Parse the result of `files`, given by name. Raises ValueError if it is not a state of this schema."""
+        plain = json.loads(read(STATE))
         if not isinstance(plain, dict) or plain.get("schema") != SCHEMA:
             raise ValueError("unknown state format")
         return cls(
@@ -127,7 +140,20 @@ class Carried:
             plain.get("has_subscriptions", not plain["floor"]),
             frozenset(plain["reported"]),
             frozenset(plain.get("mail_unsure", ())),
+            Backlog(*(_table(read, name, plain["backlog"][name]) for name in BACKLOG_FILES))
+            if plain.get("backlog")
+            else None,
         )
+
+
+def _table(read: Callable[[str], bytes], name: str, digest: str) -> Packed:
+    try:
+        table = Packed(read(name))
+    except FileNotFoundError:
+        raise ValueError(f"{name} is missing") from None
+    if table.digest != digest:
+        raise ValueError(f"{name} is damaged or from another run")
+    return table
 
 
 def columns_of(event: str, rows: list[Row]) -> dict[str, Any]:
@@ -148,9 +174,6 @@ def columns_of(event: str, rows: list[Row]) -> dict[str, Any]:
     return made
 
 
-STATE = "state.json"
-"""The file of a day's state. It lies beside the report, so that both are published together."""
-
 _DAY = re.compile(r"\d{4}-\d\d-\d\d")
 
 
@@ -163,10 +186,14 @@ def load_before(output: Output, day: str) -> Carried:
 def load(output: Output, day: str) -> Carried:
     """Return the state of a day. Raises ValueError, OSError."""
     path = f"{day}/{STATE}"
+
+    def read(name: str) -> bytes:
+        with output.open(f"{day}/{name}") as file:
+            return file.read()
+
     try:
-        with output.open(path) as file:
-            found = Carried.parsed(file.read().decode())
-        if found.day != day or Carried.parsed(found.text()) != found:
+        found = Carried.parsed(read)
+        if found.day != day or Carried.parsed(found.files().__getitem__) != found:
             raise ValueError("it belongs to another day" if found.day != day else "its values have the wrong types")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"{output.shown(path)} cannot be used ({error}): audit that day again") from None

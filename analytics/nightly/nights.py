@@ -29,9 +29,8 @@ from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
 from roamcast.analytics.model.options import GRACE, MARGIN, Followed, Options, Sizes
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import Carried, Log
+from roamcast.analytics.nightly.overtaking import overtaken
 from roamcast.analytics.nightly.settling import came_back, given_up, settled
-
-HOLD = 7 * DAY
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,26 +96,41 @@ def audit_whole(source: Source, options: Options | None = None) -> Night:
     return Night(_with_listed_names(report, source), Carried(WHOLE))
 
 
-def audit_night(
-    source: Source, day: str, carried: Carried, *, hold: int = HOLD, margin: int = MARGIN, grace: int = GRACE
-) -> Night:
+def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MARGIN, grace: int = GRACE) -> Night:
     """Audit one day.
 
     Args:
         source: The logs.
         day: The UTC day, as YYYY-MM-DD.
         carried: The state after an earlier day.
-        hold: A host that has acknowledged nothing for so many microseconds does not hold the cut back.
         margin: See `Options`. Nothing this close to midnight is settled.
         grace: See `Options`.
 
     Raises:
         EngineError: The engine failed, or the logs belong to several groups.
     """
+    report = _judge_day(source, day, carried, margin, grace)
+    late = overtaken(report, lambda first: _judge_day(source, day, source.state_before(first), margin, grace))
+    more = tables.violations([*late, *_about_state(report, carried, day)])
+    findings = [*report.findings.to_pylist(), *more.to_pylist()]
+    keys = [key_of(row) for row in findings]
+    folded = _folded_keys(report)
+    fresh = [
+        row
+        for row, key in zip(findings, keys, strict=True)
+        if row["severity"] == UNDECIDED or not folded.get(key, {key}) <= carried.reported
+    ]
+    report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
+    state = replace(settled(report, carried, day), reported=frozenset(keys).union(*folded.values()))
+    return Night(_with_listed_names(report, source), state)
+
+
+def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: int) -> Report:
     since, until = span(day)
     workspace = Workspace(source.engine, source.say)
     selection = _Selection(source.group, until, carried.read_from, carried.cut)
-    loaded = load(workspace, source.segments, Decoder(selection, source.keys, until), carried.segments())
+    decoder = Decoder(selection, source.keys, until)
+    loaded = load(workspace, source.segments, decoder, carried.segments(), carried.settled_segments)
     options = Options(
         since=since,
         until=until,
@@ -126,23 +140,12 @@ def audit_night(
         floor=carried.floor,
         stamps=carried.stamps,
         numbers=carried.numbers,
+        backlog=carried.backlog,
         mail_unsure=carried.mail_unsure,
         has_subscriptions=carried.has_subscriptions,
         sizes=source.sizes,
     )
-    report = judge(workspace, loaded, options, source.doubts)
-
-    findings = [*report.findings.to_pylist(), *tables.violations(_about_state(report, carried, day)).to_pylist()]
-    keys = [key_of(row) for row in findings]
-    folded = _folded_keys(report)
-    fresh = [
-        row
-        for row, key in zip(findings, keys, strict=True)
-        if row["severity"] == UNDECIDED or not folded.get(key, {key}) <= carried.reported
-    ]
-    report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
-    state = replace(settled(report, carried, day, hold), reported=frozenset(keys).union(*folded.values()))
-    return Night(_with_listed_names(report, source), state)
+    return judge(workspace, loaded, options, source.doubts)
 
 
 def _with_listed_names(report: Report, source: Source) -> Report:

@@ -1,4 +1,4 @@
-"""The state after a night: the new cut, and the events that the next night needs (see settling.sql)."""
+"""The state after a night: the new cut, the backlog, and the events that the next night needs (see settling.sql)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.derived.roster import Client
+from roamcast.analytics.model.backlog import OWED, Backlog, Packed, entries_schema
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
@@ -24,6 +25,7 @@ CARRIED_EVENTS = (
     events.SESSION,
     events.RESUMED,
     events.TOKEN,
+    events.DUPLICATE,
     events.ACK,
     events.MEMBER,
     events.CLOSED,
@@ -34,16 +36,13 @@ CARRIED_EVENTS = (
 )
 
 
-def settled(report: Report, carried: Carried, day: str, hold: int) -> Carried:
-    """Return the state after `day`. While evidence is missing, that is the previous state, marked as provisional.
-
-    A host that has acknowledged nothing for `hold` microseconds does not hold the cut back.
-    """
+def settled(report: Report, carried: Carried, day: str) -> Carried:
+    """Return the state after `day`. While evidence is missing, that is the previous state, marked as provisional."""
     if report.incomplete and not given_up(carried, day):
         return replace(carried, day=day, provisional=True, held_since=carried.held_since or day)
 
     workspace, clients = report.workspace, report.roster.clients
-    cut = _cut(report, hold)
+    cut = _cut(report)
     workspace.define(cut=cut, patience=GIVE_UP_DAYS * DAY)
     floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled")}
     workspace.define(settled=floor)
@@ -69,6 +68,7 @@ def settled(report: Report, carried: Carried, day: str, hold: int) -> Carried:
         left_behind=left_behind,
         has_subscriptions=carried.has_subscriptions,
         mail_unsure=carried.mail_unsure | report.incomplete,
+        backlog=_backlog(report),
     )
 
 
@@ -86,12 +86,25 @@ def came_back(report: Report, carried: Carried) -> list[int]:
     return [client for client in active if report.roster.clients[client] in carried.left_behind]
 
 
-def _cut(report: Report, hold: int) -> int:
+def _cut(report: Report) -> int:
     """Return the lowest clock that is not settled."""
-    report.workspace.define(hold=hold)
-    latest = report.options.until - report.options.margin
-    oldest = report.workspace.fetch("oldest_unsettled")[0]["hlc"]
-    return latest if oldest is None else min(latest, int(oldest))
+    cut = report.options.until - report.options.margin
+    while True:
+        report.workspace.define(cut=cut)
+        lower = report.workspace.fetch("lower_cut")[0]["hlc"]
+        if lower is None:
+            return cut
+        cut = int(lower)
+
+
+def _backlog(report: Report) -> Backlog | None:
+    workspace, schema = report.workspace, entries_schema(report.roster.slots)
+    if not workspace.any("next_backlog"):
+        return None
+    return Backlog(
+        Packed.of(workspace.stream("next_entries", schema), schema),
+        Packed.of(workspace.stream("next_owed", OWED), OWED),
+    )
 
 
 def _station_files(report: Report) -> Iterator[SegmentFile]:

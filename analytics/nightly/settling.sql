@@ -2,18 +2,18 @@
 --
 -- A query `carried_EVENT` has `station`, `wall` and the columns of that event, with `client` for host and incarnation.
 
--- query oldest_unsettled
--- The lowest clock of a message that a station has not ordered, or that is pending for a host which is not left behind.
+-- query lower_cut
+-- The lowest clock below `cut` that cannot be settled: that of an entry which a station has not ordered, or of a pending
+-- message whose other entries are not below the cut.
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM unordered
-    {% if any('pending') %}
+    {% if any('aliases') and any('pending') %}
     UNION ALL
-    SELECT hlc FROM pending
-    SEMI JOIN (SELECT client FROM acks WHERE wall >= {{ until - hold }}
-               UNION SELECT client FROM members WHERE wall >= {{ until - hold }}) active USING (client)
-    {% if any('exposed_clients') %}ANTI JOIN exposed_clients USING (client){% endif %}
+    SELECT min(hlc) FROM entries SEMI JOIN pending USING (message) WHERE is_resent AND NOT repeats_settled
+    GROUP BY message HAVING max(hlc) >= {{ cut }}
     {% endif %})
+WHERE hlc < {{ cut }}
 
 -- query first_unsettled
 SELECT slot, coalesce(min(if(hlc >= {{ cut }}, n, NULL)), max(n) + 1) AS n FROM entries GROUP BY slot
@@ -31,20 +31,38 @@ SELECT client, max(number) AS number
 FROM entries WHERE is_sent AND is_within_cut AND n < {{ lookup('slot', settled, 0) }}
 GROUP BY client
 
--- query left_behind if any('pending')
-SELECT DISTINCT p.client FROM pending p JOIN entries x ON x.message = p.message
-WHERE x.n < {{ lookup('x.slot', settled, 0) }}
+-- view settled_pending
+SELECT p.client, x.id, x.message FROM pending p JOIN known_entries x ON x.message = p.message
+WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
+
+-- table next_backlog if any('pending')
+-- A host may have acknowledged its messages in a log that is no longer awaited, so nothing is carried for it.
+SELECT * FROM settled_pending {% if any('exposed_clients') %}ANTI JOIN exposed_clients USING (client){% endif %}
+
+-- query left_behind if any('pending') and any('exposed_clients')
+SELECT DISTINCT client FROM settled_pending SEMI JOIN exposed_clients USING (client)
+
+-- query next_owed
+SELECT c.host, c.incarnation, b.id FROM next_backlog b JOIN clients c ON c.client = b.client ORDER BY b.client, b.id
+
+-- query next_entries
+SELECT f.has_origin, f.id, f.wall, {% for fact in FACTS %}f.{{ fact }}, {% endfor %}{{ each('f.p#, f.w#, t.t#') }}
+FROM facts f SEMI JOIN next_backlog b ON b.id = f.id JOIN known_stamps t ON t.id = f.id
+ORDER BY f.id
 
 -- query active_clients
 SELECT DISTINCT client FROM acks WHERE wall >= {{ since }}
 
 -- table kept_sessions
--- A session is kept unless the base of the next one that the host saw covers only settled entries. A base that is too
--- high is the evidence for `base_unearned`, so it keeps its own session and all later ones for a while.
+-- A session is kept unless the base of the next one that the host saw covers only settled entries outside its backlog.
+-- A base that is too high is the evidence for `base_unearned`, so it keeps its own session and all later ones for a while.
 WITH marked AS (
-    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, ' ~ lookup('#', settled, 0) ~ ')', ' OR ') }}
+    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(o#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
         AS covers_unsettled
-    FROM logged_sessions),
+    FROM logged_sessions
+    LEFT JOIN (
+        SELECT client, {{ each('min(if(' ~ slot_of('id') ~ ' = #, ' ~ n_of('id') ~ ', NULL)) AS o#') }}
+        FROM next_backlog GROUP BY client) oldest USING (client)),
 linked AS (
     SELECT *, min(if(seen, session, NULL)) OVER later AS next_seen,
         min(if(seen AND covers_unsettled, session, NULL)) OVER later AS next_unsettled
@@ -76,6 +94,12 @@ SELECT station, wall, client, e, given FROM resumptions SEMI JOIN kept_sessions 
 WHERE given IS NOT NULL
 ORDER BY client, e, station
 
+-- query carried_duplicate if any('duplicate_events') and any('next_backlog')
+SELECT d.station, min(d.wall) AS wall, min_by(d.position, d.wall) AS position, d.slot, d.n
+FROM duplicate_events d SEMI JOIN next_backlog b ON b.id = {{ id('d.slot', 'd.n') }}
+GROUP BY d.station, d.slot, d.n
+ORDER BY d.station, d.slot, d.n
+
 -- query carried_ack
 SELECT max_by(station, c) AS station, max_by(wall, c) AS wall, client, e, max(c) AS c
 FROM acks SEMI JOIN kept_sessions USING (client, e)
@@ -89,11 +113,12 @@ SELECT station, wall, client, what, base FROM members ORDER BY client, station, 
 SELECT station, wall, slot, heir, cut FROM closed_events ORDER BY slot, station, wall, heir, cut
 
 -- table needed_changes if any('changes')
--- A change is old once it is settled and precedes all unsettled entries at every station; others are read again. The
--- last old change of a client and topic is carried if it is a SUB that had not ended before the first kept session.
+-- A change is old once it is settled and precedes all unsettled entries at every station; others are read again, or are
+-- in the backlog. The last old change of a client and topic is carried if it is a SUB that had not ended before the
+-- first kept session.
 WITH unsettled AS (SELECT {{ each('min(p#) AS p#') }} FROM entries WHERE n >= {{ lookup('slot', settled, 0) }}),
 covered AS (
-    SELECT DISTINCT client, topic, change FROM change_ids
+    SELECT DISTINCT client, topic, change FROM change_ids ANTI JOIN next_backlog USING (client, id)
     WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}),
 aged AS (
     SELECT c.client, c.topic, c.change, c.turn, c.is_sub,

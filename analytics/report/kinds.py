@@ -26,7 +26,7 @@ _KEY_FILE = (
 _JOURNAL = "Copy the journal's folder from the host again, or remove it from the logs."
 _INBOX = "If it is undecided, it has waited for a day: check the addressee's inbox and the link."
 _PATH = "Check --logs, and that the stations upload there."
-_AWAY = "Nothing to do if the host was away for more than a week."
+_AWAY = "If the logs of earlier days were removed, restore them and audit this day again. Otherwise nothing to do."
 _LATE = "Keep the logs if they turn up. These days stay undecided."
 _NOTE = "Nothing to do."
 

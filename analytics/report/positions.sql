@@ -11,7 +11,7 @@ FROM wanted w JOIN orders o ON o.id = {{ id('w.slot', 'w.n') }}
 WHERE w.what = 'entry' AND w.station IN (0, o.station)
 
 -- query located_senders
-SELECT w.request, x.client FROM wanted w JOIN entries x ON x.id = {{ id('w.slot', 'w.n') }}
+SELECT w.request, x.client FROM wanted w JOIN known_entries x ON x.id = {{ id('w.slot', 'w.n') }}
 WHERE w.what = 'sender' AND x.is_sent
 
 -- query located_sessions
@@ -26,7 +26,7 @@ WITH asked AS (
     SELECT request, client, slot, n, place FROM wanted WHERE what = 'receipt'
     UNION ALL
     SELECT w.request, y.client, w.slot, w.n, 0
-    FROM wanted w JOIN entries y ON y.id = {{ id('w.later_slot', 'w.later_n') }}
+    FROM wanted w JOIN known_entries y ON y.id = {{ id('w.later_slot', 'w.later_n') }}
     WHERE w.what = 'cause'),
 received AS (
     SELECT w.request, w.client, {{ id('w.slot', 'w.n') }} AS id, if(w.place > 0, w.place, min(r.place)) AS place

@@ -53,7 +53,7 @@ def audit(logs: Iterable[Segment] | Path, options: Options | None = None, **fiel
 
 
 def run_night(logs: Iterable[Segment] | Path, day: str, carried: Carried, **more: Any) -> Night:
-    times = {name: more.pop(name) for name in ("hold", "margin", "grace") if name in more}
+    times = {name: more.pop(name) for name in ("margin", "grace") if name in more}
     return _remembered(audit_night(source(logs, **more), day, carried, **times))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
@@ -32,13 +33,18 @@ def logs(simulation: Simulation, size: int = 100, first: Sequence[audit_events.R
     return made
 
 
-def stretched(simulation: Simulation, days: int) -> list[Segment]:
-    """The same with its time stretched over `days` days from FIRST_DAY on, one segment per station and day."""
-    walls = [wall for node in simulation.stations.values() for wall, _ in node.log]
+def stretched(simulation: Simulation, days: int, evenly: bool = False) -> list[Segment]:
+    """The same with its time stretched over `days` days from FIRST_DAY on, one segment per station and day.
+
+    `evenly`, each day has as many events, so that midnights fall into the traffic.
+    """
+    walls = sorted(wall for node in simulation.stations.values() for wall, _ in node.log)
     begin, length = min(walls), max(walls) - min(walls) + 1
     factor = days * DAY // length
 
     def later(time: int) -> int:
+        if evenly:
+            return FIRST_DAY + bisect_left(walls, time) * ((days * DAY - length) // len(walls)) + time - begin
         return FIRST_DAY + (time - begin) * factor
 
     made: list[Segment] = []

@@ -219,7 +219,7 @@ def by_night(rows: Rows, days: int) -> tuple[list[Night], list[Segment]]:
     made, state = [], Carried()
     for day in range(days):
         date = f"2027-01-{16 + day}"
-        made.append(run_night(segments, date, Carried.parsed(state.text()), grace=100 * DAY))
+        made.append(run_night(segments, date, Carried.parsed(state.files().__getitem__), grace=100 * DAY))
         state = made[-1].state
         assert not state.provisional
     return made, segments

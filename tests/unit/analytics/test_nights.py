@@ -109,7 +109,7 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
     assert moved > runs / 3 and found > runs / 10
 
 
-def nights_of_world(world, count):
+def nights_of_world(world, count, **more):
     """Audit `count` days from 2027-01-15 on, with one segment per station and day."""
     segments, made, ends = [], [], {}
     for number in range(count):
@@ -122,7 +122,7 @@ def nights_of_world(world, count):
             segment.closed = end
             ends[slot] = segment.end
             segments.append(segment)
-        made.append(run_night(segments, day, made[-1].state if made else Carried()))
+        made.append(run_night(segments, day, made[-1].state if made else Carried(), **more))
     return made
 
 
@@ -210,29 +210,6 @@ def test_a_night_without_rows(tmp_path: Path) -> None:
         segments.append(Segment(header, {}, "closed", "quiet", bytes([station]) * 32, end))
     quiet = nights(segments, tmp_path, 2)[1]
     assert quiet.report.verdict == "clean" and quiet.report.findings.num_rows == 0
-
-
-def test_a_host_that_was_left_behind_is_undecided_when_it_comes_back() -> None:
-    world = story()
-    world.send(C)
-    world.spread()
-    line = world.segments(size=1000)
-    for segment in line:
-        segment.closed = NOON + simulated.DAY
-    first = run_night(line, "2027-01-15", Carried(), hold=0)
-    assert first.report.verdict == "clean" and first.state.left_behind
-    world.now = NOON + simulated.DAY
-    count = {slot: len(log) for slot, log in world.logs.items()}
-    world.ack(B)
-    for slot, log in world.logs.items():
-        rows = [(wall, event, tuple(values)) for wall, event, values in log[count[slot] :]]
-        old = next(segment for segment in line if segment.station == slot)
-        header = {"slot": slot, "id": f"station{slot}", "seq": 2, "prev": old.end, "opened": NOON + simulated.DAY // 2}
-        line.append(audit_events.segment(rows, header))
-        line[-1].closed = NOON + 2 * simulated.DAY
-    second = run_night(line, "2027-01-16", first.state, hold=0)
-    assert [(row["kind"], row["host"]) for row in second.report.findings.to_pylist()] == [("below_window", "bob")]
-    assert len(second.state.left_behind) == len(first.state.left_behind) - 1
 
 
 def test_nothing_at_all() -> None:
@@ -346,9 +323,9 @@ def test_a_state_survives_its_file(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 7, skew=0)
     night = run_night(simulated.stretched(simulation, 1), days(1)[0], Carried(), margin=MARGIN, grace=GRACE)
     assert night.state.events and night.state.floor and night.state.heads
-    assert Carried.parsed(night.state.text()).text() == night.state.text()
+    assert Carried.parsed(night.state.files().__getitem__) == night.state
     with pytest.raises(ValueError, match="unknown state format"):
-        Carried.parsed('{"schema": 99}')
+        Carried.parsed(lambda name: b'{"schema": 99}')
     assert A
 
 
@@ -369,7 +346,7 @@ def test_logs_that_stay_missing_are_given_up(tmp_path: Path) -> None:
 
 
 def test_a_folded_list_is_reported_again_only_when_it_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Ann's sessions skip five messages on the first day, and one on the second. Cid holds the cut back."""
+    """Ann's sessions skip five messages on the first day, and one on the second. Nothing is settled."""
     monkeypatch.setattr(listing, "ROWS_MAX", 3)
     monkeypatch.setattr(listing, "PER_RECEIVER_MAX", 2)
     world = story()
@@ -382,7 +359,8 @@ def test_a_folded_list_is_reported_again_only_when_it_changes(monkeypatch: pytes
         world.base[A] = list(world.vector[2])
         world.attach(A, 2)
         world.now += simulated.DAY
-    first, second, third = (night.report.findings.to_pylist() for night in nights_of_world(world, 3))
+    audited = nights_of_world(world, 3, margin=3 * simulated.DAY)
+    first, second, third = (night.report.findings.to_pylist() for night in audited)
     assert [(row["kind"], row["count"]) for row in first] == [("missing", 1), ("missing", 4)]
     assert sum(row["count"] for row in second) == 6 and newest in {(row["slot"], row["n"]) for row in second}
     assert third == []

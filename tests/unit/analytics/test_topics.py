@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import STATE, Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import (
@@ -307,7 +307,7 @@ def test_a_state_that_lacks_subscriptions_makes_undecided_never_guilty(tmp_path:
         state = run_night(segments, day, state).state
     text = state.text().replace('"has_subscriptions":true,', "")
     assert text != state.text()
-    state = Carried.parsed(text)
+    state = Carried.parsed((state.files() | {STATE: text.encode()}).__getitem__)
     assert not state.has_subscriptions
     for events in state.events.values():
         events.pop("subscribed", None)

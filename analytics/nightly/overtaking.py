@@ -1,0 +1,56 @@
+"""Findings about the order in which hosts received their backlog.
+
+The backlog has vector timestamps, which can only raise a suspicion (see overtaking.sql). The causal chains that decide
+it are in settled segments, so a night with a suspect reads those again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from datetime import UTC, datetime
+from typing import Any
+
+from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.tables import UNDECIDED
+
+ORDER_KINDS = ("fifo_origin", "fifo_sender", "causal", "causal_stamp")
+
+
+def overtaken(report: Report, judge_from: Callable[[str], Report]) -> list[dict[str, Any]]:
+    """Return the findings. `judge_from` checks the same night again, with nothing settled from a given day on."""
+    suspects = report.workspace.fetch("overtaken")
+    if not suspects:
+        return []
+    first_day = datetime.fromtimestamp(suspects[0]["hlc"] // 1_000_000, UTC).date().isoformat()
+    report.workspace.say(f"reading the logs again from {first_day}, to check the order of a backlog")
+    wider = judge_from(first_day)
+    with closing(wider.workspace):
+        rows = wider.findings.to_pylist()
+
+    names = report.roster.names
+    clients = {(names[row["client"]], row["slot"], row["n"]): row["client"] for row in suspects}
+    found = [
+        row | {"client": clients[key]}
+        for row in rows
+        if row["kind"] in ORDER_KINDS and (key := (row["host"], row["slot"], row["n"])) in clients
+    ]
+    unverified = {row["host"] for row in rows if row["kind"] == "order_unverified"}
+    undecided: dict[int, dict[str, Any]] = {}
+    for row in suspects:
+        name = names[row["client"]]
+        if wider.incomplete or name in unverified or row["n"] < wider.options.floor.get(row["slot"], 0):
+            undecided.setdefault(row["client"], _undecided(row, name, first_day, report.options.since))
+    return [*found, *undecided.values()]
+
+
+def _undecided(suspect: dict[str, Any], name: str, first_day: str, wall: int) -> dict[str, Any]:
+    return {
+        "kind": "below_window",
+        "severity": UNDECIDED,
+        "host": name,
+        "wall": wall,
+        "witness": f"host {name} received messages that may follow {suspect['slot']}:{suspect['n']} before that one; "
+        f"the logs from {first_day} on do not suffice to decide it",
+        **{column: suspect[column] for column in ("client", "slot", "n")},
+    }

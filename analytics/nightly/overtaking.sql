@@ -1,0 +1,32 @@
+-- The order in which hosts receive their backlog. checks/order.sql covers only the entries that are not settled.
+
+-- query overtaken if any('carried_owed')
+-- The entries of a backlog that the vector timestamp of an earlier delivery covers. What a host still awaits follows all
+-- that it has received. These are suspects, which overtaking.py examines.
+WITH awaited AS (
+    SELECT client, message, place, turn, id FROM receipts WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), floor, 0) }}
+    {% if any('pending') %}
+    UNION ALL
+    SELECT client, message, {{ NEVER }}, 0, message
+    FROM pending
+    SEMI JOIN receipts USING (client)
+    {% if any('unsure_clients') %}ANTI JOIN unsure_clients USING (client){% endif %}
+    WHERE {{ n_of('message') }} < {{ lookup(slot_of('message'), floor, 0) }}
+    {% endif %}),
+firsts AS (
+    SELECT client, message, min(place) AS place, min_by(turn, place) AS turn, min_by(id, place) AS id
+    FROM (
+        SELECT * FROM awaited
+        UNION ALL
+        SELECT r.client, r.message, r.place, r.turn, r.id
+        FROM receipts r
+        JOIN (SELECT client, max(place) AS place FROM awaited GROUP BY client) w
+            ON w.client = r.client AND r.place <= w.place)
+    GROUP BY client, message),
+bounded AS (
+    SELECT f.*, {{ each('if(f.place = ' ~ NEVER ~ ', 0, t.t#) AS v#') }} FROM firsts f JOIN known_stamps t ON t.id = f.id)
+SELECT b.client, b.slot, b.n, b.hlc
+FROM {{ scan('bounded', 'client', 'place', ties='turn, id', max=vector('r#', 'v#'), exclusive=true) }} s
+JOIN backlog b ON b.client = s.client AND b.message = s.message
+WHERE b.n <= {{ pick('s.r', 'b.slot') }} AND NOT (b.is_resent AND b.kind = {{ Kind.REFUSED }})
+ORDER BY b.hlc, b.id, b.client LIMIT {{ suspects_max }}
