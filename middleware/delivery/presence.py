@@ -178,8 +178,14 @@ class Presence:
         if value.slot in self._down and self._may_wait(host):
             self._schedule(host, station.now + max(RETRY, station.settings.presence_grace))
             return
-        entry = station.hosts.get(host)
-        self._write(Kind.OFFLINE, host, 0 if entry is None else entry.incarnation, *value.order[:2])
+        self._write(Kind.OFFLINE, host, self._incarnation_of(host, value.order[0]), *value.order[:2])
+
+    def _incarnation_of(self, host: int, order: int) -> int:
+        """Return the incarnation for presence with this join order. Agents compare epochs within one incarnation."""
+        entry = self.station.hosts.get(host)
+        if entry is None:
+            return 0
+        return entry.replaced[-1] if entry.replaced and order < entry.stamp[0] else entry.incarnation
 
     def confirmed(self, record: Record) -> None:
         """Publish an attached host as online, once per session."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
+from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.host_frames import Ack, Ping
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import configure
@@ -124,3 +126,22 @@ def test_nor_any_host_if_it_needs_a_second_copy(net):
     net.lose = nothing
     net.run(BOUND)
     assert ada.hellos == []
+
+
+@pytest.mark.rules()
+def test_the_last_session_of_a_replaced_incarnation_hides_no_presence_of_the_next(net):
+    watcher, ada = watch(net, 3, ada=1)
+    for slot in (2, 1) * 4:
+        ada.move(slot)
+        net.run(SECOND)
+    ada.suspend()
+    ada.disk, ada.misses = AgentImage(), (Ack, Ping)
+    ada.boot(1)
+    ada.move(2)  # the handoff confirms the first session, which was never online
+    ada.suspend()
+    net.run(BOUND)
+    watcher.deliveries.clear()
+    ada.misses = ()
+    ada.boot(2)
+    net.run(BOUND)
+    assert ada.station == 2 and changes(watcher) == [("ada", True)]
