@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import itertools
 import logging
-from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -116,8 +115,8 @@ class PortGuard:
         self._have_keys_changed = False
         self._unexplained = self._unexplained_before = 0
         """See `report_other_protocols`: the difference that is accounted for, and the one at its last call."""
-        self._lost: deque[tuple[int, bytes]] = deque()
-        """The channels whose connections have ended, with the time."""
+        self._lost: dict[bytes, int] = {}
+        """The channels whose connections have ended, with the time, oldest first."""
         self.on_lost: Callable[[bytes], None] = lambda channel: None
         """Called with the channel of each connection that has ended, once its last frames have been read."""
 
@@ -134,8 +133,8 @@ class PortGuard:
         connection = self._open.get(descriptor)
         if connection is None or connection.channel != channel:
             self.monitor.catch_up()
-            if (connection := self._open.get(descriptor)) is None:
-                return
+            if channel in self._lost or (connection := self._open.get(descriptor)) is None:
+                return  # its connection has ended, and the descriptor may belong to another one
             self._identify(connection, channel, user_id(part) or "")
         connection.read += wire_bytes(len(part))
 
@@ -165,8 +164,9 @@ class PortGuard:
             self._end(connection, Reason.SILENT)
         if self._lost:
             wait = LAST_FRAMES_WHEN_BEHIND if self._listener.poll(0) else LAST_FRAMES
-            while self._lost and self._lost[0][0] + wait <= now:
-                self.on_lost(self._lost.popleft()[1])
+            for channel, _ in list(itertools.takewhile(lambda lost: lost[1] + wait <= now, self._lost.items())):
+                del self._lost[channel]
+                self.on_lost(channel)
 
     def measure(self, count: int | None = None) -> None:
         """End those of the next `count` connections, or of all, for which libzmq holds too much."""
@@ -215,7 +215,7 @@ class PortGuard:
         if (connection := self._open.pop(descriptor, None)) is not None:
             self._unlist(connection)
             if connection.channel:
-                self._lost.append((self._now(), connection.channel))
+                self._lost.setdefault(connection.channel, self._now())
 
     def _unlist(self, connection: Connection) -> None:
         self._unidentified.pop(connection, None)

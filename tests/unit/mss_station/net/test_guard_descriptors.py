@@ -1,0 +1,43 @@
+"""Unread frames of a connection that has ended do not count for the next connection with its descriptor."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from roamcast.mss_station.net import guard
+from roamcast.mss_station.net.auth import Standing
+
+DESCRIPTOR = 9
+
+
+class Part(bytes):
+    """A message part whose contents are its User-Id."""
+
+    def get(self, option: int | str) -> int | str:
+        return DESCRIPTOR if option == guard.SRCFD else self.decode()
+
+
+def test_the_last_frames_of_a_revoked_host_end_no_other_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    tcp, clock, revoked = MagicMock(descriptor=DESCRIPTOR), SimpleNamespace(now=0), set()
+    monkeypatch.setattr(guard, "HandshakeMonitor", MagicMock())
+    monkeypatch.setattr(guard.Accepted, "find", lambda *_: tcp)
+    port = guard.PortGuard(
+        MagicMock(),
+        "hosts",
+        lambda user: Standing.INVALID if user in revoked else Standing.LIMITED,
+        MagicMock(),
+        lambda: clock.now,
+    )
+    port._accepted(DESCRIPTOR)
+    port.received(b"eve", Part(b"host:eve/key"))
+    revoked.add("host:eve/key")
+    port._ended(DESCRIPTOR)
+    port._accepted(DESCRIPTOR)
+    port.received(b"ann", Part(b"host:ann/key"))
+    port.received(b"eve", Part(b"host:eve/key"))
+    clock.now += guard.FAREWELL
+    port.expire()
+    tcp.shut_down.assert_not_called()
