@@ -272,6 +272,7 @@ class Inbox:
         self.unreported = self.unreported_bytes = 0
         if gap:
             self.notify(Discontinuity(0))
+            self._forget_presence()
         self._token_at_open = self._token
         self.resume.open(grant, at)
         self.pages.open()
@@ -287,6 +288,12 @@ class Inbox:
             slot: deque(sorted(entries, key=lambda entry: entry.n)) for slot, entries in by_origin.items()
         }
         self._advance_token()
+
+    def _forget_presence(self) -> None:
+        self._presence = PresenceOrder({})
+        for entry in self._delivered:
+            if isinstance(entry, Entry):
+                entry.presence = None
 
     def _find_orphans(self, grant: Grant) -> None:
         given = (entry for entry in self._delivered if isinstance(entry, Entry))

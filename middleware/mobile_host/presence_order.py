@@ -4,6 +4,7 @@ Presence entries of two stations can be concurrent. A station that was cut off m
 long after another has reported the next one as online. The newest acknowledged value of each host is therefore saved.
 
 A retained value is compared only with the events of this process, because a new subscription must begin with one.
+A gap discards all values, because the stations may have lost the newest.
 """
 
 from __future__ import annotations

@@ -473,6 +473,8 @@ class AgentImage:
                 self.cursor = cursor
                 self.epoch = max(self.epoch, last_epoch)
                 self.gap = self.gap or gap
+                if gap:
+                    self.presences = {}
                 self._trim(last_number)
             case Epoch(epoch):
                 self.epoch = max(self.epoch, epoch)

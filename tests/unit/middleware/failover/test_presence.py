@@ -10,7 +10,8 @@ from roamcast.middleware.model.host_frames import Ack, Ping
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import configure
-from tests.unit.middleware.failover.group import nothing
+from tests.unit.middleware.failover.group import entries, nothing
+from tests.unit.middleware.failover.test_losses import lose
 
 BOUND = 20 * SECOND
 """More than down-after, a heartbeat, presence-grace and the turns of the stations."""
@@ -145,3 +146,22 @@ def test_the_last_session_of_a_replaced_incarnation_hides_no_presence_of_the_nex
     ada.boot(2)
     net.run(BOUND)
     assert ada.station == 2 and changes(watcher) == [("ada", True)]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_presence_that_was_lost_with_a_station_does_not_keep_a_host_online(make_net, restarts):
+    net = make_net(1, 2, 3, copies=1)
+    watcher, ada = watch(net, 1, ada=2)
+    net.lose = entries(of=1)
+    ada.move(1)
+    net.run(SECOND)
+    ada.suspend()
+    watcher.suspend()
+    lose(net, 1)
+    if restarts:
+        watcher.boot(2)
+    else:
+        watcher.move(2)
+    net.run(4 * BOUND)
+    kinds = [each.kind for each in watcher.deliveries if getattr(each, "sender", "") == "ada"]
+    assert kinds == [Kind.ONLINE, Kind.OFFLINE]
