@@ -383,6 +383,8 @@ def main(arguments: list[str]) -> int:
         host = hosts.get(command["host"])
         if command["do"] == "open":
             hosts[command["host"]] = host = Host(command, log, reply, tag)
+            # A thread that waits for the GIL wakes once per interval. On a busy machine, many would starve its holder.
+            sys.setswitchinterval(max(sys.getswitchinterval(), 0.002 * len(hosts)))
             host.start()
         elif host is None or not host.is_alive():
             reply(command, error=f"{command['host']} is not open in this process")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from examples.demo.progress import Progress
@@ -132,7 +134,10 @@ class Fleet:
 
 def _launch(command: list[str], **options: Any) -> subprocess.Popen[Any]:
     """Start an agent process with a low priority. Real hosts do not compete with the stations for a CPU."""
-    return subprocess.Popen(["nice", *command], **options)
+    process = subprocess.Popen(["nice", *command], **options)
+    with suppress(OSError):  # where Linux schedules each session as a group, `nice` counts only within it
+        Path(f"/proc/{process.pid}/autogroup").write_text("10")
+    return process
 
 
 def _is_replicated(admin: Admin, hosts: int) -> bool:
