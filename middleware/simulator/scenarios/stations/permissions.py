@@ -114,6 +114,7 @@ class Permissions:
         self._denied[key] = None
         self._since[key] = NEVER
         self._trace.note("permission", *key, True)
+        self._trace.report("permission", *key)
         self._version += 1
         for station in self._group.stations.values():
             if station is not cut_off:
