@@ -24,7 +24,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.effects import Channel, Reject
 from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
-from roamcast.middleware.model.rows import HostId, Vector, entry, merged
+from roamcast.middleware.model.rows import HostId, Kind, Vector, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.state.backpressure import Backpressure
@@ -97,7 +97,7 @@ class Admission:
         own_stored = station.table.origins[station.own].stored
         if host in station.revoked or host not in station.names:
             station.refuse(channel, "revoked", "this host is not enrolled here or was revoked")
-        elif station.has_left(host):
+        elif station.has_left(host) or self._is_leaving(host_id):
             station.refuse(channel, "gone", "this host has left; enrol it again under a new name")
         elif not station.view.serving or station.view.retiring:
             station.send_to_host(channel, Move(station.stations))
@@ -119,6 +119,13 @@ class Admission:
         else:
             return False
         return True
+
+    def _is_leaving(self, host_id: HostId) -> bool:
+        """Return whether the host has left at this station, and the entry still waits for its second copy."""
+        station = self.station
+        own = station.table.origins[station.own]
+        waiting = () if station.records.get(host_id) else own.rows[own.delivered - own.floor :]
+        return any(row.kind is Kind.LEAVE and row.host == host_id[0] for row in waiting)
 
     def _answer_claim(self, channel: Channel, host: int, frame: Hello, verdict: Verdict, claim: str) -> None:
         """Act on a HELLO that knows more of this station than its store does."""

@@ -6,10 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Data
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.model.host_frames import Data, Left, Refused
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import LiveCast
 from tests.unit.middleware.failover.group import PROMISED, entries, nothing
+from tests.unit.middleware.failover.test_losses import events
 
 
 @pytest.mark.rules("own_not_awaited", "no_third_party")
@@ -147,3 +149,19 @@ def test_a_token_does_not_suffice_once_failover_is_off(net):
     net.start(1)
     net.drain()
     assert a.got == ["m"]
+
+
+def test_a_host_whose_leave_awaits_its_second_copy_is_no_evidence_of_a_rollback(net):
+    (a,) = net.attach(a=1)
+    net.lose = entries(of=1)
+    a.move(2)
+    net.run(SECOND)
+    a.move(1)
+    net.run(SECOND)
+    a.misses = (Left,)
+    a.do(AgentCore.leave)
+    net.restart(1)
+    a.reach = {1}
+    a.misses = (Refused,)
+    a.boot(1)
+    assert a.hellos == [1, 2, 1, 1] and "unproven-claim" not in events(net)
