@@ -91,7 +91,18 @@ class Needs:
             return False
         if row.kind in SUBSCRIPTION_KINDS:
             return row.position in self._change_positions(state)
-        return not self._station.duplicates.covers(state.floor, row)
+        return self._needs(state, row)
+
+    def _needs(self, state: HostState, row: Row) -> bool:
+        """Return whether a host in the audience of the message `row` needs it.
+
+        A message that another station has refused is kept only for this station's hosts. The station of any other
+        host may omit it, and that host's floor would then stay below it.
+        """
+        station = self._station
+        if station.duplicates.covers(state.floor, row):
+            return False
+        return not station.duplicates.was_refused(row) or bool(station.records_of(state.number))
 
     def _change_positions(self, state: HostState) -> set[int]:
         """Return the log positions of the host's subscription changes, which are read only once for each state."""
@@ -115,7 +126,7 @@ class Needs:
         on_topic = chain(subscribers.get(audience, ()), subscribers.get(wildcard_of(audience), ()))
         hosts = station.registry.states if audience == EVERYBODY else on_topic
         for states in self._steps(hosts):
-            is_covered = all(duplicates.covers(state.floor, row) for state in states)
+            is_covered = not any(self._needs(state, row) for state in states)
             yield len(states)
             if not is_covered:
                 return

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from roamcast.middleware.model.backlog import Duplicate
+from roamcast.middleware.model.backlog import NOBODY, Duplicate
 from roamcast.middleware.model.rows import STATION_KINDS, Kind, MessageId, Row, Vector, entry
 
 Key = tuple[int, int, int]
@@ -59,6 +59,12 @@ class Duplicates:
     def has_alias(self, row: Row) -> bool:
         """Return whether a duplicate of the message `row` has been delivered."""
         return (row.host, row.incarnation, row.number) in self._aliases
+
+    def was_refused(self, row: Row) -> bool:
+        """Return whether another station has refused the message `row`, which is not itself a refusal."""
+        aliases = self._aliases.get((row.host, row.incarnation, row.number), ())
+        is_accepted = row.kind is not Kind.REFUSED and row.kind not in STATION_KINDS
+        return is_accepted and any(self._by_id[alias].audience == NOBODY for alias in aliases)
 
     def covers_alias(self, vector: Vector, key: Key) -> bool:
         """Return whether `vector` covers a duplicate of the message `key`."""

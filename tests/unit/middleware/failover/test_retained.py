@@ -46,6 +46,21 @@ def test_a_message_that_one_station_accepts_and_another_refuses_is_retained_ever
     assert retained_everywhere(net) == [["=v2"]] * 3
 
 
+@pytest.mark.parametrize("is_absent", [False, True])
+def test_a_refused_message_is_not_kept_for_a_subscriber_whose_station_omits_it(make_net, is_absent):
+    net = make_net(1, 2, 3, copies=1)
+    ada, reader = net.attach(ada=1, reader=3)
+    reader.subscribe()
+    net.run(SECOND)
+    if is_absent:
+        reader.suspend()
+    cut_off(net, 1)
+    configure(net, 2, 3, mute=[ada])
+    resend_at(net, ada, 2, "v1")
+    net.drain()
+    assert reader.got == ["+t"] and ada.receipts == {1: "refused"}
+
+
 @pytest.mark.rules("peer_clocks_ignored", copies=1)
 def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
     net.skews[1] = 600 * SECOND
