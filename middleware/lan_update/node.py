@@ -240,8 +240,12 @@ class LanNode:
             ahead: how far its clock is ahead of the local one, in microseconds, if the frame shows that.
         """
         if ahead is not None:
-            self._sessions.of(peer).clock = self._replica.wall + ahead - self._replica.now
+            self.clock_measured(peer, ahead)
         self._sessions.frame_received(peer)
+
+    def clock_measured(self, peer: str, ahead: int) -> None:
+        """Record how far a peer's clock is ahead of the local one. Packets are too rare to show a correction."""
+        self._sessions.of(peer).clock = self._replica.wall + ahead - self._replica.now
 
     # ---- time ----
 

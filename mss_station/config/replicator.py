@@ -169,6 +169,12 @@ class ConfigReplicator:
         if peer in self._waiting:
             self._sends.append(SendLan(peer, self._waiting.pop(peer)))
 
+    def peer_clock(self, slot: int, ahead: int) -> None:
+        """Record a measurement of the clock of the peer `slot`."""
+        for info in self._registry.stations():
+            if info.slot == slot:
+                self._node.clock_measured(info.id, ahead)
+
     def before_timers(self) -> None:
         """Do nothing: the core's timers run under the configuration that the tick began with."""
 

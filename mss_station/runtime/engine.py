@@ -381,6 +381,7 @@ class Engine:
             participant.receive(slot, frame)
         elif type(frame) is ClockOffset:
             self._current.core.peer_clock(slot, frame.ahead)
+            self.replicator.peer_clock(slot, frame.ahead)
         elif type(frame) is CastAfterGap:
             self._current.core.receive_after_gap(slot, frame.cast)
         else:

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from examples.demo.history import Event
+from roamcast.mss_station import Error
 from roamcast.mss_station.testing import wait_for
 from tests.soak.small.clocks import set_offset
 from tests.soak.small.convergence import View
@@ -90,9 +91,20 @@ def test_the_judge_fails_stations_that_have_forgotten_their_retained_messages(re
     assert len(failures) == len(verdict.retained) > 0
 
 
-def test_a_clock_step_reaches_the_running_station(tmp_path):
+def test_a_station_follows_a_step_of_its_peers_clock_and_its_correction(tmp_path):
     with closing(Group(tmp_path, replace(SCENARIO, stations=2, episodes=()))) as group:
         group.start()
         one, other = group.members
         set_offset(other.directory, 86_400)
         wait_for(lambda: abs(group.status_of(one)["links"][0]["skew_s"] or 0) > 80_000, "the peer to see the step")
+        wait_for(lambda: "behind" in refusal(one), "changes to be refused")
+        set_offset(other.directory, 0)
+        wait_for(lambda: not refusal(one), "changes to be accepted again")
+
+
+def refusal(station):
+    try:
+        station.admin.settings.set("logs-keep", "40d")
+    except Error as error:
+        return str(error)
+    return ""

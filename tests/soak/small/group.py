@@ -147,6 +147,8 @@ class Group(Cluster):
         linked = {link["id"] for link in status["links"] if link["linked"] and abs(link["skew_s"] or 0) < SKEW_S_MAX}
         if linked != {peer.id for peer in self.peers_of(station)}:
             yield f"{station.id} is linked and in step with {sorted(linked)}"
+        if abs(skew_s := status["configuration"]["skew_s"] or 0) >= SKEW_S_MAX:
+            yield f"{station.id} takes its clock to be {skew_s:.0f} s ahead"
         if any(end["cut"] is None for end in status["group"]["ended"]):
             yield f"a removal is not final at {station.id}"
 
