@@ -102,6 +102,10 @@ class Topics:
         owner = owner_of(number)
         return name.removesuffix(HOST_PLACEHOLDER) + (host_name(owner) if owner else WILDCARD)
 
+    def names(self) -> dict[int, str]:
+        """Return the names of the current and removed topics and families, by number."""
+        return dict(self._names)
+
     def exists(self, number: int) -> bool:
         """Return whether the topic currently exists."""
         return self.presence if number >= PRESENCE else (wildcard_of(number) or number) in self._by_number

@@ -112,7 +112,7 @@ def _required_end(path: Path) -> tuple[int, int]:
 def upload_segments(options: argparse.Namespace) -> str:
     """Copy the closed segments that the destination lacks."""
     config, _, registry = read_configuration(options.dir)
-    keys = keys_json_text(config.info, registry, Clock().wall())
+    keys = keys_json_text(options.dir, config.info, registry, Clock().wall())
     repair_keys = _own_keys(config.info, registry) if options.repair else None
     segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress, repair_keys=repair_keys))
     if options.json:
@@ -155,7 +155,7 @@ def _row_range(text: str) -> range:
 def show_keys(options: argparse.Namespace) -> str:
     """Return the public signing keys, or write them to a file."""
     config, _, registry = read_configuration(options.dir)
-    text = keys_json_text(config.info, registry, Clock().wall())
+    text = keys_json_text(options.dir, config.info, registry, Clock().wall())
     if options.out is None:
         return text.rstrip()
     write_new(options.out, text)

@@ -128,7 +128,7 @@ class Uploader:
 
     def _upload(self) -> None:
         config, _, registry = read_configuration(self._path)
-        keys = keys_json_text(config.info, registry, self._clock.wall())
+        keys = keys_json_text(self._path, config.info, registry, self._clock.wall())
         for result in upload(self._path, config.info, self._settings.destination, keys, self._note_progress):
             if result.state != NOT_CLOSED:
                 self._uploaded = self._uploaded | {result.seq}

@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+from roamcast.middleware.model.rows import PRESENCE, is_wildcard
+from roamcast.middleware.model.topics import HOST_PLACEHOLDER
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.limits import INT64_MAX, SLOT_MAX, STATIONS_MAX
+from roamcast.transport.limits import INT64_MAX, SLOT_MAX, STATIONS_MAX, UINT32_MAX
 from roamcast.transport.segment.format import key_id
 from roamcast.transport.text_files import TextError, parse_json
 
@@ -24,6 +26,8 @@ SCHEMA: Final = 1
 FILE_BYTES_MAX: Final = 1 << 22
 KEYS_MAX: Final = 64
 """Keys of one station."""
+TOPICS_MAX: Final = 20_000
+"""Names of topics that are written. With so many, the file stays below `FILE_BYTES_MAX`."""
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 HEX32: Final = re.compile(r"[0-9a-f]{64}")
@@ -76,6 +80,8 @@ class KeysFile:
     written: int
     """Microseconds since the Unix epoch."""
     stations: tuple[StationKeys, ...]
+    topics: Mapping[int, str] = field(default_factory=dict)
+    """The names of topics and families by number, which segments do not contain. Older stations write none."""
 
 
 def keys_text(file: KeysFile) -> str:
@@ -99,7 +105,21 @@ def read_keys(data: bytes) -> KeysFile:
     stations = tuple(_station(each, f"station {index}: ") for index, each in enumerate(listed, 1))
     if len({each.id for each in stations}) < len(stations) or len({each.slot for each in stations}) < len(stations):
         raise KeysError("a station or a slot is named twice")
-    return KeysFile(_name(plain, "group"), _name(plain, "station"), _integer(plain, "written", INT64_MAX), stations)
+    written = _integer(plain, "written", INT64_MAX)
+    return KeysFile(_name(plain, "group"), _name(plain, "station"), written, stations, _topics(plain.get("topics", {})))
+
+
+def _topics(plain: Any) -> dict[int, str]:
+    """Return the valid names. They are only labels, so an invalid one does not make the keys unusable."""
+    named = plain.items() if isinstance(plain, dict) else ()
+    return {int(number): name for number, name in named if _is_topic(number, name)}
+
+
+def _is_topic(number: str, name: Any) -> bool:
+    is_name = isinstance(name, str) and NAME.fullmatch(name.removesuffix(HOST_PLACEHOLDER)) is not None
+    if not (is_name and re.fullmatch(r"[1-9][0-9]{0,18}", number)):
+        return False
+    return int(number) <= UINT32_MAX or (is_wildcard(int(number)) and int(number) < PRESENCE)
 
 
 def _station(plain: Any, where: str) -> StationKeys:

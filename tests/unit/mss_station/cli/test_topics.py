@@ -18,6 +18,7 @@ from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import read_station
+from roamcast.transport.segment.keys import read_keys
 
 LATE = 1 << 60
 ARRIVES = "takes effect at each station as soon as it arrives there\n"
@@ -102,6 +103,15 @@ def test_a_topic_is_created_listed_and_removed(operator: Operator) -> None:
     assert text == f"topic weather is deleted: every subscription to it ends\n{ARRIVES}"
     assert [topic["name"] for topic in operator.json("topics list")] == ["news"]
     assert list(operator.held()) == ["topics/news"], "its permissions are deleted too"
+
+
+def test_the_audit_gets_the_names_of_current_and_removed_topics(operator: Operator) -> None:
+    names = {}
+    for name in ("news", "weather", "pos.<host>"):
+        operator.output(f"topics add {name}")
+        names[operator.number(name)] = name
+    operator.output("topics remove weather")
+    assert read_keys(operator.output("logs keys").encode()).topics == names
 
 
 def test_a_topic_number_is_never_reused(operator: Operator, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.log.files import segment_path
 from roamcast.mss_station.system.files import read_signing_key, read_station
-from roamcast.transport.segment.keys import StationKeys, read_keys
+from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text, read_keys
 from roamcast.transport.segment.reader import read_header
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.test_files import encode, write
@@ -190,6 +190,12 @@ def test_the_public_keys_go_with_the_segments(run: Run, home: Path, tmp_path: Pa
     assert main(["logs", "keys", str(home), "--out", str(tmp_path / "pinned.json")]) == 0
     assert read_keys((tmp_path / "pinned.json").read_bytes()).stations == result.stations
     assert main(["logs", "keys", str(home), "--out", str(tmp_path / "pinned.json")]) == 2
+
+
+def test_invalid_names_of_topics_leave_the_keys_usable() -> None:
+    valid = {7: "news", 1 << 42: "pos.<host>"}
+    invalid = {0: "zero", 1 << 32: "a-host", 1 << 62: "presence", 8: "<b>", 9: 9, "x": "y"}
+    assert read_keys(keys_text(KeysFile("g", "s1", 5, (), valid | invalid)).encode()).topics == valid
 
 
 def test_an_unusable_destination_is_reported(run: Run, tmp_path: Path) -> None:
