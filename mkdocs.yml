@@ -99,6 +99,7 @@ nav:
       - reference/writing-an-agent.md
       - reference/station-link.md
       - reference/delivery-log.md
+      - reference/audit.md
       - reference/glossary.md
   - Internals:
       - internals/architecture.md

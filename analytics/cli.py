@@ -19,7 +19,7 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, NoReturn
 
-from roamcast.analytics.model.days import parse_day, today
+from roamcast.analytics.model.days import WHOLE, parse_days, today
 from roamcast.analytics.storage.locations import Location, UnsupportedLocation, check_apart
 from roamcast.transport.url_secrets import shown
 from roamcast.transport.values import choice_argument, tidy
@@ -44,10 +44,12 @@ exit codes:
   2  usage error, or no installed package serves a URL
   3  the audit could not run
   4  undecided: evidence is missing or cannot be trusted
+A violation in any audited day gives 1, also if late logs show it in an earlier day.
 
 examples:
   roamcast-audit --logs /mnt/logs --out /var/lib/audit
   roamcast-audit --logs /mnt/logs --out /var/lib/audit --engine local --date all
+  roamcast-audit --logs /mnt/logs --out /var/lib/audit --date 2024-03-01..yesterday
   spark-submit --master spark://HOST:7077 PATH/roamcast/analytics/cli.py \\
       --logs s3://bucket/logs --out s3://bucket/audit
   roamcast-audit --out /var/lib/audit --date 2024-03-05 --message 2:651
@@ -66,7 +68,9 @@ def parser() -> argparse.ArgumentParser:
     add("--logs", metavar="DIR", help="directory or URL to which the stations upload logs; required for an audit")
     add("--out", required=True, metavar="DIR", help="output directory or URL; the report is DIR/DATE/report.html")
     add(
-        "--date", metavar="DATE", help="UTC day as YYYY-MM-DD or YYYYMMDD, `yesterday` (default), or `all` for all logs"
+        "--date",
+        metavar="DATE",
+        help="UTC day as YYYY-MM-DD or YYYYMMDD, `yesterday` (default), a range FROM..TO, or `all` for all logs",
     )
     add("--group", metavar="NAME", help="group to audit; required if the directory has logs of several groups")
     add(
@@ -79,7 +83,13 @@ def parser() -> argparse.ArgumentParser:
     add("--master", metavar="URL", help="Spark master or sc:// URL (default: from Spark's settings, else local[*])")
     add("--keys", type=Path, metavar="FILE", help="trust only the keys in FILE, written by `mss-station logs keys`")
     add("--staging", metavar="DIR", help="directory for intermediate tables (default: OUT/.staging, or the executors)")
-    add("--deliveries", action="store_true", help="also export every delivery as Parquet to OUT/deliveries")
+    add("--metrics", type=Path, metavar="FILE", help="also write OUT/metrics.prom to this local file, for Prometheus")
+    add(
+        "--no-delivery-rows",
+        action="store_true",
+        help="leave the day's partition of OUT/warehouse/deliveries empty; the checks and figures are the same",
+    )
+    add("--deliveries", action="store_true", help="also export every delivery by log position to OUT/deliveries")
     add = result.add_mutually_exclusive_group().add_argument
     add("--message", type=_message_id, metavar="SLOT:N", help="print the timeline of a message from an audited day")
     add("--host", metavar="NAME", help="print the timeline of a host from an audited day")
@@ -115,20 +125,26 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
-    """Return the options, with `date` as a day or `WHOLE`, or exit with a usage error."""
+    """Return the options, with `days` as a list of days or of `WHOLE`, or exit with a usage error."""
     options = parser().parse_args(arguments)
     try:
-        options.date = parse_day("yesterday" if options.date is None else tidy(options.date).lower(), today())
+        options.days = parse_days("yesterday" if options.date is None else tidy(options.date).lower(), today())
     except ValueError as error:
         parser().error(f"--date: {error}")
     if options.message is not None or options.host is not None:
+        if len(options.days) > 1:
+            parser().error("--date: a timeline comes from one day, not from a range")
         return options
+    if options.metrics and options.days == [WHOLE]:
+        parser().error("--metrics describes audited days, so it cannot be used with --date all")
+    if options.metrics and (options.metrics.is_dir() or not options.metrics.parent.is_dir()):
+        parser().error("--metrics must name a local file in a directory that exists")
     if options.logs is None:
         parser().error("the following arguments are required: --logs")
     if options.engine == "local" and options.staging and Location(options.staging).local_path is None:
         parser().error("--staging must be a local directory with --engine local")
     try:
-        check_apart(options.logs, out=options.out, staging=options.staging)
+        check_apart(options.logs, out=options.out, staging=options.staging, metrics=options.metrics)
     except ValueError as error:
         parser().error(str(error))
     return options
@@ -142,14 +158,22 @@ def _message_id(text: str) -> tuple[int, int]:
 
 def _audit(options: argparse.Namespace) -> int:
     from roamcast.analytics.command import Audit, Request
-    from roamcast.analytics.model.verdict import EXIT_CODES
+    from roamcast.analytics.model.verdict import EXIT_CODES, VIOLATED
+    from roamcast.analytics.overview.publish import INDEX
     from roamcast.analytics.progress import Progress
-    from roamcast.analytics.report.plain import text
+    from roamcast.analytics.report.plain import headline, text
     from roamcast.analytics.report.publish import HTML
     from roamcast.analytics.storage.outputs import open_output
 
     request = Request(
-        logs=options.logs, day=options.date, group=options.group, keys=options.keys, deliveries=options.deliveries
+        logs=options.logs,
+        day=options.days[0],
+        last_day=options.days[-1],
+        group=options.group,
+        keys=options.keys,
+        deliveries=options.deliveries,
+        delivery_rows=not options.no_delivery_rows,
+        metrics=options.metrics,
     )
     output = open_output(options.out)
     if options.engine == "local":  # whether Hadoop serves the logs is known only once Spark has started
@@ -160,9 +184,16 @@ def _audit(options: argparse.Namespace) -> int:
             progress.close()
             _print(f"{day} again: {verdict}")
 
-        report = Audit(engine, output, request, progress).run(on_reopened)
-    _print(text(report, [output.shown(f"{options.date}/{HTML}")]))
-    return EXIT_CODES[report["verdict"]]
+        verdicts = set()
+        for report in Audit(engine, output, request, progress).reports(on_reopened):
+            progress.close()
+            verdicts.add(report["verdict"])
+            days = [each["day"] for each in report["reopened"] if each["new_violations"]] + [report["day"]]
+            pages = [output.shown(f"{day}/{HTML}") for day in days]
+            _print(text(report, pages) if len(options.days) == 1 else headline(report))
+    if len(options.days) > 1:
+        _print(f"\nwritten:\n  {output.shown(INDEX)}")
+    return EXIT_CODES[VIOLATED] if VIOLATED in verdicts else max(EXIT_CODES[verdict] for verdict in verdicts)
 
 
 def _engine(options: argparse.Namespace, say: Say) -> AbstractContextManager[Engine]:
@@ -187,7 +218,7 @@ def _show_timeline(options: argparse.Namespace) -> int:
 
     try:
         with LocalEngine() as engine:
-            timelines = Timelines(engine, open_output(options.out), options.date)
+            timelines = Timelines(engine, open_output(options.out), options.days[0])
             _print(timelines.of_message(*options.message) if options.message else timelines.of_host(options.host))
     except NotInTables as error:
         return _fail(str(error))

@@ -1,12 +1,13 @@
-"""One run of the audit: audit provisional days again, audit the requested day, and publish the results."""
+"""One run of the audit: audit provisional days again, audit the requested days, and publish the results."""
 
 from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Callable
-from contextlib import closing
-from dataclasses import dataclass
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -14,12 +15,19 @@ from typing import Any
 from roamcast.analytics.engines.interface import Engine, EngineError, Say, silent
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.ingest.folders import LogFolder
-from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.days import WHOLE, days_from
 from roamcast.analytics.nightly import carried
+from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
+from roamcast.analytics.overview.history import History
+from roamcast.analytics.overview.publish import publish_overview
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish, publish_deliveries
+from roamcast.analytics.report.reopened import Reopened
 from roamcast.analytics.report.summary import About
+from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output, PublishError
+from roamcast.analytics.warehouse.partitions import Partitions
 
 FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 """The errors that keep an audit from running. Their messages give the cause and a remedy."""
@@ -31,9 +39,13 @@ class Request:
 
     logs: str
     day: str
+    last_day: str | None = None
+    """The end of a range that begins with `day`."""
     group: str | None = None
     keys: Path | None = None
     deliveries: bool = False
+    delivery_rows: bool = True
+    metrics: Path | None = None
 
 
 class Audit:
@@ -54,6 +66,8 @@ class Audit:
         self._request = request
         folder = LogFolder(engine, request.logs)
         trusted, doubts = keys.load(folder, request.keys)
+        self._topics = trusted.topics if trusted else {}
+        self._has_published = False
         self._source = Source(
             engine=engine,
             segments=folder,
@@ -65,27 +79,54 @@ class Audit:
         )
 
     def run(self, on_reopened: Callable[[str, str], None] = lambda day, verdict: None) -> dict[str, Any]:
-        """Return the content of the day's report.json. `on_reopened` gets each earlier day and its new verdict."""
-        day = self._request.day
-        reopened: list[str] = []
-        for earlier in [] if day == WHOLE else carried.provisional_days(self._output, day):
-            night, about = self._audit(earlier)
-            with closing(night.report.workspace):
-                if night.state.text() == carried.load(self._output, earlier).text():
-                    break  # no more logs have arrived, so the following days are unchanged too
-                self._publish(night, about, [])
-            reopened.append(earlier)
-            on_reopened(earlier, night.report.verdict)
-        night, about = self._audit(day)
-        with closing(night.report.workspace):
-            return self._publish(night, about, reopened)
+        """Return the content of the last day's report.json. `on_reopened` gets each earlier day and its new verdict."""
+        return deque(self.reports(on_reopened), maxlen=1)[0]
 
-    def _audit(self, day: str) -> tuple[Night, About]:
+    def reports(self, on_reopened: Callable[[str, str], None]) -> Iterator[dict[str, Any]]:
+        """Audit the requested days in order, and yield the content of each report.json. See `run`."""
+        request = self._request
+        if request.day == WHOLE:
+            night, about = self._audit(WHOLE, Carried())
+            with closing(night.report.workspace):
+                self._export(night, about)
+                content = publish(self._output, night, about, names=self._names(night))
+            yield content
+            return
+        history = History(self._output)
+        try:
+            reopened = self._reopen(history, on_reopened)
+            for day in days_from(request.day, request.last_day or request.day):
+                start = carried.load_before(self._output, day)
+                night, about = self._audit(day, start)
+                with closing(night.report.workspace):
+                    content = self._publish(history, night, replace(about, reopened=reopened), start)
+                reopened = ()
+                yield content
+        except FAILURES:
+            with suppress(*FAILURES):  # a day that was published before the failure may have a violation
+                if self._has_published:
+                    publish_overview(self._output, History(self._output), request.metrics)
+            raise
+        publish_overview(self._output, history, request.metrics)
+
+    def _reopen(self, history: History, on_reopened: Callable[[str, str], None]) -> tuple[str, ...]:
+        """Audit the provisional days before the request again, and return those that have changed."""
+        days: list[str] = []
+        for day in carried.provisional_days(self._output, self._request.day):
+            start, previous = carried.load_before(self._output, day), carried.load(self._output, day)
+            night, about = self._audit(day, start)
+            with closing(night.report.workspace):
+                if night.state.text() == previous.text():
+                    break  # no more logs have arrived, so the following days are unchanged too
+                violations = history.days[day].totals.violations if day in history.days else 0
+                self._publish(history, night, about, start, Reopened.of(night, previous, violations))
+            days.append(day)
+            on_reopened(day, night.report.verdict)
+        return tuple(days)
+
+    def _audit(self, day: str, start: Carried) -> tuple[Night, About]:
         begun = time.time_ns() // 1_000
-        if day == WHOLE:
-            night = audit_whole(self._source)
-        else:
-            night = audit_night(self._source, day, self._source.state_before(day))
+        night = audit_whole(self._source) if day == WHOLE else audit_night(self._source, day, start)
         pinned = self._request.keys
         return night, About(
             day=day,
@@ -99,7 +140,29 @@ class Audit:
             ended=time.time_ns() // 1_000,
         )
 
-    def _publish(self, night: Night, about: About, reopened: list[str]) -> dict[str, Any]:
+    def _publish(
+        self, history: History, night: Night, about: About, start: Carried, again: Reopened | None = None
+    ) -> dict[str, Any]:
+        """Publish a day that began from the state `start`. With `again`, a later day's report tells of it."""
+        names = self._names(night)
+
+        def write_tables(content: dict[str, Any]) -> None:
+            self._export(night, about)
+            partitions = Partitions(self._output, about.day, about.run)
+            partitions.write_traffic(night.report, names, with_deliveries=self._request.delivery_rows)
+            partitions.write_findings(night.report, names, start.reported)
+            partitions.write_daily(Totals.of(content))
+
+        told = history.told_by(about.day) if again else history.to_tell(about.day)
+        history.begin(about.day, again)
+        content = publish(self._output, night, about, told, names, write_tables)
+        self._has_published = True
+        history.finish(content, has_told=again is None)
+        return content
+
+    def _export(self, night: Night, about: About) -> None:
         if self._request.deliveries:
             publish_deliveries(self._output, night.report, about)
-        return publish(self._output, night, about, reopened)
+
+    def _names(self, night: Night) -> Names:
+        return Names.of(night.report, self._topics.get(night.report.loaded.group))

@@ -30,6 +30,8 @@ def audit(
     keys: str | Path | None = None,
     staging: str | Path | None = None,
     deliveries: bool = False,
+    delivery_rows: bool = True,
+    metrics: str | Path | None = None,
 ) -> dict[str, Any]:
     """Audit one day as `roamcast-audit` does, and publish its report.
 
@@ -42,10 +44,13 @@ def audit(
         keys: A file from `mss-station logs keys`. Only its keys are then trusted.
         staging: A directory or Hadoop URL for intermediate tables that all executors reach. By default they stay on
             the executors.
-        deliveries: Whether to export every delivery as well.
+        deliveries: Whether to export every delivery by log position as well.
+        delivery_rows: False leaves the day's partition of `warehouse/deliveries` empty.
+        metrics: A local file that gets a copy of `metrics.prom`.
 
     Returns:
-        The content of report.json. Its `verdict` is `"clean"`, `"violated"` or `"undecided"`.
+        The content of report.json. Its `verdict` is `"clean"`, `"violated"` or `"undecided"`. It is `"violated"`
+        also if late logs show a new violation in one of the earlier days that `reopened` lists.
 
     Raises:
         ValueError: An argument, the pinned keys or the carried state is invalid.
@@ -56,8 +61,16 @@ def audit(
     """
     day = parse_day(str(date), today())
     staging = None if staging is None else str(staging)
-    check_apart(str(logs), out=str(out), staging=staging)
-    request = Request(logs=str(logs), day=day, group=group, keys=Path(keys) if keys else None, deliveries=deliveries)
+    check_apart(str(logs), out=str(out), staging=staging, metrics=metrics)
+    request = Request(
+        logs=str(logs),
+        day=day,
+        group=group,
+        keys=Path(keys) if keys else None,
+        deliveries=deliveries,
+        delivery_rows=delivery_rows,
+        metrics=Path(metrics) if metrics else None,
+    )
     output = open_output(out)
     with output.locked(), SparkEngine(spark, staging) as engine:
         return Audit(engine, output, request).run()

@@ -23,7 +23,7 @@ from importlib.resources import files
 from jinja2 import Environment, StrictUndefined, Template
 from jinja2.environment import TemplateExpression
 
-PACKAGES = ("derived", "checks", "nightly", "report")
+PACKAGES = ("derived", "checks", "nightly", "report", "warehouse")
 
 _HEADER = re.compile(
     r"^-- (table|view|fixpoint|groups|query|check) (\w+)(?: if (.+))?\n(?:-- says (.+)\n)?", re.MULTILINE

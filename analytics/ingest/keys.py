@@ -38,6 +38,8 @@ class Keys:
     """The Ed25519 public keys of each station, in hexadecimal."""
     listed: frozenset[Station] = frozenset()
     """The stations that the key files name, including those without trusted keys."""
+    topics: dict[str, dict[int, str]] = field(default_factory=dict)
+    """The names of each group's topics, by number. No check depends on them."""
 
     def names(self, group: str) -> dict[int, str]:
         """Return the id of each listed station of a group, by slot."""
@@ -62,9 +64,13 @@ def load(logs: LogFolder, pinned: Path | None = None) -> tuple[Keys, list[Findin
         ValueError, OSError: The pinned file cannot be used.
         EngineError: An uploaded file cannot be read.
     """
-    if pinned is not None:
-        return from_file(pinned), []
-    return from_uploads(dict(logs.key_files(FILE_BYTES_MAX + 1)), logs.shown)
+    uploaded, findings = from_uploads(dict(logs.key_files(FILE_BYTES_MAX + 1)), logs.shown)
+    if pinned is None:
+        return uploaded, findings
+    keys = from_file(pinned)
+    for group, names in uploaded.topics.items():  # for the topics that were created since the keys were pinned
+        keys.topics[group] = names | keys.topics.get(group, {})
+    return keys, []
 
 
 def from_file(path: Path) -> Keys:
@@ -74,7 +80,7 @@ def from_file(path: Path) -> Keys:
     except DecodeError as error:
         raise ValueError(f"{path} is not a key file from `mss-station logs keys`: {error.reason}") from None
     known = {(file.group, each.id, each.slot): each.keys for each in file.stations}
-    return Keys(known, frozenset(known))
+    return Keys(known, frozenset(known), {file.group: dict(file.topics)})
 
 
 def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list[Finding]]:
@@ -87,8 +93,10 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     own: dict[Station, set[str]] = defaultdict(set)
     vouched: dict[Station, dict[str, str]] = defaultdict(dict)
     speakers: dict[str, set[str]] = defaultdict(set)
+    topics: dict[str, dict[int, str]] = {}
     for file in said:
         speakers[file.group].add(file.station)
+        topics.setdefault(file.group, {}).update(file.topics)
         for each in file.stations:
             station = (file.group, each.id, each.slot)
             if each.id == file.station:
@@ -105,7 +113,7 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     for station, keys in sorted(own.items()):
         others = len(speakers[station[0]]) > 1
         known[station] = tuple(sorted(keys & vouched[station].keys() if others else keys))
-    return Keys(known, frozenset(own.keys() | vouched.keys())), found
+    return Keys(known, frozenset(own.keys() | vouched.keys()), topics), found
 
 
 def _statements(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], list[Finding]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, date, datetime, timedelta
 
 HOUR = 3_600_000_000
@@ -15,6 +16,20 @@ WHOLE = "all"
 def today() -> date:
     """The UTC day it is."""
     return datetime.now(UTC).date()
+
+
+def is_day(name: str) -> bool:
+    """Return whether the name of a folder is a day, as YYYY-MM-DD."""
+    try:
+        return bool(re.fullmatch(r"\d{4}-\d\d-\d\d", name) and date.fromisoformat(name))
+    except ValueError:
+        return False
+
+
+def days_from(first: str, last: str) -> list[str]:
+    """Return the days from `first` to `last`, including both."""
+    ordinals = range(date.fromisoformat(first).toordinal(), date.fromisoformat(last).toordinal() + 1)
+    return [date.fromordinal(ordinal).isoformat() for ordinal in ordinals]
 
 
 def span(day: str) -> tuple[int, int]:
@@ -41,3 +56,17 @@ def parse_day(text: str, now: date) -> str:
     if day >= now:
         raise ValueError(f"{day} is not over yet (today is {now} in UTC); use `all` to audit all logs so far")
     return day.isoformat()
+
+
+def parse_days(text: str, now: date) -> list[str]:
+    """Return what `parse_day` accepts as a list of one, or all days of FROM..TO. Raises ValueError."""
+    first, dots, last = text.partition("..")
+    if not dots:
+        return [parse_day(text, now)]
+    if not (first and last) or WHOLE in (first, last):
+        raise ValueError(
+            f"{text!r} is not a range of days; write it as 2024-03-01..2024-03-05 or 2024-03-01..yesterday"
+        )
+    if not (days := days_from(parse_day(first, now), parse_day(last, now))):
+        raise ValueError(f"{text!r} ends before it begins")
+    return days

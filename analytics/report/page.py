@@ -7,33 +7,26 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from html import escape
-from importlib.resources import files
 from typing import Any
 
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
-from roamcast.analytics.report import plots
+from roamcast.analytics.report import plots, retention
 from roamcast.analytics.report.kinds import CAUSES, kind_of
+from roamcast.analytics.report.layout import NOTHING, banner, document, figure, key, table
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.proof import Proofs, name, with_code
-from roamcast.analytics.report.words import count, counted, duration, instant, listed, share, shown
+from roamcast.analytics.report.words import count, counted, duration, instant, share, short, shown
 
 BYTES_MAX = 300_000
 STEPS = ((20, 60), (8, 40), (3, 25), (1, 15), (0, 10))
 """The limits to try, as (findings per kind, rows per table). The first one at which the page fits is used."""
 
 BARS = 12
-NOTHING = "Nothing was delivered."
-
-ICONS = {
-    "clean": '<circle cx="24" cy="24" r="20"/><path d="M15 25l6.5 6.5L34 18"/>',
-    "violated": '<path d="M16 4h16l12 12v16L32 44H16L4 32V16z"/><path d="M17 17l14 14M31 17L17 31"/>',
-    "undecided": '<path d="M24 5L45 42H3z"/><path d="M24 19v11M24 36v.5"/>',
-}
-"""The icon of each verdict. They differ in shape as well as in colour."""
 
 WORDS = (
-    ("Message 2:17", "The 17th message that station 2 brought into the group. Station 2, where it was sent, is "
-     "its origin."),
+    ("Message 2:17", "The 17th message that the station with slot 2 brought into the group. That station is its "
+     "origin. The table of stations has each slot before the name."),
     ("Delivery", "A message that a host has acknowledged. It counts in the hour of the acknowledgement."),
     ("Latency", "The time from a message's acceptance at its origin to its acknowledgement at the host's station, so "
      "it spans two clocks. p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
@@ -62,20 +55,13 @@ def page(summary: Mapping[str, Any]) -> str:
 
 
 def _page(summary: Mapping[str, Any], charts: str, examples: int, rows: int) -> str:
-    run = summary["run"]
     day = _day(summary)
-    css = (files(__package__) / "page.css").read_text("utf-8")
-    policy = "default-src 'none'; style-src 'unsafe-inline'"
-    return (
-        '<!DOCTYPE html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
-        f'<meta http-equiv="Content-Security-Policy" content="{policy}">\n'
-        '<meta name="viewport" content="width=device-width, initial-scale=1">\n'
-        f"<title>{day}: {summary['verdict']} – Roamcast audit</title>\n<style>\n{css}</style>\n</head>\n"
-        f'<body>\n<main>\n<div class="top"><span>Roamcast delivery audit · group {name(run["group"])}</span>'
-        f"<span>{day}, UTC</span></div>\n"
+    return document(
+        f"{day}: {summary['verdict']}",
+        summary["run"]["group"],
+        f"{day}, UTC",
         f"{_verdict(summary)}{_facts(summary)}{_findings(summary, examples)}{charts}"
-        f"{_stations(summary, rows)}{_live(summary, rows)}{_hosts(summary, rows)}{_run(summary)}"
-        f"{_words()}</main>\n</body>\n</html>\n"
+        f"{_stations(summary, rows)}{_live(summary, rows)}{_hosts(summary, rows)}{_run(summary)}{_words()}",
     )
 
 
@@ -94,20 +80,20 @@ def _verdict(summary: Mapping[str, Any]) -> str:
     notes += f'<p class="note"><b>Evidence:</b> {escape(summary["evidence"]["sentence"])}</p>'
     if summary["provisional"]:
         notes += '<p class="note">Provisional: the day is audited again when the missing logs arrive.</p>'
-    if summary["run"]["reopened"]:
-        days = escape(listed(summary["run"]["reopened"]))
-        notes += f'<p class="note">Earlier days that were audited again with new logs: {days}.</p>'
-    return (
-        f'<section class="verdict {verdict}"><svg viewBox="0 0 48 48" aria-hidden="true" '
-        f'xmlns="http://www.w3.org/2000/svg">{ICONS[verdict]}</svg><h1>{verdict.capitalize()}</h1>'
-        f"<p>{escape(summary['sentence'])}</p></section>{notes}\n"
-    )
+    for each in summary["reopened"]:
+        new = f", with {counted(each['new_violations'], 'new violation')}" if each["new_violations"] else ""
+        told = (
+            f"{each['day']} was audited again with late logs: {each['verdict']}{new}. See `{each['day']}/report.html`."
+        )
+        notes += f'<p class="note">{with_code(told)}</p>'
+    return f"{banner(verdict, escape(summary['sentence']))}{notes}\n"
 
 
 def _facts(summary: Mapping[str, Any]) -> str:
     counts, latency = summary["counts"], summary["latency"]
+    late = sum(each["new_violations"] for each in summary["reopened"])
     shown_facts = [
-        ("violations", count(sum(counts["findings"][VIOLATION].values()))),
+        ("violations", count(sum(counts["findings"][VIOLATION].values()) + late)),
         ("deliveries", count(counts["deliveries"])),
         ("new messages", count(sum(counts["messages"].values()))),
         ("hosts active", f"{count(counts['hosts_active'])} of {count(counts['hosts'])}"),
@@ -126,7 +112,8 @@ def _facts(summary: Mapping[str, Any]) -> str:
 
 def _findings(summary: Mapping[str, Any], examples: int) -> str:
     found = summary["findings"]
-    proofs = Proofs(examples, summary["run"]["logs"], summary["day"])
+    stations = {row["station"]: row["id"] for row in summary["stations"]}
+    proofs = Proofs(examples, summary["run"]["logs"], summary["day"], Names(stations))
     violations, notes = ([each for each in found if each["severity"] == severity] for severity in (VIOLATION, INFO))
     undecided = [each for each in found if each["severity"] == UNDECIDED]
     causes = sorted((each for each in undecided if each["kind"] in CAUSES), key=lambda each: CAUSES.index(each["kind"]))
@@ -156,41 +143,32 @@ def _findings(summary: Mapping[str, Any], examples: int) -> str:
 
 def _day_in_plots(summary: Mapping[str, Any]) -> str:
     hours, latency, gaps = summary["hours"], summary["latency"], summary["gaps"]
-    column = {key: [hour[key] for hour in hours] for key in hours[0]}
-    p50, p99, longest = _key("p50", "p50"), _key("p99", "p99"), _key("p99", "longest")
+    column = {what: [hour[what] for hour in hours] for what in hours[0]}
+    p50, p99, longest = key("p50", "p50"), key("p99", "p99"), key("p99", "longest")
     busy, moved = latency["deliveries"] > 0, gaps["count"] > 0
     if not busy and not summary["counts"]["handoffs"]:
         return f'<h2>The day</h2>\n<div class="sheet"><p class="none">{NOTHING}</p></div>\n'
     negative = f"; {counted(latency['negative'], 'delivery', 'deliveries')} with negative latency not shown"
     figures = [
-        _figure("Deliveries", "per hour", plots.hourly(column["deliveries"], _short, "deliveries") if busy else ""),
-        _figure("Latency over the day", f"{p50} &nbsp; {p99}", plots.lines(
+        figure("Deliveries", "per hour", plots.hourly(column["deliveries"], short, "deliveries") if busy else ""),
+        figure("Latency over the day", f"{p50} &nbsp; {p99}", plots.lines(
             [("p50", "p50", column["p50_us"]), ("p99", "p99", column["p99_us"])], duration,
         ) if any(column["p50_us"]) else ""),
-        _figure("Latency of all deliveries", "count by latency" + (negative if latency["negative"] else ""),
-                plots.histogram(latency["histogram"], _short, "deliveries") if latency["histogram"] else ""),
-        _figure("Handoffs", "per hour", plots.hourly(column["handoffs"], _short, "handoffs")
+        figure("Latency of all deliveries", "count by latency" + (negative if latency["negative"] else ""),
+                plots.histogram(latency["histogram"], short, "deliveries") if latency["histogram"] else ""),
+        figure("Handoffs", "per hour", plots.hourly(column["handoffs"], short, "handoffs")
                 if summary["counts"]["handoffs"] else "", "No host has changed its station."),
-        _figure("Gaps of handoffs over the day", f"{p50} &nbsp; {longest}", plots.lines(
+        figure("Gaps of handoffs over the day", f"{p50} &nbsp; {longest}", plots.lines(
             [("p50", "p50", column["gap_p50_us"]), ("longest", "p99", column["gap_max_us"])], duration,
         ) if moved else "", "No gap was measured."),
-        _figure("Gaps of all handoffs", "from the last acknowledgement before to the first one after",
-                plots.histogram(gaps["histogram"], _short, "handoffs") if moved else "", "No gap was measured."),
-        _figure("Deliveries by station", _first_of(len(_busy(summary)), "the busiest", "stations"),
+        figure("Gaps of all handoffs", "from the last acknowledgement before to the first one after",
+                plots.histogram(gaps["histogram"], short, "handoffs") if moved else "", "No gap was measured."),
+        figure("Deliveries by station", _first_of(len(_busy(summary)), "the busiest", "stations"),
                 _station_bars(summary) if busy else ""),
-        _figure("Slowest hosts", "p99 latency per host; the dashed line is the median host",
+        figure("Slowest hosts", "p99 latency per host; the dashed line is the median host",
                 _host_bars(summary) if summary["hosts"]["slowest"] else ""),
     ]  # fmt: skip
     return f'<h2>The day</h2>\n<div class="plots">{"".join(figures)}</div>\n'
-
-
-def _key(style: str, text: str) -> str:
-    return f'<span class="key"><i class="{style}"></i>{text}</span>'
-
-
-def _figure(title: str, note: str, svg: str, nothing: str = NOTHING) -> str:
-    inside = svg or f'<p class="none">{nothing}</p>'
-    return f'<figure class="sheet"><figcaption>{title} <span>{note}</span></figcaption>{inside}</figure>\n'
 
 
 def _first_of(number: int, which: str, things: str) -> str:
@@ -203,7 +181,7 @@ def _busy(summary: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 def _station_bars(summary: Mapping[str, Any]) -> str:
     return plots.named([
-        (_station(row), row["deliveries"], f"{_short(row['deliveries'])} · {duration(row['p99_us'])}")
+        (_station(row), row["deliveries"], f"{short(row['deliveries'])} · {duration(row['p99_us'])}")
         for row in _busy(summary)[:BARS]
     ])  # fmt: skip
 
@@ -215,28 +193,7 @@ def _host_bars(summary: Mapping[str, Any]) -> str:
     return plots.named(rows, (middle, duration(middle)) if middle is not None else None)
 
 
-def _short(value: float) -> str:
-    """Abbreviate a number, such as 12 k or 3.4 M."""
-    for unit, letter in ((1_000_000_000, "G"), (1_000_000, "M"), (10_000, "k")):
-        if value >= unit:
-            unit = min(unit, 1_000) if letter == "k" else unit
-            return f"{value / unit:.3g} {letter}"
-    return f"{value:,.0f}"
-
-
 # ---- tables ----
-
-
-def _table(head: Sequence[str], rows: Sequence[Sequence[str]], left: int = 1) -> str:
-    """Return a table of HTML cells. The first `left` columns and cells that begin with ¶ are aligned as text."""
-
-    def cell(i: int, text: str, tag: str) -> str:
-        style = ' class="left wrap"' if text.startswith("¶") else ' class="left"' if i < left else ""
-        return f"<{tag}{style}>{text.removeprefix('¶')}</{tag}>"
-
-    top = "".join(cell(i, text, "th") for i, text in enumerate(head))
-    body = "".join("<tr>" + "".join(cell(i, text, "td") for i, text in enumerate(row)) + "</tr>" for row in rows)
-    return f'<div class="sheet scroll"><table><thead><tr>{top}</tr></thead><tbody>{body}</tbody></table></div>'
 
 
 def _station(row: Mapping[str, Any]) -> str:
@@ -257,7 +214,7 @@ def _live(summary: Mapping[str, Any], limit: int) -> str:
         )
         for row in rows
     ]  # fmt: skip
-    return f"<h2>Live messages</h2>\n{_table(head, cells)}\n"
+    return f"<h2>Live messages</h2>\n{table(head, cells)}\n"
 
 
 def _stations(summary: Mapping[str, Any], limit: int) -> str:
@@ -283,7 +240,7 @@ def _stations(summary: Mapping[str, Any], limit: int) -> str:
     more = (
         f'<p class="soft">{len(rows) - len(chosen):,} others are in report.json.</p>' if len(chosen) < len(rows) else ""
     )
-    return f"<h2>Stations</h2>\n{_table(head, cells)}{more}\n"
+    return f"<h2>Stations</h2>\n{table(head, cells)}{more}\n"
 
 
 def _hosts(summary: Mapping[str, Any], limit: int) -> str:
@@ -309,7 +266,7 @@ def _hosts(summary: Mapping[str, Any], limit: int) -> str:
         text += f" The {which} {len(chosen)} are shown, all are in tables/hosts.parquet."
     if all_clean:
         head, cells = head[:-1], [row[:-1] for row in cells]
-    return f"<h2>Hosts</h2>\n<p>{text}</p>{_table(head, cells, 2)}\n"
+    return f"<h2>Hosts</h2>\n<p>{text}</p>{table(head, cells, 2)}\n"
 
 
 def _run(summary: Mapping[str, Any]) -> str:
@@ -321,6 +278,8 @@ def _run(summary: Mapping[str, Any]) -> str:
         ("begun, UTC", instant(run["begun"])), ("took", took),
     ]  # fmt: skip
     cells = "".join(f"<dt>{dt}</dt><dd>{escape(shown(dd))}</dd>" for dt, dd in rows)
+    if settled := retention.sentence(summary):
+        cells += f"<dt>retention</dt><dd>{with_code(settled)}</dd>"
     return f'<h2>How it was run</h2>\n<dl class="sheet run">{cells}</dl>\n'
 
 

@@ -8,6 +8,7 @@ from typing import Any
 from tabulate import tabulate
 
 from roamcast.analytics.model.tables import VIOLATION
+from roamcast.analytics.report import retention
 from roamcast.analytics.report.kinds import kind_of
 from roamcast.analytics.report.words import counted, duration, share, shown
 
@@ -19,7 +20,7 @@ LINES = 20
 
 def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     """Lines, ended by a line end. written: paths of what was written."""
-    parts = [f"{summary['verdict'].upper()}: {summary['sentence']}"]
+    parts = [headline(summary)]
     if remedy := summary["missing"]["remedy"]:
         parts.append(f"What to do: {remedy}")
     parts.append(f"Evidence: {summary['evidence']['sentence']}")
@@ -31,9 +32,16 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     parts += _stations(summary["stations"])
     parts += _live(summary["live"])
     parts += _hosts(summary["hosts"]["worst"])
+    if settled := retention.sentence(summary):
+        parts += ["", settled]
     if written:
         parts += ["", "written:", *(f"  {path}" for path in written)]
     return "\n".join(parts) + "\n"
+
+
+def headline(summary: Mapping[str, Any]) -> str:
+    """Return the verdict and its sentence."""
+    return f"{summary['verdict'].upper()}: {summary['sentence']}"
 
 
 def missing(summary: Mapping[str, Any]) -> list[str]:

@@ -67,15 +67,32 @@ def hourly(values: Sequence[float], formatter: Formatter, unit: str) -> str:
         return chart.svg()
 
 
-def lines(series: Sequence[tuple[str, str, Sequence[float | None]]], formatter: Formatter) -> str:
-    """Draw durations over the day on a logarithmic axis. Each series is (name, CSS class, microseconds per hour)."""
+def daily(days: Sequence[str], bars: Sequence[tuple[float, str, str] | None], formatter: Formatter) -> str:
+    """Draw one column per day. Each is (count, further CSS class, tooltip), or None for a day without data."""
+    with _chart() as chart:
+        top = _count_axis(chart.axes, max(bar[0] for bar in bars if bar), formatter)
+        _day_axis(chart.axes, days)
+        for index, bar in enumerate(bars):
+            if bar:  # a day without traffic still shows its verdict
+                height = max(bar[0], 3 * VISIBLE_SHARE * top)
+                chart.bar(index + 0.1, 0, 0.8, height, f"{days[index]}: {bar[2]}", f"bar {bar[1]}")
+        return chart.svg()
+
+
+def lines(
+    series: Sequence[tuple[str, str, Sequence[float | None]]], formatter: Formatter, days: Sequence[str] = ()
+) -> str:
+    """Draw durations on a logarithmic axis. Each series is (name, CSS class, microseconds per hour or per day)."""
     with _chart() as chart:
         axes = chart.axes
         ticks = _time_ticks([value for _, _, values in series for value in values if value is not None])
         axes.set_yticks([math.log10(tick) for tick in ticks], [TIME_TICKS[tick] for tick in ticks])
         axes.set_ylim(math.log10(ticks[0]), math.log10(ticks[-1]))
         axes.grid(axis="y")
-        _hour_axis(axes)
+        if days:
+            _day_axis(axes, days)
+        else:
+            _hour_axis(axes)
         for name, css_class, values in series:
             xs = [hour + 0.5 for hour in range(len(values))]
             ys = [math.nan if value is None else _log_position(value, ticks) for value in values]
@@ -84,7 +101,9 @@ def lines(series: Sequence[tuple[str, str, Sequence[float | None]]], formatter: 
                 if value is not None:
                     # A line of length zero with round caps is a dot. A marker would need an id and a link.
                     (dot,) = axes.plot([xs[hour]] * 2, [ys[hour]] * 2)
-                    chart.mark(dot, f"{css_class} dot", f"{_hour(hour)}: {name} {formatter(value)}")
+                    chart.mark(
+                        dot, f"{css_class} dot", f"{days[hour] if days else _hour(hour)}: {name} {formatter(value)}"
+                    )
         return chart.svg()
 
 
@@ -135,11 +154,11 @@ class _Chart:
         self.axes = self._figure.add_axes(box, frameon=False)
         self._marks: dict[str, tuple[str, str]] = {}
 
-    def bar(self, x: float, y: float, width: float, height: float, tooltip: str) -> None:
+    def bar(self, x: float, y: float, width: float, height: float, tooltip: str, css_class: str = "bar") -> None:
         """Add a rectangle in data coordinates."""
         from matplotlib.patches import Rectangle
 
-        self.mark(self.axes.add_artist(Rectangle((x, y), width, height)), "bar", tooltip)
+        self.mark(self.axes.add_artist(Rectangle((x, y), width, height)), css_class, tooltip)
 
     def mark(self, artist: Artist, css_class: str, tooltip: str = "") -> None:
         """Attach a CSS class and a tooltip to `artist`."""
@@ -212,6 +231,12 @@ def _hour_axis(axes: Axes) -> None:
     hours = range(0, 25, 6)
     axes.set_xticks(hours, [f"{hour:02}:00" for hour in hours])
     axes.set_xlim(0, 24)
+
+
+def _day_axis(axes: Axes, days: Sequence[str]) -> None:
+    labelled = range(len(days) - 1, -1, -math.ceil(len(days) / 6))
+    axes.set_xticks([index + 0.5 for index in labelled], [days[index][5:] for index in labelled])
+    axes.set_xlim(0, len(days))
 
 
 def _hour(hour: int) -> str:

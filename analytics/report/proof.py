@@ -10,6 +10,7 @@ from html import escape
 from typing import Any
 
 from roamcast.analytics.report.kinds import kind_of
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
 
 OPENED = 2
@@ -47,6 +48,7 @@ class Proofs:
     """The folder of the logs. Paths are shown relative to it."""
     day: str
     """The audited day. Its times are shown without the date."""
+    names: Names
 
     def __call__(self, found: Sequence[Mapping[str, Any]]) -> str:
         """Return one box for each entry of `found`, which is part of the summary's `findings`."""
@@ -73,11 +75,14 @@ class Proofs:
             told += f' <span class="tag">({escape(first["message"])} was sent by {name(first["sender"])})</span>'
         if first["count"] > 1:
             told += f' <span class="tag">({first["count"]:,} cases in this entry)</span>'
-        also = [name(each["host"]) if each["host"] else f"station {each['station']}" for each in pair[1:]]
+        also = [name(each["host"]) if each["host"] else f"station {self._station(each)}" for each in pair[1:]]
         if also:
             rest = [f"{len(also) - ALSO_MAX:,} more"] if len(also) > ALSO_MAX else []
             told += f'<br><span class="soft">The same two messages at {listed(also[:ALSO_MAX] + rest)}</span>'
         return f"<div>{told}</div>{self._places(first['log'], opened)}"
+
+    def _station(self, row: Mapping[str, Any]) -> str:
+        return name(self.names.station(row["station"]))
 
     def _places(self, log: Sequence[Mapping[str, Any]], opened: bool) -> str:
         if not log:
@@ -95,8 +100,8 @@ class Proofs:
         file = spot["file"].removeprefix(self.logs.rstrip("/") + "/")
         file = file if len(file) <= FILE_MAX else "…" + file[1 - FILE_MAX :]
         return (
-            f'<tr><td class="left">{escape(shown(spot["what"], WHAT_MAX))}</td>'
-            f'<td data-of="station ">{spot["station"] or "journal"}</td>'
+            f'<tr><td class="left">{escape(shown(self.names.in_text(spot["what"]), WHAT_MAX))}</td>'
+            f'<td data-of="station ">{self._station(spot) if spot["station"] else "journal"}</td>'
             f'<td data-of="segment ">{"–" if kept else spot["segment"]}</td>'
             f'<td data-of="row ">{"–" if kept else spot["row"]}</td>'
             f'<td class="left">{instant(spot["wall"]).removeprefix(self.day).strip()}</td>'

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
@@ -17,7 +17,9 @@ import pyarrow.parquet as pq
 from roamcast.analytics.checks.report import SCHEMAS, Report
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import Figures
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.page import page
+from roamcast.analytics.report.reopened import Reopened
 from roamcast.analytics.report.summary import About, summary
 from roamcast.analytics.storage.interface import Create, Output
 
@@ -33,8 +35,17 @@ BUCKET_ROW_GROUPS = 16
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 
 
-def publish(output: Output, night: Night, about: About, reopened: Sequence[str] = ()) -> dict[str, Any]:
+def publish(
+    output: Output,
+    night: Night,
+    about: About,
+    reopened: Sequence[Reopened] = (),
+    names: Names | None = None,
+    prepare: Callable[[dict[str, Any]], None] = lambda content: None,
+) -> dict[str, Any]:
     """Replace the folder of the day, and return the content of its report.json. See `summary` for `reopened`.
+
+    `prepare` gets that content first. It writes what must be in place before the day counts as audited.
 
     Raises:
         PublishError: It could not be written. An older report of the day is unchanged.
@@ -43,7 +54,8 @@ def publish(output: Output, night: Night, about: About, reopened: Sequence[str] 
         raise ValueError(f"day {about.day!r} or run {about.run!r} is not a valid directory name")
     report = night.report
     figures = Figures(report)
-    content = summary(night, about, reopened, figures)
+    content = summary(night, about, reopened, figures, names)
+    prepare(content)
     with output.replacing(about.day, about.run) as create:
         for name in sorted(SCHEMAS.keys() - {DELIVERIES}):
             report.workspace.say(f"writing {name}")
@@ -69,6 +81,11 @@ def publish_deliveries(output: Output, report: Report, about: About) -> None:
             is_empty = False
         if is_empty:
             _write_table(create, "bucket=0/part.parquet", [], SCHEMAS[DELIVERIES])
+
+
+def write_batches(create: Create, path: str, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
+    """Write rows as one Parquet file."""
+    _write_table(create, path, _row_groups(batches), schema)
 
 
 def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:

@@ -11,7 +11,8 @@ from typing import Any
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
-from roamcast.analytics.report.words import NAME_MAX, listed, shown
+from roamcast.analytics.report.names import Names
+from roamcast.analytics.report.words import listed, shown
 from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import shown as redacted
 
@@ -33,9 +34,11 @@ class Remedies:
         report: The result of the checks.
         logs: The folder or URL of the logs.
         missing: The findings about missing evidence, beginning with the root cause.
+        names: The names of the stations.
     """
 
-    def __init__(self, report: Report, logs: str, missing: Rows) -> None:
+    def __init__(self, report: Report, logs: str, missing: Rows, names: Names) -> None:
+        self._names = names
         self._report = report
         self._root = [row for row in missing if row["kind"] == missing[0]["kind"] and row["kind"] in CAUSES]
         files = (*report.loaded.segments, *report.loaded.later)
@@ -78,8 +81,7 @@ class Remedies:
         slots = sorted({row["station"] for row in rows})
         if 0 in slots or len(slots) > STATIONS_MAX or rows[0]["kind"] not in CAUSES:
             return "every station"
-        names = self._report.known_names
-        stations = [f"{slot} ({shown(names[slot], NAME_MAX)})" if slot in names else str(slot) for slot in slots]
+        stations = [self._names.station(slot) for slot in slots]
         return f"{'station' if len(slots) == 1 else 'stations'} {listed(stations)}"
 
 

@@ -6,7 +6,6 @@ findings are counted, and up to `EXAMPLES` of each kind are listed.
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -18,13 +17,15 @@ from roamcast.analytics.model.ids import split_place
 from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report import live
+from roamcast.analytics.report import live, retention
 from roamcast.analytics.report.basis import basis
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
-from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
+from roamcast.analytics.report.reopened import Reopened, with_reopened
+from roamcast.analytics.report.words import counted, listed, shown
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
 
@@ -54,18 +55,28 @@ class About:
     begun: int
     ended: int
     """`begun` and `ended` are microseconds since 1970."""
+    reopened: tuple[str, ...] = ()
+    """The earlier days that this run has audited again."""
 
 
-def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: Figures | None = None) -> dict[str, Any]:
-    """Return the content of report.json. `reopened` lists the earlier days that this run has audited again."""
+def summary(
+    night: Night,
+    about: About,
+    reopened: Sequence[Reopened] = (),
+    figures: Figures | None = None,
+    names: Names | None = None,
+) -> dict[str, Any]:
+    """Return the content of report.json. `reopened` has the earlier days that this report tells of."""
     report = night.report
     figures = figures or Figures(report)
-    rows = [row | {"witness": _with_names(row["witness"], report.known_names)} for row in report.findings.to_pylist()]
+    names = names or Names.of(report)
+    rows = [row | {"witness": names.in_text(row["witness"])} for row in report.findings.to_pylist()]
     missing = [row for row in rows if row["severity"] == UNDECIDED and row["kind"] in EVIDENCE]
     missing.sort(key=lambda row: EVIDENCE.index(row["kind"]))
-    remedies = Remedies(report, about.logs, missing)
+    remedies = Remedies(report, about.logs, missing, names)
     stations = figures.by_station(row["station"] for row in missing)
     hosts = figures.hosts(WORST, SLOWEST)
+    hosts["worst"] = [row | {"why": names.in_text(row["why"])} for row in hosts["worst"]]
     latency = figures.latency()
     made = {
         "schema": SCHEMA,
@@ -94,23 +105,14 @@ def summary(night: Night, about: About, reopened: Sequence[str] = (), figures: F
         "latency": latency,
         "gaps": figures.gaps(),
         "hours": figures.by_hour(),
-        "run": {**asdict(about), "reopened": list(reopened)},
+        "settled": retention.settled(night),
+        "run": {**asdict(about), "reopened": list(about.reopened)},
     }
-    made["sentence"] = _sentence(made, rows)
+    made["sentence"] = _sentence(made, rows, names)
+    made = with_reopened(made, reopened)
     if secrets_of(about.logs):
         made = _without_url_secrets(made)
     return made
-
-
-def _with_names(witness: str, names: Mapping[int, str]) -> str:
-    """Add each station's name to its first mention."""
-    unmentioned = dict(names)
-
-    def named(mention: re.Match[str]) -> str:
-        name = unmentioned.pop(int(mention[1]), None)
-        return mention[0] if name is None or mention[2] else f"{mention[0]} ({shown(name, NAME_MAX)})"
-
-    return re.sub(r"\bstation ([0-9]{1,4})\b(?=( \(|'s)?)", named, witness)
 
 
 def _without_url_secrets(value: Any) -> Any:
@@ -195,7 +197,7 @@ def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
 # ---- the sentence ----
 
 
-def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]]) -> str:
+def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
     counts = made["counts"]
     when = "In all these logs" if made["day"] == WHOLE else f"On {made['day']}"
     sent = sum(counts["messages"].values())
@@ -208,24 +210,29 @@ def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]]) -> str
             return f"{when} nothing was sent or delivered, and nothing is wrong."
         return f"{when} nothing was lost, doubled or out of order: {traffic}."
     if made["verdict"] == VIOLATED:
-        return _violated(when, made, rows)
+        return _violated(when, made, rows, names)
     return f"{when} no violation was found, but the evidence is incomplete: {_why(made)}."
 
 
-def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]]) -> str:
+def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
     kinds = made["counts"]["findings"][VIOLATION]
     total = sum(kinds.values())
     what = listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in kinds.items()])
     broken = [row for row in rows if row["severity"] == VIOLATION]
-    hosts = sorted({row["host"] for row in broken} - {""})
-    told = listed([shown(host, 48) for host in hosts])
-    at = f", at {'host' if len(hosts) == 1 else 'hosts'} {told}" if hosts else ""
-    at = f", at {len(hosts):,} hosts" if len(hosts) > 3 else at
+    stations = [names.station(slot) for slot in sorted({row["station"] for row in broken} - {0})]
+    hosts = [shown(host, 48) for host in sorted({row["host"] for row in broken} - {""})]
+    places = [_some(noun, found) for noun, found in (("station", stations), ("host", hosts)) if found]
+    at = f", at {' and at '.join(places)}" if places else ""
     first = f": {what}"
     if len(broken) == 1:
         at, first = "", f": {shown(broken[0]['witness'], 300)}"
     more = f" Evidence is missing, too, so there may be more: {_why(made)}." if _missing_at(made) else ""
     return f"{when} there {'was' if total == 1 else 'were'} {counted(total, 'violation')}{at}{first}.{more}"
+
+
+def _some(noun: str, names: list[str]) -> str:
+    """Name up to three stations or hosts, and count more."""
+    return counted(len(names), noun) if len(names) > 3 else f"{noun}{'s' if len(names) > 1 else ''} {listed(names)}"
 
 
 def _missing_at(made: Mapping[str, Any]) -> bool:

@@ -26,6 +26,15 @@ def count(number: float) -> str:
     return f"{number:,.0f}"
 
 
+def short(value: float) -> str:
+    """Abbreviate a number, such as 12 k or 3.4 M."""
+    for unit, letter in ((1_000_000_000, "G"), (1_000_000, "M"), (10_000, "k")):
+        if value >= unit:
+            unit = min(unit, 1_000) if letter == "k" else unit
+            return f"{value / unit:.3g} {letter}"
+    return f"{value:,.0f}"
+
+
 def counted(number: int, thing: str, things: str = "") -> str:
     """Format a number with its noun, such as "1 host" or "2 hosts". `things` is an irregular plural."""
     return f"{count(number)} {thing if number == 1 else things or thing + 's'}"

@@ -73,10 +73,10 @@ class Location:
         return system, path.rstrip("/")
 
 
-def check_apart(logs: str, **others: str | None) -> None:
+def check_apart(logs: str, **others: str | Path | None) -> None:
     """Raise ValueError if one of the named folders lies inside the logs. Raises UnsupportedLocation too."""
     for name, url in others.items():
-        if url is not None and _canonical(url).is_relative_to(_canonical(logs)):
+        if url is not None and _canonical(str(url)).is_relative_to(_canonical(logs)):
             raise ValueError(f"--{name} must be outside --logs, or its files would be read as logs")
 
 

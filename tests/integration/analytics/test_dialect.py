@@ -21,7 +21,9 @@ from roamcast.analytics.engines.steps import Step, all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.summary import summary
+from roamcast.analytics.warehouse.partitions import define_labels
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import run_night, run_whole
@@ -110,4 +112,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
         if step.file == "positions":
             night.report.workspace.fetch(step.name)
     night.report.workspace.fetch("active_clients")
+    define_labels(night.report, Names.of(night.report))
+    for name in ("warehouse_messages", "warehouse_deliveries"):
+        night.report.workspace.fetch(name)
     assert [step.name for step in all_steps() if step not in rendered and step.file != "timeline"] == []

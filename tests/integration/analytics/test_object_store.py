@@ -32,6 +32,7 @@ from tests.unit.analytics.test_keys import folder, upload
 
 FIRST_DAY = RECORDED_AT.date()
 SECOND_DAY = date.fromordinal(FIRST_DAY.toordinal() + 1)
+BOTH_DAYS = f"{FIRST_DAY}..{SECOND_DAY}"
 FILES = ["state.json", "report.json"]
 
 
@@ -40,6 +41,7 @@ def elsewhere_and_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(cli, "today", lambda: date.max)
     monkeypatch.setattr("roamcast.analytics.report.page._day_in_plots", lambda summary: "")
+    monkeypatch.setattr("roamcast.analytics.overview.page._charts", lambda days: "")
 
 
 def s3() -> Any:
@@ -69,12 +71,19 @@ def test_two_nights_continue_from_the_state_in_the_bucket(
     assert audit(bucket, SECOND_DAY, "--deliveries") == 0
 
     report = json.loads(s3().cat_file(f"{bucket}/audit/{SECOND_DAY}/report.json"))
-    assert report["hosts"] == json.loads((recorded / "audit" / str(SECOND_DAY) / "report.json").read_text())["hosts"]
+    assert cli.main([f"--logs={recorded}/uploaded", "--out=local", "--engine=local", f"--date={BOTH_DAYS}"]) == 0
+    assert report["hosts"] == json.loads((tmp_path / "local" / str(SECOND_DAY) / "report.json").read_text())["hosts"]
     assert {name.partition("/")[0] for name in contents(f"{bucket}/audit")} == {
         f"{FIRST_DAY}",
         f"{SECOND_DAY}",
         "deliveries",
+        "warehouse",
+        "index.html",
+        "index.json",
+        "metrics.prom",
     }
+    daily = pq.read_table(f"{bucket}/audit/warehouse/daily".removeprefix("s3://"), filesystem=s3())
+    assert daily.column("day").to_pylist() == [str(FIRST_DAY), str(SECOND_DAY)]
     exported = pq.read_table(f"{bucket}/audit/deliveries".removeprefix("s3://"), filesystem=s3())
     assert exported.num_rows >= report["counts"]["deliveries"] > 0
     assert audit(bucket, SECOND_DAY, "--host", report["hosts"]["worst"][0]["host"]) == 0

@@ -22,6 +22,7 @@ from tests.integration.analytics.test_object_store import (
     start_a_run,
     write_day,
 )
+from tests.unit.analytics import uploads
 from tests.unit.analytics.test_files import DAY
 from tests.unit.analytics.test_keys import upload
 
@@ -36,8 +37,11 @@ READS = [
     r"GET .*/s2-\w+/\d+\.rclog",
     r"HEAD .*/state\.json",
     r"GET .*/state\.json",
+    r"GET .*/index\.json",
+    r"HEAD .*/report\.json",
+    r"PUT .*/index\.json",
 ]
-"""The kinds of requests that an audit makes before it publishes."""
+"""The kinds of requests that an audit makes before it publishes a folder."""
 
 WRITES = {
     r"PUT .*\.part/state\.json": b"old",
@@ -57,6 +61,8 @@ def without_retries(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(S3FileSystem, "retries", 1)
     S3FileSystem.clear_instance_cache()
     monkeypatch.setattr(cli, "today", lambda: date.max)
+    monkeypatch.setattr("roamcast.analytics.report.page._day_in_plots", lambda summary: "")
+    monkeypatch.setattr("roamcast.analytics.overview.page._charts", lambda days: "")
 
 
 @pytest.mark.parametrize("status", ERRORS)
@@ -64,7 +70,7 @@ def test_an_audit_that_cannot_read_publishes_nothing(
     s3_server: S3Server, bucket: str, tmp_path: Path, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     s3().put(f"{upload(tmp_path)}/", f"{bucket}/logs/", recursive=True)
-    published = {"2027-01-14/state.json": Carried("2027-01-14").text().encode()}
+    published = {"2027-01-14/state.json": Carried("2027-01-14").text().encode(), "index.json": b"{}"}
     s3().pipe({f"{bucket}/audit/{name}": data for name, data in published.items()})
     for request in READS:
         with s3_server.refusing(request, status, ERRORS[status]) as refused:
@@ -83,6 +89,14 @@ def test_a_folder_that_cannot_be_written_is_old_or_new(s3_server: S3Server, buck
         assert refused and seen_by_readers(bucket, FILES) == dict.fromkeys(FILES, seen), request
         start_a_run(bucket)
         assert contents(f"{bucket}/day") == dict.fromkeys(FILES, seen), request
+
+
+def test_archived_segments_that_are_settled_are_not_needed(s3_server: S3Server, bucket: str, tmp_path: Path) -> None:
+    uploads.upload(uploads.three_days(), tmp_path / "logs")
+    assert uploads.audit(tmp_path, f"{uploads.DAYS[0]}..{uploads.DAYS[1]}") == 0
+    s3().put(f"{tmp_path}/logs/", f"{bucket}/logs/", recursive=True)
+    with s3_server.refusing(r"GET .*/00000001\.rclog", 403, "InvalidObjectState"):
+        assert uploads.audit(tmp_path, uploads.DAYS[2], f"--logs={bucket}/logs") == 0
 
 
 def test_an_archived_file_that_is_no_segment_is_ignored(

@@ -39,8 +39,8 @@ def test_a_missing_station_is_named_with_the_destination(logs: Path, monkeypatch
     shutil.rmtree(folder(logs, 2))
     monkeypatch.chdir(logs / "g")
     made = reported(Path())
-    assert "there is no log of station 2 (s2)" in made["sentence"]
-    assert f"logs upload DIR '{logs}'` at station 2 (s2)" in made["missing"]["remedy"]
+    assert "there is no log of station s2" in made["sentence"]
+    assert f"logs upload DIR '{logs}'` at station s2" in made["missing"]["remedy"]
     assert "DIR is the station's own directory" in made["missing"]["remedy"]
     assert [row["id"] for row in made["stations"]] == ["s1", "s2"]
     assert plain.text(made).count("segments") == 3 and plain.text(made).count("handoffs") == 2
@@ -49,7 +49,7 @@ def test_a_missing_station_is_named_with_the_destination(logs: Path, monkeypatch
 def test_consequences_refer_to_the_root_cause(logs: Path) -> None:
     damage(folder(logs, 2) / "00000001.rclog")
     made = reported(logs)
-    assert f"--repair DIR '{logs}'` at station 2 (s2)" in made["missing"]["remedy"]
+    assert f"--repair DIR '{logs}'` at station s2" in made["missing"]["remedy"]
     assert "remove" not in made["missing"]["remedy"]
     consequences = page(made).split('<details class="consequences">')[1]
     assert "Fix the root cause first" in consequences and "logs upload" not in consequences

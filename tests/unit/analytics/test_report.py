@@ -30,7 +30,7 @@ from tests.unit.analytics.test_anomalies import CASES, EVIDENCE
 
 KEYS = {
     "schema", "day", "verdict", "sentence", "provisional", "counts", "missing", "findings", "stations", "hosts",
-    "latency", "gaps", "hours", "run", "live", "evidence",
+    "latency", "gaps", "hours", "run", "live", "evidence", "day_verdict", "reopened", "settled",
 }  # fmt: skip
 
 
@@ -58,7 +58,7 @@ def test_a_clean_night() -> None:
 
 
 def test_the_keys_are_those_of_the_page_that_explains_them(pytestconfig: pytest.Config) -> None:
-    page = (pytestconfig.rootpath / "docs/operations/audit.md").read_text()
+    page = (pytestconfig.rootpath / "docs/reference/audit.md").read_text()
     assert set(re.findall(r"`(\w+)`", "".join(re.findall(r"(?m)^\| (`[^|]*) \|", page)))) >= KEYS
     assert all(f"`{key}`" in page for key in told()["counts"])
 
@@ -66,12 +66,12 @@ def test_the_keys_are_those_of_the_page_that_explains_them(pytestconfig: pytest.
 def test_a_violated_night_names_what_was_lost() -> None:
     made = told(skipped(story()))
     assert made["verdict"] == "violated"
-    assert "2 violations, at host ann: lost (2)" in made["sentence"]
+    assert "2 violations, at station station2 and at host ann: lost (2)" in made["sentence"]
     (group,) = made["findings"]
     assert (group["kind"], group["severity"], group["count"], group["hosts"]) == ("missing", "violation", 2, 1)
     first = group["examples"][0]
     assert (first["host"], first["message"], first["station"], first["place"]) == ("ann", "1:5", 2, {"session": 2})
-    assert first["sender"] == "ann" and "station 2 (station2)" in first["witness"]
+    assert first["sender"] == "ann" and "station station2" in first["witness"]
     assert {spot["station"] for spot in first["log"]} == {1, 2}
     assert made["hosts"]["worst"][0]["host"] == "ann" and made["hosts"]["violated"] == 1
     assert "Lost (missing, 2):" in text(made)
@@ -82,7 +82,8 @@ def test_one_violation_is_the_sentence() -> None:
     world.change(2, "order", {"slot": 1, "n": 5}, size=41)
     made = told(world)
     assert made["sentence"] == (
-        "On 2027-01-15 there was 1 violation: stations 2 and 1 disagree about message 1:5: size 41 and 40."
+        "On 2027-01-15 there was 1 violation: "
+        "stations station2 and station1 disagree about message 1:5: size 41 and 40."
     )
 
 
@@ -90,10 +91,10 @@ def test_an_undecided_night_names_the_station() -> None:
     made = told(whole=False)
     assert made["verdict"] == "undecided" and made["provisional"]
     assert made["missing"]["stations"] == [1, 2] and made["missing"]["count"] == 2
-    assert "station 1 (station1) ends before the end of the day, and 1 more like it" in made["sentence"]
+    assert "station station1 ends before the end of the day, and 1 more like it" in made["sentence"]
     assert "mss-station logs upload" in made["missing"]["remedy"]
-    assert missing(made) == [f"the log of station {i} (station{i}) ends before the end of the day" for i in (1, 2)]
-    assert "missing:\n  the log of station 1" in text(made)
+    assert missing(made) == [f"the log of station station{i} ends before the end of the day" for i in (1, 2)]
+    assert "missing:\n  the log of station station1" in text(made)
 
 
 def test_a_violation_counts_though_evidence_is_missing() -> None:
@@ -290,7 +291,7 @@ def test_the_time_zone_of_the_machine_does_not_matter(zone: str, monkeypatch: py
 
 
 def test_days_that_were_opened_again_are_told() -> None:
-    assert summary(night(story()), about(), ["2027-01-14"])["run"]["reopened"] == ["2027-01-14"]
+    assert summary(night(story()), about(reopened=("2027-01-14",)))["run"]["reopened"] == ["2027-01-14"]
 
 
 def test_foreign_text_moves_nothing() -> None:

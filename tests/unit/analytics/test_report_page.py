@@ -91,7 +91,7 @@ def test_each_verdict_has_its_word_and_its_shape() -> None:
 @pytest.mark.usefixtures("without_charts")
 def test_a_violation_is_told_with_its_rows() -> None:
     words = "".join(checked(page(told(skipped(story())))).words)
-    assert "Host ann never acknowledged 1:5, and session 2 at station 2 (station2) marks it as delivered" in words
+    assert "Host ann never acknowledged 1:5, and session 2 at station station2 marks it as delivered" in words
     assert "A host went past one of its messages" in words
     assert "session 2 of ann begins" in words and "station2-2.log" in words
 
@@ -99,7 +99,7 @@ def test_a_violation_is_told_with_its_rows() -> None:
 def test_missing_logs_are_told_before_the_plots() -> None:
     made = page(told(whole=False))
     assert 0 < made.index("What is missing") < made.index("The day")
-    assert "The log of station 1 (station1) ends before the end of the day" in made and "Provisional" in made
+    assert "The log of station station1 ends before the end of the day" in made and "Provisional" in made
 
 
 def test_an_empty_night_has_no_broken_plots() -> None:

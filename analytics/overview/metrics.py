@@ -1,0 +1,49 @@
+"""The audit's metrics, as a text file for Prometheus."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from prometheus_client import CollectorRegistry, Gauge, generate_latest
+
+from roamcast.analytics.model.days import span
+from roamcast.analytics.model.tables import UNDECIDED, VIOLATION
+from roamcast.analytics.model.verdict import EXIT_CODES
+from roamcast.analytics.overview.history import Day, group_of
+
+FILE = "metrics.prom"
+SECOND = 1_000_000
+
+
+def exposition(days: Mapping[str, Day]) -> bytes:
+    """Return the metrics of the published days, of which there is at least one. Most describe the latest."""
+    latest = max(days)
+    totals = days[latest].totals
+    group = group_of(days)
+    registry = CollectorRegistry()
+
+    def gauge(name: str, about: str, value: float) -> None:
+        Gauge(f"roamcast_audit_{name}", about, ["group"], registry=registry).labels(group).set(value)
+
+    def gauges(name: str, about: str, label: str, values: Mapping[str, float]) -> None:
+        metric = Gauge(f"roamcast_audit_{name}", about, ["group", label], registry=registry)
+        for key, value in values.items():
+            metric.labels(group, key).set(value)
+
+    gauge("day_end_timestamp_seconds", "The end of the latest audited day.", span(latest)[1] // SECOND)
+    last_run = max(day.audited for day in days.values())
+    gauge("last_run_timestamp_seconds", "The time at which a report was last published.", last_run // SECOND)
+    violated = max((day.audited for day in days.values() if day.totals.violations), default=0)
+    about = "The time at which a report with a violation was last published, for any day; 0 for never."
+    gauge("last_violation_timestamp_seconds", about, violated // SECOND)
+    verdicts = {verdict: verdict == totals.verdict for verdict in EXIT_CODES}
+    gauges("verdict", "1 for the verdict of the latest day.", "verdict", verdicts)
+    findings = {VIOLATION: totals.violations, UNDECIDED: totals.undecided}
+    gauges("findings", "The findings of the latest day.", "severity", findings)
+    gauge("messages", "The new messages of the latest day.", totals.messages)
+    gauge("deliveries", "The deliveries of the latest day.", totals.deliveries)
+    gauge("pending_deliveries", "The deliveries that were outstanding at the end of the latest day.", totals.pending)
+    latencies = {"50": totals.latency_p50_us, "99": totals.latency_p99_us}
+    seconds = {percentile: us / SECOND for percentile, us in latencies.items() if us is not None}
+    gauges("latency_seconds", "The latency of the latest day's deliveries.", "percentile", seconds)
+    return generate_latest(registry)

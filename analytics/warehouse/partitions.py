@@ -1,0 +1,118 @@
+"""Publication of a day's partition of each warehouse table.
+
+A partition is replaced as a whole and has only the rows of its day, so no repeated night or backfill doubles a row.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.days import is_day
+from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.nightly.nights import key_of
+from roamcast.analytics.report.names import Names
+from roamcast.analytics.report.publish import JSON, TABLES, write_batches
+from roamcast.analytics.report.totals import Totals
+from roamcast.analytics.storage.interface import Output
+from roamcast.analytics.warehouse import schemas
+from roamcast.transport.url_secrets import shown as redacted
+
+FOLDER = "warehouse"
+PART = "part-0.parquet"
+LABELS = pa.schema([("id", pa.int64()), ("name", pa.string())])
+
+
+class Partitions:
+    """The partitions of one day. The caller holds `output.locked()`. All methods raise PublishError and OSError."""
+
+    def __init__(self, output: Output, day: str, run: str) -> None:
+        self._output = output
+        self._day = day
+        self._run = run
+
+    def write_traffic(self, report: Report, names: Names, *, with_deliveries: bool) -> None:
+        """Replace the messages and the deliveries. Without deliveries, their partition is empty."""
+        workspace = report.workspace
+        define_labels(report, names)
+        workspace.say("writing the warehouse's messages")
+        self._replace("messages", workspace.stream("warehouse_messages", schemas.MESSAGES), schemas.MESSAGES)
+        workspace.say("writing the warehouse's deliveries")
+        batches = workspace.stream("warehouse_deliveries", schemas.DELIVERIES) if with_deliveries else ()
+        self._replace("deliveries", batches, schemas.DELIVERIES)
+
+    def write_findings(self, report: Report, names: Names, reported: frozenset[str]) -> None:
+        """Replace the findings. Each belongs to the first of the consecutive reports that have it.
+
+        `reported` has the keys of the findings in the state from which the night began.
+        """
+        days = list(filter(is_day, self._output.folders_with(JSON)))
+        earlier = max((day for day in days if day < self._day), default=None)
+        later = min((day for day in days if day > self._day), default=None)
+        repeated = set(map(_identity, self._read(f"{earlier}/{TABLES}/findings.parquet"))) if earlier else set()
+        found = report.findings.to_pylist()
+        rows = [
+            _finding(row, names)
+            for row in found
+            if _identity(row) not in repeated and (row["severity"] == UNDECIDED or key_of(row) not in reported)
+        ]
+        self._replace_rows("findings", rows, schemas.FINDINGS)
+        if later and found:  # a day that was audited before this one may have been the first to see them
+            ours = set(map(_identity, found))
+            theirs = self._read(f"{FOLDER}/findings/day={later}/{PART}")
+            if len(kept := [row for row in theirs if row["finding"] not in ours]) < len(theirs):
+                Partitions(self._output, later, self._run)._replace_rows("findings", kept, schemas.FINDINGS)
+
+    def write_daily(self, totals: Totals) -> None:
+        """Replace the day's row of totals."""
+        self._replace_rows("daily", [asdict(totals)], schemas.DAILY)
+
+    def _replace_rows(self, table: str, rows: list[dict[str, Any]], schema: pa.Schema) -> None:
+        self._replace(table, pa.Table.from_pylist(rows, schema).to_batches(), schema)
+
+    def _replace(self, table: str, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
+        with self._output.replacing(f"{FOLDER}/{table}/day={self._day}", self._run) as create:
+            write_batches(create, PART, batches, schema)
+
+    def _read(self, path: str) -> list[dict[str, Any]]:
+        try:
+            with self._output.open(path) as file:
+                content = file.read()
+        except FileNotFoundError:
+            return []
+        return list(pq.ParquetFile(pa.BufferReader(content)).read().to_pylist())
+
+
+def define_labels(report: Report, names: Names) -> None:
+    """Create the relation `labels` (see traffic.sql)."""
+
+    def rows() -> Iterator[tuple[int, str]]:
+        yield from ((-slot, name) for slot, name in names.stations.items())
+        yield from {**names.hosts, **names.prefixes}.items()
+
+    report.workspace.put("labels", ({"id": number, "name": name} for number, name in rows()), LABELS)
+
+
+def _identity(finding: Mapping[str, Any]) -> str:
+    """Return the id of a row of `tables.VIOLATIONS`. Only their text tells apart findings that name no message."""
+    text = "" if finding["slot"] else finding["witness"]
+    return hashlib.sha256(f"{key_of(finding)} {text}".encode()).hexdigest()[:20]
+
+
+def _finding(row: Mapping[str, Any], names: Names) -> dict[str, Any]:
+    return {
+        **{name: row[name] for name in ("kind", "severity", "count")},
+        "finding": _identity(row),
+        "host": row["host"] or None,
+        "station": names.stations.get(row["station"], f"#{row['station']}") if row["station"] else None,
+        "message": f"{row['slot']}:{row['n']}" if row["slot"] else None,
+        "other": f"{row['other_slot']}:{row['other_n']}" if row["other_slot"] else None,
+        "occurred_at": row["wall"] or None,
+        "witness": redacted(names.in_text(row["witness"])),
+    }

@@ -1,0 +1,33 @@
+"""The columns of the warehouse tables, which docs/reference/audit.md describes. Each folder's name adds `day`."""
+
+from __future__ import annotations
+
+import pyarrow as pa
+
+_TEXT, _INTEGER, _TIME = pa.string(), pa.int64(), pa.timestamp("us", "UTC")
+
+
+def _schema(**columns: pa.DataType) -> pa.Schema:
+    return pa.schema(columns.items())
+
+
+MESSAGES = _schema(
+    message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
+    sent_at=_TIME,
+)  # fmt: skip
+
+DELIVERIES = _schema(
+    message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
+    station=_TEXT, sent_at=_TIME, delivered_at=_TIME, latency_us=_INTEGER,
+)  # fmt: skip
+
+FINDINGS = _schema(
+    finding=_TEXT, kind=_TEXT, severity=_TEXT, host=_TEXT, station=_TEXT, message=_TEXT, other=_TEXT, occurred_at=_TIME,
+    count=_INTEGER, witness=_TEXT,
+)  # fmt: skip
+
+DAILY = _schema(
+    verdict=_TEXT, provisional=pa.bool_(), violations=_INTEGER, undecided=_INTEGER, messages=_INTEGER,
+    deliveries=_INTEGER, pending=_INTEGER, hosts_active=_INTEGER, stations=_INTEGER, handoffs=_INTEGER,
+    latency_p50_us=_INTEGER, latency_p99_us=_INTEGER,
+)  # fmt: skip

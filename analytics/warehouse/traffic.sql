@@ -1,0 +1,42 @@
+-- The warehouse's messages and deliveries, with the columns of schemas.py. They are the rows that the report counts, so
+-- a night has only those of its own day. Times are microseconds, which the writer stores as timestamps.
+--
+-- `labels` has the names of topics and hosts by their numbers, which never coincide, and of stations by minus their
+-- slot. A topic family has its prefix there. What has no name is written as # and its number.
+
+-- view labelled_entries
+SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS message,
+    CASE x.kind {% for kind in DELIVERED_KINDS | sort %}WHEN {{ kind }} THEN '{{ kind.name | lower }}' {% endfor %}END
+        AS kind,
+    coalesce(origin_label.name, concat('#', x.slot)) AS origin, sender_client.name AS sender,
+    if(x.is_sent, x.number, NULL) AS number,
+    CASE
+        WHEN x.kind < {{ Kind.TOPIC }} THEN NULL
+        WHEN topic_label.name IS NULL THEN concat('#', x.addressee)
+        WHEN x.addressee < {{ FAMILIES_FROM }} THEN topic_label.name
+        WHEN x.addressee % {{ FAMILIES_FROM }} = 0 THEN concat(topic_label.name, '*')
+        ELSE concat(topic_label.name, coalesce(host_label.name, concat('#', x.addressee % {{ FAMILIES_FROM }})))
+    END AS topic,
+    x.size, if(x.scope = {{ TO_HOST }}, coalesce(host_label.name, concat('#', x.addressee)), NULL) AS recipient,
+    x.sent_at
+FROM all_entries x
+LEFT JOIN clients sender_client ON sender_client.client = x.client
+LEFT JOIN labels origin_label ON origin_label.id = -x.slot
+LEFT JOIN labels topic_label ON topic_label.id = coalesce({{ wildcard_of('x.addressee') }}, x.addressee)
+LEFT JOIN labels host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
+
+-- query warehouse_messages if any('order_events')
+SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at
+FROM labelled_entries x
+SEMI JOIN messages m ON m.message = x.id
+    AND {{ among('m.kind', DELIVERED_KINDS) }} AND m.first_wall >= {{ since }} AND m.first_wall < {{ NEVER }}
+
+-- query warehouse_deliveries if any('session_events')
+SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name AS recipient,
+    coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at, d.wall AS delivered_at,
+    d.wall - d.sent_at AS latency_us
+FROM timed_claims d
+JOIN labelled_entries x ON x.id = d.id
+JOIN clients c ON c.client = d.client
+LEFT JOIN labels station_label ON station_label.id = -d.station
+WHERE d.acked AND d.message IS NOT NULL AND d.wall >= {{ [since, 1] | max }}
