@@ -210,9 +210,9 @@ def test_a_quiet_night() -> None:
 def by_hand(report: Report) -> tuple[np.ndarray, dict[int, int]]:
     table = report.table("deliveries")
     found = {name: table.column(name).to_numpy() for name in ("acked", "wall", "station", "slot", "n")}
-    real = (
-        found["acked"] & (found["wall"] > 0) & (found["n"] >= [report.options.floor.get(k, 0) for k in found["slot"]])
-    )
+    known = {(row["slot"], row["n"]) for row in report.table("messages").to_pylist()}  # unsettled, or in a backlog
+    is_known = np.array([message in known for message in zip(found["slot"], found["n"], strict=True)], bool)
+    real = found["acked"] & (found["wall"] > 0) & is_known
     stations, counts = np.unique(found["station"][real], return_counts=True)
     hours = np.bincount(found["wall"][real] // HOUR % 24, minlength=24)
     return hours, dict(zip(stations.tolist(), counts.tolist(), strict=True))
