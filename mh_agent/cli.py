@@ -219,7 +219,8 @@ def _format_event(event: Event) -> tuple[str, bool]:
     if isinstance(event, Presence):
         return f"@{event.host}\t{'online' if event.online else 'offline'}", False
     if not isinstance(event, Subscription):
-        return f"mh-agent: {type(event).__name__}", True
+        meaning = "this host has a new state" if isinstance(event, StateLost) else "the stations report a gap"
+        return f"mh-agent: {type(event).__name__}: {meaning}, and messages may be missing", True
     if event.state in ("subscribed", "unsubscribed"):
         return f"!{event.topic}\t{event.state}", False
     return f"mh-agent: {event.topic or 'all topics'}: {event.state}: {event.reason}".rstrip(": "), True

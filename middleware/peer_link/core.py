@@ -416,7 +416,8 @@ class Links:
         if frame.version[0] != LINK_VERSION[0]:
             return Refusal("version", self._explain_versions(member, frame.version))
         if frame.group != self._me.group:
-            return Refusal("group", f"yours {frame.group!r}, mine {self._me.group!r}")
+            groups = f"{member.id!r} is in group {frame.group!r} and {self._me.id!r} in {self._me.group!r}"
+            return Refusal("group", f"{groups}; check `group` in each station.toml")
         if (frame.slot, frame.id) != (member.slot, member.id):
             return Refusal("slot", f"slot {member.slot} is {member.id!r} here, not {frame.id!r} of slot {frame.slot}")
         if frame.generation != member.generation:

@@ -13,7 +13,9 @@ from roamcast.mss_station.admin.backup import write_backup
 from roamcast.mss_station.admin.recovery import Recovery, recover
 from roamcast.mss_station.admin.restore import unpack
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
+from roamcast.mss_station.errors import DirectoryInUse, UsageError
 from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.datadir import rollback_reason
 from roamcast.transport.plain_text import printable
 from roamcast.transport.wire.invitation import parse
 
@@ -21,8 +23,11 @@ NEW_STATION: Final = (
     "The result is a new station with the old addresses, the next id (s1.2 for s1) and a new slot, so that no message "
     "id is used twice. The hosts' credentials stay valid. In a group, a peer declares the old station lost, and the "
     "new one fetches the current state from it. A lone station continues from the old state, and every host gets a "
-    "Discontinuity."
+    "Discontinuity. This cannot be undone, and is not needed after a crash."
 )
+NOT_MARKED: Final = """\
+Nothing shows that {dir} is an old copy. After a crash or a power loss, `mss-station run` suffices.
+Replace the station for good? [y/N]"""
 
 
 def add_parsers(commands: Commands) -> None:
@@ -110,7 +115,16 @@ def restore(options: argparse.Namespace) -> str:
 def recover_directory(options: argparse.Namespace) -> str:
     """Make a new station of an old copy of a directory."""
     check_station_directory(options.dir)
-    return _recover(options, _choices(options))
+    choices = _choices(options)
+    is_interactive = sys.stdin.isatty() and sys.stderr.isatty() and not options.json
+    if is_interactive and rollback_reason(options.dir) is None:
+        print(printable(NOT_MARKED.format(dir=options.dir)), end=" ", file=sys.stderr, flush=True)
+        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+            raise UsageError(f"nothing was changed; to start the station, run: mss-station run {options.dir}")
+    try:
+        return _recover(options, choices)
+    except DirectoryInUse as error:
+        raise DirectoryInUse(f"{error}, but only if it runs on an old copy. Otherwise it needs no recovery") from error
 
 
 def _choices(options: argparse.Namespace) -> Recovery:
@@ -129,8 +143,8 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
         source = (
             "It continues alone from the old state, and tells every host that it may have missed messages.\n"
             "Repeat the revocations and other changes made since, and take a new backup.\n"
-            "Do not start it if stations have joined since and still run; restore again with --token instead.\n"
-            f"If the group has had a station in slot {station.slot} before, restore again with a higher --slot."
+            "Do not start it if stations have joined since and still run; repeat the command with --token instead.\n"
+            f"If the group has had a station in slot {station.slot} before, repeat the command with a higher --slot."
         )
     else:
         source = "It fetches the current state from its peers."

@@ -126,7 +126,8 @@ class Sponsor:
         wall = engine.clock.wall()
         if old.state in schema.ENDED:
             text = (
-                f"{old.id} is {old.state}, so its key is invalid; run `mss-station invite` at a member, and add --token"
+                f"{old.id} is {old.state}, so its key is invalid. If another station has replaced it, this copy is not "
+                "needed. Otherwise run `mss-station invite` at a member, and add --token"
             )
             return JoinRefused("key", text, False)
         if engine.is_reachable(old.slot):

@@ -125,9 +125,9 @@ def examine(path: Path, identity: StationIdentity) -> None:
         found = StationIdentity(columns[0], columns[1], unsigned(columns[2]))
     if found != identity:
         raise StoreIdentity(
-            f"{path}: belongs to station {found.station_id!r}, slot {found.slot}, generation {found.generation:x}; "
+            f"{path}: belongs to station {found.station_id!r}, slot {found.slot}, generation {found.generation}; "
             f"station.toml has {identity.station_id!r}, slot {identity.slot}, generation "
-            f"{identity.generation:x}. Use the store and station.toml of the same station"
+            f"{identity.generation}. Use the store and station.toml of the same station"
         )
     if os.name == "posix" and stat.S_IMODE(path.stat().st_mode) & 0o077:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)

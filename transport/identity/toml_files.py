@@ -132,7 +132,7 @@ def parse_table(content: bytes, path: Path | str) -> Table:
         fault = str(error)
     except (ValueError, RecursionError) as error:
         place = PLACE.search(str(error))  # only the position: the rest of the message may quote a secret
-        fault = f"is damaged: it is not valid TOML {place[0] if place else ''}".rstrip()
+        fault = f"cannot be read: it is not valid TOML {place[0] if place else ''}".rstrip()
     if values is None:  # raised outside the handler, because the parser's exception holds the whole content
         raise KeyFileError(f"{path} {fault}")
     if not values:

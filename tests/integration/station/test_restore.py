@@ -6,12 +6,14 @@ import json
 import os
 import shutil
 import stat
+import subprocess
 import time
 import zipfile
 from contextlib import ExitStack
 
 import pytest
 
+from examples.support.commands import program
 from examples.support.ports import free_port
 from roamcast.mh_agent import Agent, Discontinuity, Error, Message, Subscription
 from roamcast.middleware.model.join_frames import Join, JoinRefused
@@ -330,6 +332,19 @@ def test_a_whole_group_is_restored_from_one_backup(pair, agent, command, tmp_pat
     until(lambda: joined.status()["group"]["serving"], "s4 serves")
     assert joined.call(lambda engine: engine.core.view.restored) == 3
     assert read(agent("bob"), b"after the backup") == [GAP, b"after the backup"]
+
+
+@pytest.mark.parametrize(("answer", "code", "id_after"), [("", 2, "s1"), ("y", 0, "s1.2")])
+def test_recover_asks_at_a_terminal_before_it_replaces_a_healthy_station(lone, answer, code, id_after):
+    directory = lone.path("s1")
+    lone.start("s1").stop()
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "r+b", buffering=0) as user, open(terminal, "rb"):
+        user.write(f"{answer}\n".encode())
+        done = subprocess.run(
+            [program("mss-station"), "recover", directory], stdin=terminal, stderr=terminal, timeout=60
+        )
+        assert done.returncode == code and read_station(directory).info.id == id_after
 
 
 @pytest.mark.parametrize("step", ["_set_aside", "_change_keys", "_update_identity", "_forget"])
