@@ -236,7 +236,8 @@ def test_the_command_resubscribes_after_state_lost(credential, station):
     station.expect(TopicData)
     station.send(Uack(1, 1, 1, 1), Reset(1))
     station.welcome()
-    assert listener.stderr.readline() == f"mh-agent: {StateLost.__name__}\n"
+    meaning = "this host has a new state, and messages may be missing"
+    assert listener.stderr.readline() == f"mh-agent: {StateLost.__name__}: {meaning}\n"
     assert station.expect(TopicData) == TopicData(2, 1, 0, Kind.SUB, "t", b"")
     listener.terminate()
     listener.communicate()
