@@ -1,4 +1,4 @@
-"""The audit as a function, for notebooks and schedulers that have a Spark session of their own."""
+"""The audit and the decoded logs as functions, for notebooks and schedulers that have a Spark session of their own."""
 
 from __future__ import annotations
 
@@ -9,15 +9,16 @@ from typing import TYPE_CHECKING, Any
 from roamcast.analytics.command import Audit, Request
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.events import event_frames
 from roamcast.analytics.model.days import parse_day, today
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.locations import UnsupportedLocation, check_apart
 from roamcast.analytics.storage.outputs import open_output
 
 if TYPE_CHECKING:
-    from pyspark.sql import SparkSession
+    from pyspark.sql import DataFrame, SparkSession
 
-__all__ = ["EngineError", "PublishError", "UnsupportedLocation", "audit"]
+__all__ = ["EngineError", "PublishError", "UnsupportedLocation", "audit", "read_events"]
 
 
 def audit(
@@ -74,3 +75,31 @@ def audit(
     output = open_output(out)
     with output.locked(), SparkEngine(spark, staging) as engine:
         return Audit(engine, output, request).run()
+
+
+def read_events(
+    spark: SparkSession, logs: str | Path, *, group: str | None = None, keys: str | Path | None = None
+) -> dict[str, DataFrame]:
+    """Decode and verify all delivery logs and journals in a folder, and return their events.
+
+    The files are read once, by this call, and the rows stay on the executors. Copies of a segment count once. A
+    station's segment without a valid signature has no events.
+
+    Args:
+        spark: A classic or Spark Connect session. Its settings and views are left unchanged.
+        logs: The directory or URL to which the stations upload their logs.
+        group: The group to read, if `logs` has several.
+        keys: A file from `mss-station logs keys`. Only its keys are then trusted.
+
+    Returns:
+        A DataFrame for each event of the delivery log, such as `"order"` and `"ack"`. It has the columns `writer` (the
+        name of the station or host), `station` (its slot, or 0 for a journal), `segment`, `seq`, `wall` (a timestamp),
+        and those of the event. `incarnation` is signed, with the same bits. The DataFrame `"segments"` has the
+        `writer`, `segment`, `status`, `events` and `path` of each file.
+
+    Raises:
+        ValueError: The pinned keys are invalid, or the logs belong to several groups.
+        UnsupportedLocation: The URL is malformed, or no installed package serves it.
+        EngineError: Spark failed, or the logs cannot be listed or read.
+    """
+    return event_frames(spark, str(logs), group, Path(keys) if keys else None)

@@ -54,7 +54,7 @@ class SparkEngine:
         self.session = session
         self._resources = ExitStack()
         self._store: Store = open_store(session, staging)
-        self._names: set[str] = set()
+        self._frames: dict[str, DataFrame] = {}
         self._tunable: set[str] = set()
         self._resources.callback(self._store.close)
         self._resources.callback(self._drop_all)
@@ -96,6 +96,10 @@ class SparkEngine:
     def close(self) -> None:
         """Remove the intermediate tables, and stop the session if `started` has started it."""
         self._resources.close()
+
+    def frame(self, name: str) -> DataFrame:
+        """Return a relation. Without a staging directory, it stays readable after `close`."""
+        return self._frames[name]
 
     def __enter__(self) -> SparkEngine:
         return self
@@ -158,7 +162,7 @@ class SparkEngine:
 
     def drop(self, name: str) -> None:
         """See `Engine`."""
-        self._names.discard(name)
+        self._frames.pop(name, None)
         with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
             self.session.catalog.dropTempView(name)
             self._store.remove(name)
@@ -213,10 +217,10 @@ class SparkEngine:
 
     def _register(self, name: str, frame: DataFrame) -> None:
         frame.createOrReplaceTempView(name)
-        self._names.add(name)
+        self._frames[name] = frame
 
     def _drop_all(self) -> None:
-        for name in list(self._names):
+        for name in list(self._frames):
             self.drop(name)
 
     @contextmanager

@@ -1,0 +1,56 @@
+"""The PySpark queries of the audit's guide, and the events that they read."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections import Counter
+from datetime import date
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from roamcast.analytics import cli
+from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.middleware.model.delivery_log import EVENTS
+from tests.unit.analytics.uploads import DAYS, audit, three_days, upload
+
+BLOCK = re.compile(r"<!-- test: skip \S*test_guide\.py.*\n```python\n((?s:.*?))```")
+
+
+def test_the_queries(
+    spark: SparkEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    guide = (Path(__file__).resolve().parents[3] / "docs/operations/audit.md").read_text()
+    monkeypatch.setattr(cli, "today", lambda: date.max)
+    world = three_days()
+    folders = upload(world, tmp_path / "logs")
+    assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}") == 0
+    shutil.copy(folders[1] / "00000001.rclog", tmp_path / "logs" / "copy.rclog")
+    (tmp_path / "logs" / "noise.rclog").write_bytes(b"noise")
+
+    session = spark.session.newSession()
+    session.conf.set("spark.sql.session.timeZone", "UTC")
+    session.conf.set("spark.sql.shuffle.partitions", "1")
+    scope: dict[str, Any] = {"spark": session}
+    shown = []
+    for code in BLOCK.findall(guide):
+        capsys.readouterr()
+        exec(code.replace('"audit/', f'"{tmp_path}/out/').replace('"uploaded"', f'"{tmp_path}/logs"'), scope)
+        shown.append([line.replace("|", " ").split() for line in capsys.readouterr().out.splitlines() if "|" in line])
+    latencies, topics, waiting, sessions = (table[1:] for table in shown)
+
+    everywhere = [[day, station] for day in DAYS for station in ("north", "south")]
+    assert [row[:2] for row in latencies] == everywhere[1:], "north delivers nothing on the first day"
+    assert [row[:2] for row in latencies if float(row[2]) > 86_400_000] == [[DAYS[2], "north"]]
+    assert topics == [["pos.ann", "2", "80"], ["news", "1", "40"]]
+    assert waiting == [["cid", "1"]]
+    assert sessions == [["north", DAYS[0], "2"], ["south", DAYS[0], "1"]]
+
+    events = scope["events"]
+    assert events["order"].count() == sum(row[1] == "order" for log in world.logs.values() for row in log)
+    assert Counter(row.status for row in events["segments"].collect()) == {"closed": 6, "damaged": 1}
+    for event, columns in EVENTS.items():
+        assert events[event].columns == ["writer", "station", "segment", "seq", "wall", *columns], event
+    assert session.catalog.listTables() == []
