@@ -68,6 +68,7 @@ def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
     assert report == json.loads((tmp_path / "out" / DAY / "report.json").read_text())
     assert pq.read_table(tmp_path / "out" / DAY / "tables" / "orders.parquet").num_rows == 18
     assert session.read.parquet(str(tmp_path / "out" / "deliveries")).where("host = 'ann' AND acked").count() == 5
+    assert session.read.parquet(str(tmp_path / "out/warehouse/deliveries")).where("recipient = 'ann'").count() == 5
     assert [table.name for table in session.catalog.listTables()] == ["orders"]
     assert session.sql("SET").collect() == settings
 
