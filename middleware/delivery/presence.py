@@ -87,6 +87,13 @@ class Presence:
         if row.host not in self._due and (not self._is_attached(row.host) if is_own else self._stands_in_for(row.slot)):
             self._schedule(row.host, station.now + station.settings.presence_grace)
 
+    def bound_again(self, record: Record, order: int) -> None:
+        """Follow a second entry that binds the record's incarnation, so that its session outranks the earlier ones."""
+        if record.order < order:
+            record.order = order
+            record.published_online = False
+            self._schedule(record.host_id[0], self.station.now)
+
     def is_contradicted(self, record: Record) -> bool:
         """Return whether the record's session has been published as offline. The host must then attach again."""
         value = self.station.retained.get(PRESENCE | record.host_id[0])

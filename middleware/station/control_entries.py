@@ -97,6 +97,8 @@ class ControlEntries:
                 self._sessions.discard(record)
             elif record.channel is not None:
                 self._sessions.downlink.serve(record.channel)
+                if was_current and record.host_id == host_id and station.topics.presence:
+                    self._sessions.presence.bound_again(record, entry.stamp[0])
         if is_new and state.subs:
             self._inherit_subscriptions(row, before, state)
 

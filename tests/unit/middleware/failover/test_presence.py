@@ -7,7 +7,7 @@ import pytest
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import Ack, Ping
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import entries, nothing
@@ -165,3 +165,22 @@ def test_presence_that_was_lost_with_a_station_does_not_keep_a_host_online(make_
     net.run(4 * BOUND)
     kinds = [each.kind for each in watcher.deliveries if getattr(each, "sender", "") == "ada"]
     assert kinds == [Kind.ONLINE, Kind.OFFLINE]
+
+
+def test_a_session_outranks_an_earlier_one_whose_station_has_bound_the_host_again(net):
+    """Station 2 has stood in for the enrolling station in the host's first session, and its entries arrive late."""
+    watcher, ada = watch(net, 3, ada=1)
+    ada.boot(1)
+    net.run(SECOND)
+    host_id = ada.number, ada.disk.incarnation
+
+    def write_late_entries(core):
+        order = core.station.next_join_order()
+        core.station.write_row(Kind.JOIN, *host_id, number=order, sender_cursor=(1, -1))
+        core.presence._write(Kind.OFFLINE, *host_id, order, 1)
+
+    net.tick(2, write_late_entries)
+    net.run(BOUND)
+    values = [core.station.retained.get(PRESENCE | ada.number) for core in net.cores.values()]
+    assert ada.station == 1 and [value.order[1:] for value in values] == [(ada.disk.last_epoch, 0)] * 3
+    assert changes(watcher)[-1] == ("ada", True)
