@@ -31,9 +31,35 @@ GROUP BY g.client
 -- check journal_ahead if any('clients_ahead')
 -- says the journal of {host} continues at {place:place}, which the stations' logs do not reach
 -- Just before midnight, the host's clock may merely be behind the station's.
-SELECT if({{ 'wall >= ' ~ (until - margin) if until else 'false' }}, 'info', 'undecided') AS severity, client, place, wall
+SELECT if(wall >= {{ edge }}, 'info', 'undecided') AS severity, client, place, wall
 FROM clients_ahead
 
--- view unsure_clients if any('exposed_clients') or any('clients_ahead')
+-- table orphaned_sessions
+-- The sessions that continue a history whose end the logs may lack: the previous session is in no log, its station has
+-- logged no handoff, or it belongs to an earlier incarnation. The clocks may disagree on whether one `is_late`.
+WITH departures AS (SELECT client, station, max(e) AS e FROM handoffs GROUP BY client, station),
+late_sessions AS (SELECT DISTINCT b.session FROM bases b JOIN streams t ON t.slot = b.slot WHERE b.base >= t.first_late)
+SELECT s.client, p.station AS former, s.wall >= {{ edge }} OR z.session IS NOT NULL AS is_late
+FROM logged_sessions s
+LEFT JOIN logged_sessions p ON p.client = s.client AND p.e = s.le
+LEFT JOIN departures d ON d.client = p.client AND d.station = p.station
+LEFT JOIN lifetimes l ON l.first_session = s.session
+LEFT JOIN late_sessions z ON z.session = s.session
+WHERE if(s.le = 0, l.turn > 1 OR l.join_rank <> 0, p.e IS NULL OR (p.station <> s.station AND coalesce(d.e, 0) <= p.e))
+
+-- view straddlers if until and any('orphaned_sessions', 'is_late')
+-- Each log ends at its own midnight, so it may lack what these clients did before they moved. The next night has that.
+SELECT DISTINCT client FROM orphaned_sessions WHERE is_late
+
+-- table unsure_clients if incomplete or any('disowned') or any('clients_ahead')
+-- An absence proves nothing about these clients. A station's log may end early although its segments are complete: it
+-- was lost before it closed the last one, or its clock is far ahead.
 SELECT client FROM exposed_clients
 {% if any('clients_ahead') %}UNION SELECT client FROM clients_ahead{% endif %}
+{% if incomplete or any('disowned', "severity <> 'violation'") %}
+UNION SELECT client FROM orphaned_sessions WHERE former IS NULL
+UNION SELECT client FROM logged_sessions WHERE station IN (SELECT station FROM disowned WHERE severity <> 'violation')
+{% endif %}
+
+-- query unsure_hosts if any('unsure_clients')
+SELECT client FROM unsure_clients

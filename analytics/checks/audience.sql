@@ -20,9 +20,11 @@ WHERE d.position < 0 OR d.station = 0
 
 -- check invented if any('listed', 'message IS NULL')
 -- says host {host} received {message} by station {station}, but no station has logged that message
-SELECT client, station, id AS message, place, wall
+-- The only copy may be in a log that is missing or was lost. Just before midnight, it may be in the next day's.
+SELECT client, station, id AS message, place, wall,
+    if({{ among(slot_of('id'), incomplete | list + lost | list) }}, 'undecided', 'violation') AS severity
 FROM listed
-WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }}
+WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ edge }}
 
 -- check below_window if floor and any('listed', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
@@ -45,7 +47,7 @@ WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host)
 WITH published AS (
     SELECT d.*, s.session, s.station AS session_station, d.n > {{ item('s.base', 'd.slot') }} AS is_uncovered
     FROM {{ with_via('listed', 'target') }} d JOIN logged_sessions s ON s.client = d.client AND s.e = d.e
-    WHERE d.scope = {{ TO_TOPIC }}),
+    WHERE d.scope = {{ TO_TOPIC }} AND (d.wall < {{ edge }} OR d.position < 0 OR {{ pick('d.p', 's.station') }} > 0)),
 in_order AS (
     SELECT d.client, d.place, d.id, d.via, {{ pick('d.p', 'd.session_station') }} <= v.allowed AS is_allowed
     FROM published d JOIN spans v ON v.session = d.session AND v.depth = 0 AND v.topic = d.via

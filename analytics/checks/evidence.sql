@@ -27,5 +27,6 @@ WHERE low.seg <> 1 OR low.wall <> b.wall
 -- says hosts of station {station} have acknowledged its order up to position {place}, but its log ends at {logged}
 SELECT 'undecided' AS severity, s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM logged_sessions s LEFT JOIN order_extents x ON x.station = s.station
+{% if until and any('straddlers') %}ANTI JOIN straddlers z ON z.client = s.client{% endif %}
 GROUP BY s.station
 HAVING max(s.reported) > coalesce(max(x.highest), 0)

@@ -108,10 +108,12 @@ SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
             THEN if(c.is_active, 'pending', 'void')
         WHEN c.is_given_up THEN 'given up'
+        {% if any('straddlers') %}WHEN z.client IS NOT NULL THEN 'pending'{% endif %}
         WHEN c.is_unverified THEN 'unverified'
         ELSE 'missing'
     END AS fate
 FROM covered c
+{% if any('straddlers') %}LEFT JOIN straddlers z ON z.client = c.client{% endif %}
 {% if any('spools') %}
 -- What waits in the spool of the client's current session is pending, although the base covers it.
 LEFT JOIN (
@@ -177,7 +179,8 @@ GROUP BY d.client, d.id, d.e, d.place, d.wall
 
 -- table gap_notices if any('logged_sessions', 'gap AND seen')
 -- Each gap of which a host was notified must follow from an expiry, a new incarnation or the loss of a station. An
--- expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit.
+-- expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit. A loss is logged
+-- after its notices, so just before midnight the next night decides.
 WITH inherited AS (
     SELECT DISTINCT l.client
     FROM lifetimes l JOIN incarnations a ON a.host = l.host AND a.turn < l.turn JOIN members m ON m.client = a.client
@@ -207,4 +210,4 @@ SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM gap_notices WH
 
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
-SELECT client, station, place, wall FROM gap_notices WHERE reason IS NULL
+SELECT client, station, place, wall FROM gap_notices WHERE reason IS NULL AND wall < {{ edge }}

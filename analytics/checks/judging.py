@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -45,9 +45,8 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     _define_evidence(workspace, loaded, roster, options, incomplete)
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
-    found = list(
-        _weighed([row for step in guarantees for row in run_check(workspace, step, roster.names, options.since)])
-    )
+    found = [row for step in guarantees for row in run_check(workspace, step, roster.names, options.since)]
+    found = list(_weighed(found, {row["client"] for row in workspace.fetch("unsure_hosts")}))
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
     findings = tables.violations([*doubts, *loaded.findings, *gaps, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]
@@ -68,7 +67,7 @@ def _define_options(workspace: Workspace, options: Options) -> None:
         salt=secrets.randbits(62),
         since=options.since,
         until=options.until,
-        margin=options.margin,
+        edge=options.until - options.margin if options.until else CONSTANTS["NEVER"],
         grace=options.grace,
         floor=options.floor,
         has_subscriptions=options.has_subscriptions,
@@ -103,8 +102,7 @@ def _define_evidence(
     )
 
 
-def _weighed(findings: Sequence[Finding]) -> Iterable[Finding]:
-    unsure = {finding["client"] for finding in findings if finding["kind"] in ("evidence", "journal_ahead")}
+def _weighed(findings: Sequence[Finding], unsure: Container[int]) -> Iterable[Finding]:
     for finding in findings:
         is_uncertain = finding["kind"] in RESTS_ON_ABSENCE and finding.get("client") in unsure
         yield finding | {"severity": UNDECIDED} if is_uncertain else finding

@@ -106,6 +106,7 @@ FROM (
     UNION ALL
     SELECT client, message, {{ NEVER }}, 0, message FROM pending SEMI JOIN unproved_clients USING (client)
     {% if any('unsure_clients') %}ANTI JOIN unsure_clients USING (client){% endif %}
+    {% if any('straddlers') %}ANTI JOIN straddlers USING (client){% endif %}
     {% endif %}) delivered
 {% if any('aliases') %}
 -- Each entry of a resent message that was refused is a message of its own, and they have no order.

@@ -97,7 +97,7 @@ FROM (
     FROM arrivals a JOIN mail_origins o ON o.slot = a.slot
     WHERE a.addressee <> a.station
         OR (a.post IS NULL AND a.n > greatest(o.lowest, o.settled) AND o.reach > 0 AND NOT {{ among('a.slot', lost) }}))
-WHERE is_certain OR {{ until }} = 0 OR wall + {{ margin }} <= {{ until }}
+WHERE is_certain OR wall <= {{ edge }}
 
 -- check mail_twice if any('arrivals')
 -- says mail {message} arrived at station {station} again{remark}

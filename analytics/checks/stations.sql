@@ -62,14 +62,15 @@ WHERE NOT is_within_cut
 
 -- table disowned if any('entries', 'NOT has_origin')
 -- Entries that are absent from their origin's log. That is a violation once the log continues for the grace period.
+-- Just before midnight it is nothing: the origin orders an entry after its peers do, or its clock is ahead.
 WITH reach AS (SELECT {{ each('max(w#) AS w#') }} FROM streams),
 graded AS (
     SELECT x.slot, x.id, x.wall,
         CASE
             WHEN {{ among('x.slot', lost) }} THEN 'info'
             WHEN {{ among('x.slot', incomplete) }} THEN 'undecided'
-            WHEN x.wall + {{ grace }} < {{ pick('r.w', 'x.slot') }} THEN 'violation'
-            WHEN {{ until }} > 0 AND x.wall + {{ margin }} > {{ until }} THEN 'info'
+            WHEN greatest(x.hlc, x.wall) >= {{ edge }} THEN NULL
+            WHEN greatest(x.hlc, x.wall) + {{ grace }} < {{ pick('r.w', 'x.slot') }} THEN 'violation'
             ELSE 'undecided'
         END AS severity
     FROM entries x JOIN streams t ON t.slot = x.slot CROSS JOIN reach r
@@ -78,6 +79,7 @@ graded AS (
 SELECT slot AS station, severity, min(id) AS message, min_by(wall, id) AS wall, count(*) AS count,
     if(count(*) > 1, concat(' and ', count(*) - 1, ' more'), '') AS more
 FROM graded
+WHERE severity IS NOT NULL
 GROUP BY slot, severity
 
 -- check invented if any('disowned')

@@ -82,15 +82,23 @@ JOIN changes c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.
 JOIN journal_rows g ON g.client = c.client AND g.message = c.change AND g.e < a.e
 WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 
+-- table orphans if lost
+-- The messages that a journal has from beyond the cut of a lost station. The agent drops them if they are resent.
+SELECT DISTINCT g.client, s.client AS sender, g.number
+FROM given_rows g JOIN clients s ON (s.incarnation & {{ 2 ** 32 - 1 }}) = g.host32
+WHERE g.n > {{ lookup('g.slot', cuts, NEVER) }}
+
 -- table journal_claims if any('journals')
--- The stations' claims about clients with journals. `log` is the first row of the journal with that message.
+-- The stations' claims about clients with journals. `log` is the first row of the journal with that message. A journal
+-- may end before a message that the application still holds, and at midnight, if the host's clock is ahead.
 WITH journaled AS (SELECT client, message, min(log) AS log, min_by(e, log) AS e FROM journal_rows
     GROUP BY client, message)
 SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journal,
     c.place > j.last_place AS is_after_journal,
     g.log IS NULL AND c.acked AND {{ 'h.client IS NOT NULL' if any('holes') else 'false' }} AS is_in_hole,
     g.log IS NULL AND coalesce(
-        (c.acked AND NOT c.reported AND c.place > j.last_place) OR x.kind = {{ Kind.REFUSED }}
+        (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ edge }}))
+        OR x.kind = {{ Kind.REFUSED }} {% if any('orphans') %}OR r.client IS NOT NULL{% endif %}
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM timed_claims c
@@ -100,6 +108,9 @@ LEFT JOIN known_entries x ON x.id = c.id AND c.message IS NOT NULL
 {% if any('holes') %}
 LEFT JOIN (SELECT DISTINCT k.client, k.place FROM claims k JOIN holes o ON o.client = k.client
            WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
+{% endif %}
+{% if any('orphans') %}
+LEFT JOIN orphans r ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
 {% endif %}
 {% if any('withheld') %}
 LEFT JOIN (SELECT DISTINCT client, e, message FROM withheld) w ON w.client = c.client AND w.e = c.e

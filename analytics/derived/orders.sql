@@ -143,9 +143,9 @@ FROM (
 WHERE position IS NOT NULL AND (previous IS NULL OR previous > position)
 
 -- table streams
--- The entries of each origin that are in some log.
+-- The entries of each origin that are in some log. From `first_late` on, they are within the margin before midnight.
 SELECT slot, min(n) AS lowest, max(n) AS highest, count(*) AS known, min(if(has_origin, n, NULL)) AS lowest_own,
-    {{ each('max(w#) AS w#') }}
+    min(if(hlc >= {{ edge }}, n, NULL)) AS first_late, {{ each('max(w#) AS w#') }}
 FROM entries
 GROUP BY slot
 

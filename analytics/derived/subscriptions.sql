@@ -141,8 +141,8 @@ WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEE
 
 -- view wipes
 -- The sessions at whose start the station had ended all of the host's subscriptions. After the loss of a station, a
--- gap may only report that loss, so the logged ends alone decide.
-SELECT session, client, e FROM logged_sessions WHERE gap AND seen{{ ' AND false' if lost else '' }}
+-- gap may only report that loss, so the logged ends alone decide. At midnight the loss may not be logged yet.
+SELECT session, client, e FROM logged_sessions WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
 {% if any('cancellations') %}
 UNION
 SELECT s.session, s.client, s.e FROM logged_sessions s JOIN cancellations x ON x.client = s.client AND x.e = s.e

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, BinaryIO
 
 import numpy as np
@@ -73,6 +73,18 @@ class Decoder:
     """None: signatures are not checked."""
     until: int = 0
     """Events from this time on are left out; 0 for none."""
+    day_ends: Mapping[tuple[int, int], int] = field(default_factory=dict)
+    """The last segment before `until` of the logs whose dates do not show it (see day_ends.py)."""
+
+    def need(self, header: Mapping[str, Any]) -> int:
+        """Return what the run needs of the segment with this header."""
+        need, last = self.wanted(header), self._day_end(header)
+        if not last or need not in (READ, PEEK):
+            return need
+        return READ if header["seq"] <= last else PEEK
+
+    def _day_end(self, header: Mapping[str, Any]) -> int:
+        return self.day_ends.get((header.get("slot") or 0, header.get("generation") or 0), 0)
 
     def of_file(self, file: int, path: str, open_file: Callable[[], BinaryIO]) -> Iterator[pa.RecordBatch]:
         """Yield the rows of the file with the number `file`. `path` is its name in reports.
@@ -94,7 +106,7 @@ class Decoder:
 
     def of_segment(self, file: int, segment: Segment) -> Iterator[pa.RecordBatch]:
         """Yield the rows of a decoded segment."""
-        need = self.wanted(segment.header)
+        need = self.need(segment.header)
         if need == SKIP:
             return
         segment = only_possible(self._clipped(segment)) if need == READ else replace(segment, events={})
@@ -107,7 +119,7 @@ class Decoder:
         if not head.startswith(MAGIC) and not path.endswith(SUFFIX):
             return Segment({}, {}, FOREIGN, path)
         header = header_in(head) or {}
-        need = self.wanted(header)
+        need = self.need(header)
         if need == SKIP:
             return None
         if need == PEEK:
@@ -119,7 +131,7 @@ class Decoder:
         return decode(head + stream.read(), path, self.keys)
 
     def _clipped(self, segment: Segment) -> Segment:
-        if not self.until:
+        if not self.until or 0 < segment.header.get("seq", 0) < self._day_end(segment.header):
             return segment
         events = {}
         for event, columns in segment.events.items():

@@ -13,6 +13,7 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.ingest.day_ends import day_ends
 from roamcast.analytics.ingest.decoding import (
     PEEK,
     READ,
@@ -78,10 +79,14 @@ def load(
     unsettled = source.unsettled(settled or {})
     workspace.say(f"reading {len(unsettled)} files")
     files = _decode(workspace, "events", source, unsettled, decoder)
+    if decoder.until and (ends := day_ends(files, decoder.until)):
+        decoder = replace(decoder, day_ends=ends)
+        workspace.discard("events")
+        files = _decode(workspace, "events", source, [file.file for file in files], decoder)
     ignored = [file for file in files if file.status == FOREIGN]
     files = [file for file in files if file.status != FOREIGN]
-    read = [file for file in files if decoder.wanted(file.header) == READ]
-    later = _first_of_each_log(file for file in files if decoder.wanted(file.header) == PEEK)
+    read = [file for file in files if decoder.need(file.header) == READ]
+    later = _first_of_each_log(file for file in files if decoder.need(file.header) == PEEK)
     if later:
         verifier = replace(decoder, wanted=lambda _: VERIFY)
         later = _decode(workspace, "later_segments", source, [file.file for file in later], verifier)

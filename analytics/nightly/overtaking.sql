@@ -11,6 +11,7 @@ WITH awaited AS (
     FROM pending
     SEMI JOIN receipts USING (client)
     {% if any('unsure_clients') %}ANTI JOIN unsure_clients USING (client){% endif %}
+    {% if any('straddlers') %}ANTI JOIN straddlers USING (client){% endif %}
     WHERE {{ n_of('message') }} < {{ lookup(slot_of('message'), floor, 0) }}
     {% endif %}),
 firsts AS (

@@ -18,6 +18,8 @@ def basis(report: Report) -> dict[str, Any]:
     )
     if journals < hosts:
         text += " Only a journal shows a message that is lost, doubled or swapped between a station and an application."
+    if report.workspace.any("changes"):
+        text += " The retained messages that come with a subscription are in no log or journal."
     if unverified:
         text += (
             f" For {counted(unverified, 'session')} without a journal, a station before version 0.3.0 has not logged "

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.middleware.model.delivery_log import EXPIRED
 from roamcast.middleware.model.host_frames import JOINED_AT
@@ -13,6 +15,7 @@ from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.test_failover import resume
 from tests.unit.analytics.topic_world import OTHER, TOPIC, begun
 
 
@@ -92,3 +95,52 @@ def audit_gap_after_a_join(*, join_arrives_first: bool) -> Report:
 def test_an_expiry_that_races_with_a_join_explains_a_gap_of_the_new_incarnation() -> None:
     assert audit_gap_after_a_join(join_arrives_first=False).verdict == CLEAN
     assert violations(audit_gap_after_a_join(join_arrives_first=True)) == {"gap_unexplained"}
+
+
+def test_a_new_device_may_inherit_acknowledgements_from_a_missing_log() -> None:
+    world = story()
+    world.send(B)
+    world.spread()
+    world.ack(A)  # at station 2
+    new = INCARNATION[A] - 1
+    world.log(1, "session", A, new, 1, JOINED_AT, 0, 0, False, list(world.vector[1]), [])
+    world.log(1, "ack", A, new, 1, JOINED_AT)
+    world._make(1, Kind.JOIN, A, new, 1, (1, JOINED_AT), 0)
+    world.spread()
+    assert audit(world.segments()).verdict == CLEAN
+    assert audit([segment for segment in world.segments() if segment.station == 1]).verdict == UNDECIDED
+
+
+def audit_a_dropped_resend(*, is_lost: bool) -> Report:
+    """Cid receives ann's broadcast at station 1, which alone has it. Ann resends it, and cid's agent drops that."""
+    world = story()
+    world.attach(A, 1)
+    _, n = world.send(A)
+    world.ack(C)
+    if is_lost:
+        world.log(2, "closed", 1, 0, n - 1)
+    else:
+        world.spread()
+    for host in (A, C):
+        resume(world, host, 2, world.vector[2], world.vector[2], alone=True)
+    world.number[A] -= is_lost
+    world.send(A)
+    world.ack(C)
+    world.journal[C].pop()
+    world.send(B)
+    world.ack(C)
+    return audit(world.segments(journals=(C,)))
+
+
+def test_an_agent_may_drop_the_resend_of_a_message_that_a_lost_station_took_along() -> None:
+    assert not violations(audit_a_dropped_resend(is_lost=True))
+    assert "claim_not_given" in violations(audit_a_dropped_resend(is_lost=False))
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_journal_may_have_a_message_that_only_a_lost_station_had(is_lost: bool) -> None:
+    world = story()
+    world.journal[C].append([world.now, "given", [world.e[C], world.acked[C], 2, 5, 77, 3]])
+    if is_lost:
+        world.log(1, "closed", 2, 0, 4)
+    assert violations(audit(world.segments(journals=(C,)))) == (set() if is_lost else {"invented"})

@@ -1,0 +1,43 @@
+"""Logs and journals that cross a midnight on clocks that disagree."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
+from typing import Any
+
+from roamcast.analytics.model.days import DAY, span
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
+from tests.unit.analytics import audit_events
+from tests.unit.analytics.auditing import run_night
+
+DAYS = ("2027-01-15", "2027-01-16")
+MIDNIGHT = span(DAYS[0])[1]
+
+Clock = Callable[[int], int]
+"""Takes the true time relative to midnight, and returns the clock's lead, both in microseconds."""
+
+
+def redated(rows: Iterable[Sequence[Any]], midnight: int, clock: Clock, **header: Any) -> list[Segment]:
+    """Return one writer's rows, moved so that `midnight` is `MIDNIGHT`, with a new segment at each change of date."""
+    moved = []
+    for wall, event, values in rows:
+        if event == "order":
+            values = (*values[:7], values[7] - midnight + MIDNIGHT, *values[8:])
+        moved.append((wall - midnight + MIDNIGHT + clock(wall - midnight), event, tuple(values)))
+    parts = [list(part) for _, part in groupby(moved, key=lambda row: row[0] // DAY)]
+    made: list[Segment] = []
+    for seq, part in enumerate([*parts, []] if "slot" in header else parts, header.pop("seq", 1)):
+        opened = part[0][0] if part else MIDNIGHT + 3 * DAY
+        prev = made[-1].end if made else b""
+        if made:
+            made[-1].closed = opened
+        made.append(audit_events.segment(part, {**header, "seq": seq, "prev": prev, "opened": opened}))
+    return made
+
+
+def both_nights(segments: list[Segment], **options: Any) -> tuple[Night, Night]:
+    first = run_night(segments, DAYS[0], Carried(), **options)
+    return first, run_night(segments, DAYS[1], first.state, **options)

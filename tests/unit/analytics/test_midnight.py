@@ -1,0 +1,76 @@
+"""Each log ends at its own midnight. Correct runs stay clean, and the next night finds what this one left open."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import pytest
+
+from roamcast.analytics.model.days import DAY
+from roamcast.analytics.nightly.nights import Night
+from tests.unit.analytics.audit_world import INCARNATION, NAMES, STEP, A, B, C, World, of_severity, story
+from tests.unit.analytics.midnight import Clock, both_nights, redated
+from tests.unit.analytics.test_failover import resume
+
+
+def nights(world: World, midnight: int, clocks: Mapping[int, Clock]) -> tuple[Night, Night]:
+    """Audit both days. `clocks` has the wrong clocks by slot, and by host for the hosts that keep a journal."""
+    segments = []
+    for slot, rows in world.logs.items():
+        segments += redated(rows, midnight, clocks.get(slot, lambda _: 0), slot=slot, id=f"station{slot}")
+    for host in NAMES.keys() & clocks.keys():
+        header = {"writer": "journal", "id": NAMES[host], "incarnation": INCARNATION[host]}
+        segments += redated(world.journal[host], midnight, clocks[host], **header)
+    return both_nights(segments)
+
+
+def doubts(both: tuple[Night, Night]) -> list[list[object]]:
+    return [[row["kind"] for row in of_severity(night.report, "violation", "undecided")] for night in both]
+
+
+def failed_over(*, skips: bool) -> tuple[World, int]:
+    """Return a world in which cid reads a broadcast at station 1 and fails over, and the time of the failover."""
+    world = story()
+    world.send(B)
+    world.spread()
+    if not skips:
+        world.ack(C)
+    resume(world, C, 2, world.vector[2], world.had(C), alone=True)
+    world.log(2, "token", C, INCARNATION[C], world.e[C], world.had(C) if not skips else [0, 5, 4])
+    return world, world.now + STEP
+
+
+def test_an_entry_that_its_origin_orders_after_midnight_is_no_finding() -> None:
+    world = story()
+    slot, n = world.send(A)
+    world.spread()
+    world.find(slot, "order", slot=slot, n=n)[0] = world.now + STEP
+    assert [night.report.findings.num_rows for night in nights(world, world.now + 1, {})] == [0, 0]
+
+
+@pytest.mark.parametrize("lead", [8 * STEP, 25 * STEP])
+def test_a_host_may_leave_a_station_whose_day_has_ended(lead: int) -> None:
+    world, midnight = failed_over(skips=False)
+    assert doubts(nights(world, midnight, {1: lambda _: lead})) == [[], []]
+
+
+def test_the_next_night_finds_a_loss_at_midnight() -> None:
+    world, midnight = failed_over(skips=True)
+    assert doubts(nights(world, midnight, {1: lambda _: 8 * STEP})) == [[], ["missing"]]
+
+
+@pytest.mark.parametrize("lead", [-12 * STEP, 12 * STEP])
+def test_a_journal_may_end_at_another_time(lead: int) -> None:
+    world = story()
+    assert doubts(nights(world, world.now - 8 * STEP, {A: lambda _: lead})) == [[], []]
+
+
+@pytest.mark.parametrize(("begin", "step"), [(2 * STEP, -90 * STEP), (2 * STEP, -DAY), (-12 * STEP, DAY)])
+def test_a_clock_may_step_across_midnight_and_return(begin: int, step: int) -> None:
+    world = story()
+    for sender in (A, B, A):
+        world.send(sender)
+        world.spread()
+        world.ack(C)
+    midnight = world.find(1, "order", slot=2, n=3)[0]
+    assert doubts(nights(world, midnight, {1: lambda time: step * (begin <= time < begin + 4 * STEP)})) == [[], []]
