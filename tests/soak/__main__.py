@@ -89,7 +89,10 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument("--attached", type=int, default=Plan.attached, help="with --real (default: %(default)s)")
     parser.add_argument("--small", action="store_true", help="with --real: run seeds of small groups under all faults")
     parser.add_argument("--count", type=int, help="with --small: run this many seeds, whatever time they take")
+    parser.add_argument("--keep", action="store_true", help="with --small: keep the files of passed seeds too")
     options = parser.parse_args(argv)
+    if options.keep and not options.small:
+        parser.error("--keep needs --real --small")
     if options.small and not options.real:
         parser.error("--small needs --real")
     if options.count is not None and not (options.small and options.count > 0):
@@ -100,7 +103,7 @@ def main(argv: Sequence[str]) -> int:
     batches = {options.scenario: BATCHES[options.scenario]} if options.scenario else BATCHES
     signal.signal(signal.SIGTERM, lambda signum, _frame: sys.exit(128 + signum))
     if options.small:
-        return soak_small(seed, options.count, 60 * options.minutes)
+        return soak_small(seed, options.count, 60 * options.minutes, options.keep)
     if options.real:
         return soak_real(
             Plan(seed=seed, faults_s=60 * options.minutes, enrolled=options.enrolled, attached=options.attached)

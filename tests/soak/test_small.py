@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.soak.real import command
+from tests.soak.small.audit import false_alarms
 from tests.soak.small.convergence import View, differences
 from tests.soak.small.run import Result
 from tests.soak.small.scenario import CHANGES, OF_HOSTS, OF_STATIONS, OUTAGES, Scenario
@@ -13,8 +14,18 @@ def test_thirty_seeds_have_every_kind_of_group_and_fault():
     episodes = [episode for scenario in scenarios for episode in scenario.episodes]
     assert {each.stations for each in scenarios} == {1, 2, 3, 4}
     assert len({(each.failover, each.copies_with(each.stations)) for each in scenarios}) == 4
+    assert 10 <= sum(each.midnight_s is not None for each in scenarios) <= 20
     assert {episode.fault for episode in episodes} == {*OUTAGES, *CHANGES}
     assert {side for episode in episodes for side in episode.sides} == {*OF_HOSTS, *OF_STATIONS}
+
+
+def test_the_audit_may_be_undecided_only_about_a_lost_log():
+    def alarms(severity, kind, station, lost):
+        return list(false_alarms([{"severity": severity, "kind": kind, "station": station, "witness": "w"}], lost))
+
+    assert not alarms("undecided", "station_log_missing", 2, {2}) + alarms("undecided", "missing", 1, {2})
+    assert alarms("undecided", "station_log_missing", 1, {2}) and alarms("undecided", "missing", 1, ())
+    assert alarms("violation", "missing", 2, {2}) == ["1 violation missing: w"]
 
 
 def test_stations_must_agree_with_each_other_and_with_the_true_presence():

@@ -38,12 +38,15 @@ def soak_real(plan: Plan) -> int:
     return 0
 
 
-def soak_small(first: int, count: int | None, seconds: float) -> int:
-    """Run `count` seeds from `first` on, or as many as begin within `seconds`. Return 0 if all have passed."""
+def soak_small(first: int, count: int | None, seconds: float, keep: bool = False) -> int:
+    """Run `count` seeds from `first` on, or as many as begin within `seconds`. Return 0 if all have passed.
+
+    The directory of a seed that has passed is removed, unless `keep` is true.
+    """
     end = time.monotonic() + seconds
     failed = []
     for done, seed in enumerate(itertools.count(first), 1):
-        if not _passes(seed):
+        if not _passes(seed, keep):
             failed.append(seed)
         if done == count or (count is None and time.monotonic() >= end):
             break
@@ -51,7 +54,7 @@ def soak_small(first: int, count: int | None, seconds: float) -> int:
     return 1 if failed else 0
 
 
-def _passes(seed: int) -> bool:
+def _passes(seed: int, keep: bool) -> bool:
     scenario = Scenario.of(seed)
     home = Path(tempfile.mkdtemp(prefix=f"roamcast-soak-{seed}-"))
     print(f"soak: seed {seed}: {scenario}", flush=True)
@@ -60,6 +63,7 @@ def _passes(seed: int) -> bool:
     if result.failures:
         print(f"soak: seed {seed} FAILED", *result.failures, f"The logs and stores are in {home}", sep="\n", flush=True)
         return False
-    shutil.rmtree(home)
-    print(f"soak: seed {seed} passed", flush=True)
+    if not keep:
+        shutil.rmtree(home)
+    print(f"soak: seed {seed} passed" + f"; its files are in {home}" * keep, flush=True)
     return True

@@ -10,6 +10,7 @@ from typing import Any
 
 from examples.support.cluster import Cluster, Station
 from examples.support.commands import CommandFailed
+from roamcast.mss_station.log.files import segments
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing import GroupError, wait_for
 from roamcast.mss_station.testing.relay import Proxy
@@ -114,6 +115,17 @@ class Group(Cluster):
         station.id, station.slot = new.id, new.slot
         self.reconnect(station)
         station.start()
+
+    def end_the_day(self) -> None:
+        """Stop the stations, and run them for a moment days later, so that their logs reach the end of the last day."""
+        for station in self.members:
+            station.stop()
+        for station in self.members:
+            last = segments(station.directory)[-1]
+            clocks.set_offset(station.directory, 3 * clocks.DAY_S)
+            station.start()
+            wait_for(lambda s=station, last=last: segments(s.directory)[-1] > last, f"a new segment at {station.id}")
+            station.stop()
 
     # ---- waiting ----
 

@@ -9,6 +9,7 @@ from examples.demo.history import load
 from examples.demo.worker_process import Worker
 from roamcast.mh_agent import Presence
 from roamcast.mss_station.system.files import write_new
+from tests.soak.small.clocks import launch_script
 from tests.soak.small.group import TOPICS, Group, expect
 from tests.soak.small.scenario import Scenario
 
@@ -36,7 +37,7 @@ class Hosts:
         self._group = group
         self._seed = scenario.seed
         self._kept = [TOPICS[0], Presence.topic("*")]
-        self.workers = [Worker(group.directory, name) for name in ("w1", "w2")]
+        self.workers = [Worker(group.directory, name, launch_script) for name in ("w1", "w2")]
         self.worker_of = {host: self.workers[index % 2] for index, host in enumerate(NAMES)}
         self.absent: set[str] = set()
         """The hosts that a side fault keeps from the stations."""

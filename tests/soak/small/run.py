@@ -16,6 +16,8 @@ from examples.demo.verdict import Verdict
 from examples.demo.worker_process import WorkerFailed
 from roamcast.mss_station import Error
 from tests.soak.small import changes, outages, sides
+from tests.soak.small.audit import audit_run
+from tests.soak.small.clocks import midnight_in
 from tests.soak.small.convergence import View, converge
 from tests.soak.small.group import TOPICS, Group
 from tests.soak.small.hosts import NAMES, Hosts
@@ -58,6 +60,8 @@ def run(scenario: Scenario, home: Path) -> Result:
             print(time.strftime("%H:%M:%S", time.gmtime()), now(), text, file=log)
 
     with ExitStack() as stack:
+        if scenario.midnight_s is not None:
+            stack.enter_context(midnight_in(scenario.midnight_s, home))
         group = Group(home, scenario)
         stack.callback(group.close)
         hosts = Hosts(group, scenario)
@@ -72,7 +76,7 @@ def run(scenario: Scenario, home: Path) -> Result:
     if result.view is not None:
         verdict, failures = judge(result.history(), result.losses, result.view)
         show(f"{verdict.messages:,} messages, {verdict.deliveries:,} deliveries, {verdict.gaps} gaps: {verdict.line()}")
-        result.failures += failures
+        result.failures += failures + audit_run(home, show)
     return result
 
 
@@ -115,6 +119,8 @@ def _play(scenario: Scenario, group: Group, hosts: Hosts, result: Result, show: 
     hosts.log_receipts()
     for worker in hosts.workers:
         worker.close()
+    if scenario.midnight_s is not None:
+        group.end_the_day()
     result.view = view
 
 

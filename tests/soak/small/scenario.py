@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 STATIONS_MAX = 4
 EPISODES = 4
+MIDNIGHT_S = (8, 35)
 
 OUTAGES = ("kill", "restart", "freeze", "isolate", "one-link", "one-way")
 """The faults that end with the same stations and stores."""
@@ -43,6 +44,8 @@ class Scenario:
     episodes: tuple[Episode, ...]
     fault_s: tuple[float, float] = (0.3, 5.0)
     """The range of a fault's duration. It includes the 3 s after which stations and agents give up on a station."""
+    midnight_s: float | None = None
+    """The time from the start of the run to midnight on its clocks. None leaves the clocks as they are."""
 
     @classmethod
     def of(cls, seed: int) -> Scenario:
@@ -57,7 +60,10 @@ class Scenario:
             sides += [side for side in OF_STATIONS if rng.random() < 0.4 and fault in OUTAGES]
             episodes.append(Episode(fault, tuple(sides)))
             size = {"join": size + 1, "retire": size - 1, "disaster": 2}.get(fault, size)
-        return cls(seed=seed, stations=stations, failover=failover, copies=copies, episodes=tuple(episodes))
+        night = round(rng.uniform(*MIDNIGHT_S), 1) if rng.random() < 0.5 else None
+        return cls(
+            seed=seed, stations=stations, failover=failover, copies=copies, episodes=tuple(episodes), midnight_s=night
+        )
 
     def copies_with(self, stations: int) -> int:
         """Return the number of copies that the manual promises in a group of this size."""
@@ -65,7 +71,8 @@ class Scenario:
 
     def __str__(self) -> str:
         group = f"stations {self.stations}, failover {'on' if self.failover else 'off'}, copies {self.copies}"
-        return f"{group}; {', '.join(map(str, self.episodes))}"
+        midnight = "" if self.midnight_s is None else f"; midnight after {self.midnight_s} s"
+        return f"{group}; {', '.join(map(str, self.episodes))}{midnight}"
 
 
 def _applies(fault: str, stations: int, copies: str) -> bool:
