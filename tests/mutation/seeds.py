@@ -89,6 +89,7 @@ KILLS = (
     Kill("c_late", "mixed", 1, "twice", HOST_CRASHES),
     Kill("hand_kept", "mixed", 3, "twice", {**HANDOFFS, "lazy": 1.0}),
     Kill("claim_c_old", "mixed", 1, "state lost", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
+    Kill("token_given_ignored", "failover", 1, "order"),
     Kill("hole", "mixed", 3, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.

@@ -43,6 +43,16 @@ MUTANTS = (
     ),
     # Admission.
     Mutant(
+        "token_given_ignored",
+        "A session with a resume token starts at the end of the log, and skips what its host has not received.",
+        Edit(
+            "middleware/custody/arrival.py",
+            "Arrival._open",
+            "record.base = station.vector() if start.skips else start.base",
+            "record.base = station.vector() if start.skips or hello.token is not None else start.base",
+        ),
+    ),
+    Mutant(
         "token_past_ignored",
         "A host is admitted before the causal past in its token is delivered.",
         Edit("middleware/custody/admission.py", "Admission._past", "_token_past(attempt.hello)", "()"),

@@ -1,0 +1,173 @@
+"""The audit as a judge of the station's mutants: ``python -m tests.mutation.audited [NAME...]``.
+
+For each mutant, with failover off and on, this searches for a simulator run in which an application receives something
+wrong. The audit of that run must find a violation, or its verdict must state the evidence that it lacked.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+import sys
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.verdict import VIOLATED
+from roamcast.analytics.report.basis import basis
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.simulator.engine.result import Violation
+from roamcast.middleware.simulator.engine.world import Event
+from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
+from roamcast.middleware.simulator.scenarios.stations.run import Simulation
+from tests.mutation.patches import MUTANTS
+from tests.mutation.seeds import KILLS
+from tests.unit.analytics import simulated
+from tests.unit.analytics.auditing import audit
+from tests.unit.analytics.simulated_journals import journaled, names
+
+NOT_IN_A_STATION = ("mobile_host", "simulator")
+WITHOUT_HOSTS = ("lan_update", "causal_unicast")
+"""The packages whose mutants cannot change what a host receives."""
+WITHOUT_FAILOVER = ("topics", "group", "mixed-live", "mixed")
+
+AFTERMATH = 3 * SECOND
+"""The time for which a run continues after the faults, so that the hosts acknowledge what they have received."""
+
+OF_DELIVERIES = ("order", "twice", "lost", "never sent", "wrong recipient", "not subscribed", "refused and delivered")
+OF_LIVE_MESSAGES = ("live order", "live twice", "live late", "live wrong recipient")
+OF_RETAINED_MESSAGES = ("retained twice", "not retained", "stale retained message")
+RULES = (*OF_DELIVERIES, *OF_LIVE_MESSAGES, *OF_RETAINED_MESSAGES, "gap without cause", "loss not reported")
+"""The simulator's rules about what an application receives."""
+
+Run = tuple[str, int, Mapping[str, Any]]
+"""(scenario, seed, options)"""
+
+
+@dataclass(frozen=True)
+class Harm:
+    """A run in which an application has received something wrong, and its evidence."""
+
+    rule: str
+    witness: str
+    is_retained: bool
+    """Whether the witness names a message that its host received as a retained one."""
+    logs: list[Segment]
+    journals: list[Segment]
+
+
+@dataclass(frozen=True)
+class Judgement:
+    """The audit's answer to a `Harm`."""
+
+    outcome: str
+    kinds: Sequence[str] = ()
+    """The kinds of the violations."""
+
+
+BY_LOGS, BY_JOURNALS, MISSED = "found in the logs", "found with journals", "MISSED"
+STATED = "outside the evidence, as the verdict states"
+
+
+def station_mutants() -> list[str]:
+    """Return the mutants of the code with which a station serves hosts."""
+    others = (*NOT_IN_A_STATION, *WITHOUT_HOSTS)
+    return [name for name, each in MUTANTS.items() if all(e.path.split("/")[1] not in others for e in each.edits)]
+
+
+def runs(mutant: str, failover: bool, count: int) -> Iterator[Run]:
+    """Yield the mutant's pinned runs, and then `count` others with the same options."""
+    kills = [kill for kill in KILLS if kill.fault == mutant and kill.scenario in SCENARIOS]
+    yield from ((k.scenario, k.seed, k.options) for k in kills if (k.scenario == "failover") == failover)
+    pinned = [kill.scenario for kill in kills if kill.scenario != "failover"]
+    scenarios = itertools.cycle(["failover"] if failover else pinned or WITHOUT_FAILOVER)
+    for seed in range(1, count + 1):
+        yield next(scenarios), seed, kills[0].options if kills else {}
+
+
+def harm(mutant: str, run: Run) -> Harm | None:
+    """Play a run with a journal at every host. Return None unless it breaks one of the `RULES`."""
+    scenario, seed, options = run
+    broken: list[Violation] = []
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Simulation, "run", _continuing(Simulation.run, broken))
+        simulation, folders, _ = journaled(scenario, seed, patch, frozenset({mutant}), **options)
+    if not broken or broken[0].rule not in RULES:
+        return None
+    logs = simulated.logs(simulation, first=names(simulation))
+    rule, witness = broken[0].rule, "; ".join(broken[0].witness)
+    retained = (f"{event[2]} received {event[3]} " for event in simulation.trace.events if event[1] == "value")
+    is_retained = rule in OF_RETAINED_MESSAGES or any(text in witness for text in retained)
+    return Harm(rule, witness, is_retained, logs, folders.segments())
+
+
+def _continuing(run: Any, broken: list[Violation]) -> Any:
+    """Return a `Simulation.run` that notes the applications' first violation in `broken`, and ends a while later."""
+
+    def continuing(simulation: Simulation) -> None:
+        check = simulation.trace.listener
+
+        def end() -> None:
+            raise broken[0]
+
+        def listen(event: Event) -> None:
+            try:
+                if not broken:
+                    check(event)
+            except Violation as violation:
+                broken.append(violation)
+                simulation.world.after(simulation.options.duration + AFTERMATH, end)
+
+        simulation.trace.listener = listen
+        try:
+            run(simulation)
+        except Violation as violation:
+            broken.append(violation)
+            raise
+
+    return continuing
+
+
+def judge(found: Harm) -> Judgement:
+    """Audit the stations' logs, and then also the journals."""
+    for outcome, segments in ((BY_LOGS, found.logs), (BY_JOURNALS, found.logs + found.journals)):
+        report = audit(segments)
+        if report.verdict == VIOLATED:
+            rows = report.findings.to_pylist()
+            return Judgement(outcome, sorted({row["kind"] for row in rows if row["severity"] == "violation"}))
+        if outcome == BY_LOGS and "Only a journal shows" not in basis(report)["sentence"]:
+            break
+    is_stated = found.is_retained and "retained messages" in basis(report)["sentence"]
+    return Judgement(STATED if is_stated else MISSED, [report.verdict])
+
+
+def main(argv: Sequence[str]) -> int:
+    """Judge the mutants. Return 1 if the audit has missed one, and 0 otherwise."""
+    parser = argparse.ArgumentParser(prog="python -m tests.mutation.audited", description="Audit mutants' logs.")
+    parser.add_argument("mutants", metavar="NAME", nargs="*", help="default: all mutants of the station")
+    parser.add_argument("--count", type=int, default=8, help="seeds to try per mutant and mode (default: 8)")
+    arguments = parser.parse_args(argv)
+    if unknown := sorted(set(arguments.mutants) - MUTANTS.keys()):
+        parser.error(f"no such mutant in tests/mutation/patches: {', '.join(unknown)}")
+    totals: Counter[str] = Counter()
+    for mutant, failover in itertools.product(arguments.mutants or station_mutants(), (False, True)):
+        subject = f"{mutant}, failover {'on' if failover else 'off'}"
+        for run in runs(mutant, failover, arguments.count):
+            if found := harm(mutant, run):
+                judgement = judge(found)
+                totals[judgement.outcome] += 1
+                print(f"{subject}: {run[0]} {run[1]} breaks {found.rule!r}; {judgement.outcome}", *judgement.kinds)
+                print(f"  {found.witness}\n" * (judgement.outcome == MISSED), end="", flush=True)
+                break
+        else:
+            totals["without harm to an application"] += 1
+    print(", ".join(f"{count} {outcome}" for outcome, count in sorted(totals.items())))
+    return int(MISSED in totals)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

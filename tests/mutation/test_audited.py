@@ -1,0 +1,18 @@
+"""A sample of `python -m tests.mutation.audited`: the audit agrees with the applications about a station's mutant."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.mutation.audited import BY_JOURNALS, BY_LOGS, harm, judge, runs, station_mutants
+
+
+@pytest.mark.parametrize(
+    ("mutant", "failover", "outcome"),
+    [("token_given_ignored", True, BY_LOGS), ("no_acked", False, BY_LOGS), ("sub_local", False, BY_JOURNALS)],
+)
+def test_the_audit_finds_what_an_application_has_suffered(mutant: str, failover: bool, outcome: str) -> None:
+    assert mutant in station_mutants()
+    found = harm(mutant, next(runs(mutant, failover, 0)))
+    assert found is not None
+    assert judge(found).outcome == outcome
