@@ -24,6 +24,10 @@ STATIONS_MAX = 5
 _DIRECTORY = " DIR is the station's own directory, as given to `mss-station run`."
 _FOLLOWS = "Fix the root cause first, as described under the verdict."
 _STRAY = "Move that file out of the logs: it is not where a station uploads to, so no upload replaces it. "
+_GONE = (
+    "The rest of the log is gone, because the group has declared {stations} lost. Unless a copy has survived, the "
+    "day stays undecided, and the audit stops waiting after 7 days."
+)
 _PATH_MAX = 4096
 
 
@@ -59,6 +63,8 @@ class Remedies:
         if self._follows_from_root(rows):
             return _FOLLOWS
         action, destination = kind_of(first["kind"]).do, self._usual
+        if action == FETCH and first["kind"] in CAUSES and {row["station"] for row in rows} <= self._report.roster.lost:
+            action = _GONE
         for path, its_destination in self._destinations.items() if action == REPAIR else ():
             if first["witness"].startswith((f"{path},", f"{path} ")):
                 destination = its_destination or destination

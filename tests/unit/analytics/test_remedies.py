@@ -13,7 +13,8 @@ from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
-from tests.unit.analytics.auditing import run_night
+from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.reports import DAY, about
 from tests.unit.analytics.test_keys import audited, folder, load, upload
 
@@ -44,6 +45,13 @@ def test_a_missing_station_is_named_with_the_destination(logs: Path, monkeypatch
     assert "DIR is the station's own directory" in made["missing"]["remedy"]
     assert [row["id"] for row in made["stations"]] == ["s1", "s2"]
     assert plain.text(made).count("segments") == 3 and plain.text(made).count("handoffs") == 2
+
+
+def test_a_lost_station_is_not_asked_to_upload() -> None:
+    world = story()
+    world.log(1, "closed", 2, 0, 4)
+    made = summary(run_whole([segment for segment in world.segments() if segment.station == 1]), about(WHOLE))
+    assert made["missing"]["remedy"].startswith("The rest of the log is gone")
 
 
 def test_consequences_refer_to_the_root_cause(logs: Path) -> None:
