@@ -8,7 +8,10 @@ import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
+from datetime import date, timedelta
+from itertools import product
 from multiprocessing import get_context
 from pathlib import Path
 
@@ -24,11 +27,16 @@ LOCAL = "local"
 ENGINES = (SPARK, LOCAL)
 SUBMIT_ARGUMENTS = "--driver-memory 1g pyspark-shell"
 MASTER = "local[2,4]"
+NO_ROWS = "--no-delivery-rows"
 
 SMALL = "small"
 LARGE = "large"
 FEW_HOSTS = "100 hosts"
 MANY_HOSTS = "3,000 hosts"
+FEW_LISTENERS = "100 hosts, shared"
+MANY_LISTENERS = "3,000 hosts, shared"
+WITH_ROWS = "3,000 hosts, shared, with a row per delivery"
+NIGHTS = {2: "night 2", 30: "night 30"}
 BUSY_HOST = "one host has half"
 MANY_STATIONS = "50 stations"
 CHOSEN = "chosen size"
@@ -42,15 +50,28 @@ def shapes(order_events: int) -> dict[str, Shape]:
         LARGE: Shape(order_events // 10),
         FEW_HOSTS: Shape(order_events // 50, hosts=100, direct=1.0),
         MANY_HOSTS: Shape(order_events // 50, hosts=3_000, direct=1.0),
+        FEW_LISTENERS: Shape(order_events // 50, hosts=100, direct=0.98, topical=0.01),
+        MANY_LISTENERS: Shape(order_events // 50, hosts=3_000, direct=0.98, topical=0.01),
         BUSY_HOST: Shape(order_events // 10, busiest=0.5),
         MANY_STATIONS: Shape(order_events // 50, stations=50),
     }
 
 
-def audit(logs: Path, engine: str, code: Path | None = None) -> Json:
-    """Run the command on the logs, and return its cost. `code` is an export of another version."""
-    out, printed = logs.with_name(f"{logs.name}-{engine}"), logs.with_name(f"{logs.name}-{engine}.txt")
-    command = [sys.executable, "-m", "roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", "--date=all"]
+def fleet(order_events: int) -> Shape:
+    """Return the group whose nights are compared. One host in a hundred is away for weeks."""
+    days = max(NIGHTS)
+    return Shape(days * (order_events // 250), hosts=1_000, moves=1, direct=0.98, topical=0.01, days=days, sleepers=10)
+
+
+def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", rows: bool = False) -> Json:
+    """Run the command on the logs, and return its cost.
+
+    `code` is an export of another version. A `day` continues from the state of the day before. With `rows`,
+    the warehouse gets a row per delivery.
+    """
+    out, printed = logs.with_name(f"{logs.name}-out"), logs.with_name(f"{logs.name}-{engine}.txt")
+    command = [sys.executable, "-m", "roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
+    command += [] if rows or code else [NO_ROWS]
     command += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
     variables = {"PYSPARK_SUBMIT_ARGS": SUBMIT_ARGUMENTS} | ({"PYTHONPATH": str(code)} if code else {})
     begin = time.monotonic()
@@ -65,11 +86,13 @@ def audit(logs: Path, engine: str, code: Path | None = None) -> Json:
     wall_s = time.monotonic() - begin
     if process.returncode:
         raise ChildFailed(f"the audit of correct logs exited with {process.returncode}:\n{printed.read_text()}")
-    report = json.loads((out / "all" / "report.json").read_text())
-    shutil.rmtree(out)
+    report = json.loads((out / day / "report.json").read_text())
+    if day == "all":
+        shutil.rmtree(out)
     driver = used.pop(process.pid)
     return {
         "deliveries": report["counts"]["deliveries"],
+        "pending": report["counts"]["pending"],
         "wall_s": wall_s,
         "cpu_s": driver.cpu_s + sum(each.cpu_s for each in used.values()),
         "driver_cpu_s": driver.cpu_s,
@@ -79,26 +102,57 @@ def audit(logs: Path, engine: str, code: Path | None = None) -> Json:
     }
 
 
+def uploads(shape: Shape, logs: Path) -> Iterator[str]:
+    """Fill `logs` day by day, and yield each day that is complete.
+
+    Segments of earlier days are emptied once they are settled, so a night that opens one is not clean.
+    """
+    written = logs.with_name(f"{logs.name}-all")
+    _write(shape, written)
+    shutil.copytree(written, logs, ignore=shutil.ignore_patterns("*.rclog"))
+    folders = [path.relative_to(written) for path in written.glob("*/*")]
+    for number in range(shape.days):
+        for folder, seq in product(folders, range(24 * number + 1, 24 * number + 25)):
+            (written / folder / f"{seq:08}.rclog").rename(logs / folder / f"{seq:08}.rclog")
+            if seq > 24 + 1:
+                (logs / folder / f"{seq - 24 - 1:08}.rclog").write_bytes(b"")
+        yield str(date.fromisoformat(synthetic_logs.FIRST_DAY) + timedelta(number))
+    shutil.rmtree(written)
+
+
+def _write(shape: Shape, logs: Path) -> None:
+    with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:  # so that its memory is returned
+        pool.submit(synthetic_logs.write, shape, logs).result()
+
+
 def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     """Measure every case on both engines, or one with `order_events`."""
     logs = workdir / "logs"
     cases: Json = {}
 
-    def run(name: str, shape: Shape, code: Path | None = None) -> None:
-        cases[name] = {"order_events": shape.messages * shape.stations}
+    def run(name: str, shape: Shape, code: Path | None = None, day: str = "all", rows: bool = False) -> None:
+        cases[name] = {"order_events": shape.messages * shape.stations // max(1, shape.days)}
         for engine in ENGINES:
-            cases[name][engine] = audit(logs, engine, code)
+            cases[name][engine] = audit(logs, engine, code, day, rows)
             plan.progress(f"{name} on {engine}: {cases[name][engine]['wall_s']:.0f} s")
 
     chosen = {CHOSEN: shapes(order_events)[LARGE]} if order_events else shapes(plan.audit_order_events)
     for name, shape in chosen.items():
-        with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:  # so that its memory is returned
-            pool.submit(synthetic_logs.write, shape, logs).result()
+        _write(shape, logs)
         run(name, shape)
+        if name == MANY_LISTENERS:
+            run(WITH_ROWS, shape, rows=True)
         if name == LARGE:
             try:
                 run(RELEASED, shape, export(RELEASE, workdir / "release"))
             except (subprocess.CalledProcessError, FileNotFoundError):
                 plan.progress(f"{RELEASED}: left out, because git does not find commit {RELEASE}")
         shutil.rmtree(logs)
+    if not order_events:
+        shape = fleet(plan.audit_order_events)
+        for number, day in enumerate(uploads(shape, logs), 1):
+            if number in NIGHTS:
+                run(NIGHTS[number], shape, day=day)
+            else:
+                audit(logs, LOCAL, day=day)
     return {"audit": cases}

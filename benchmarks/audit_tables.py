@@ -5,7 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from benchmarks.audit import BUSY_HOST, FEW_HOSTS, LARGE, LOCAL, MANY_HOSTS, MANY_STATIONS, RELEASED, SMALL, SPARK
+from benchmarks.audit import (
+    BUSY_HOST,
+    FEW_HOSTS,
+    FEW_LISTENERS,
+    LARGE,
+    LOCAL,
+    MANY_HOSTS,
+    MANY_LISTENERS,
+    MANY_STATIONS,
+    NIGHTS,
+    RELEASED,
+    SMALL,
+    SPARK,
+)
 from benchmarks.child import Json
 from benchmarks.tables import table
 
@@ -31,8 +44,13 @@ def limits(results: Json) -> Iterator[Limit]:
         yield Limit(f"{name}: worker above the small case, MiB", spark["worker_mib"] - small["worker_mib"], 200)
         yield Limit(f"{name}: local engine, MiB", cases[name][LOCAL]["driver_mib"], 1024)
     for engine in (SPARK, LOCAL):
-        ratio = cases[MANY_HOSTS][engine]["cpu_s"] / cases[FEW_HOSTS][engine]["cpu_s"]
-        yield Limit(f"CPU for 30 times the hosts on {engine}, ratio", ratio, 2)
+        for name, case, baseline, most in (
+            ("30 times the hosts", MANY_HOSTS, FEW_HOSTS, 2),
+            ("30 times the hosts with shared messages", MANY_LISTENERS, FEW_LISTENERS, 2),
+            ("night 30 against night 2", NIGHTS[30], NIGHTS[2], 1.5),
+        ):
+            ratio = cases[case][engine]["cpu_s"] / cases[baseline][engine]["cpu_s"]
+            yield Limit(f"CPU for {name} on {engine}, ratio", ratio, most)
     if cases[LARGE]["order_events"] >= CPU_LIMITED_FROM:
         driver, total = (cases[LARGE][SPARK][key] - small[key] for key in ("driver_cpu_s", "cpu_s"))
         yield Limit("driver's share of the added CPU, %", 100 * driver / total, 10)
@@ -70,6 +88,7 @@ def report(results: Json) -> str:
     notes = [
         "The whole command, on local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
         "10 stations, 200 hosts and 99 % direct messages, unless named otherwise. The host cases have no broadcasts.",
+        "Shared cases and nights: 1 % broadcasts, and 1 % on a topic that a tenth follow. The nights have 1,000 hosts.",
     ]
     checked = [
         [limit.name, f"{limit.value:.1f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]

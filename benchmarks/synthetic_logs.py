@@ -1,7 +1,7 @@
 """Synthetic delivery logs of a large, correct group, generated as columns without running the protocol.
 
-Delays between stations obey the triangle inequality, so every station's order is causal. The hour is divided into legs.
-All hosts move between two legs, during a pause in which every message reaches every station.
+Delays between stations obey the triangle inequality, so every station's order is causal. The time is divided into legs.
+All hosts that are awake move between two legs, during a pause in which every message reaches every station.
 """
 
 from __future__ import annotations
@@ -16,16 +16,23 @@ from typing import Any
 import numpy as np
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from roamcast.analytics.ingest.bounds import chosen
+from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.model.evidence import Columns, Segment
 from roamcast.analytics.model.tables import Ints
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
+from roamcast.middleware.model.rows import Kind
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KEYS_NAME, KeysFile, StationKeys, keys_text
 from roamcast.transport.segment.writer import SegmentEncoder
 
 GROUP = "synthetic"
-BEGIN = 1_700_000_000_000_000
-HOUR = 3_600_000_000
+FIRST_DAY = "2023-11-14"
+BEGIN = 1_699_920_000_000_000
+TOPIC = 7
+FOLLOWER_EVERY = 10
+SLEEP_DAYS = (14, 44)
+"""The days on which the first and the last sleeper wake up."""
 PAUSE = 100_000
 """Microseconds; longer than any delay."""
 ACK_EVERY = 8
@@ -41,8 +48,15 @@ class Shape:
     stations: int = 10
     hosts: int = 200
     moves: int = 6
+    """Per day, or in the hour."""
     direct: float = 0.99
-    """The share of direct messages. The others are broadcasts."""
+    """The share of direct messages. The others are broadcasts, or on the topic."""
+    topical: float = 0.0
+    """The share of messages on a topic that every tenth host follows."""
+    days: int = 0
+    """0 for one hour."""
+    sleepers: int = 0
+    """The number of hosts that only receive, and that are away for weeks after their first session."""
     busiest: float = 0.0
     """The share of messages that the first host sends and receives, beyond its equal part."""
     seed: int = 7
@@ -54,21 +68,31 @@ class Group:
     def __init__(self, shape: Shape) -> None:
         self.shape = shape
         rng = np.random.default_rng(shape.seed)
-        count, legs = shape.messages, shape.moves + 1
+        count, legs = shape.messages, (shape.moves + 1) * max(1, shape.days)
+        length = shape.days * DAY - (legs + 1) * PAUSE if shape.days else HOUR
         sites = rng.random((shape.stations, 2)) * 50_000
         self._delay = np.linalg.norm(sites[:, None] - sites[None], axis=2).astype(np.int64) + 1_000
         np.fill_diagonal(self._delay, 0)
         self._route = rng.integers(0, shape.stations, (shape.hosts, legs))
         self._hosts = (self._route[:, 0] + 1) << 32 | np.arange(1, shape.hosts + 1)
 
-        time = np.sort(rng.integers(0, HOUR - count, count)) + np.arange(count)
-        self._leg = time * legs // HOUR
+        time = np.sort(rng.integers(0, length - count, count)) + np.arange(count)
+        self._leg = time * legs // length
         self._time = time + (self._leg + 1) * PAUSE
-        self._leg_ends = np.arange(1, legs + 1) * HOUR // legs + np.arange(1, legs + 1) * PAUSE
+        self._leg_ends = np.arange(1, legs + 1) * length // legs + np.arange(1, legs + 1) * PAUSE
         self._sender, self._addressee = (
             np.where(rng.random(count) < shape.busiest, 0, rng.integers(0, shape.hosts, count)) for _ in range(2)
         )
-        self._is_direct = rng.random(count) < shape.direct
+        self._sender %= shape.hosts - shape.sleepers
+        share = rng.random(count)
+        self._kind = np.select([share < shape.direct, share >= 1 - shape.topical], [Kind.MAIL, Kind.TOPIC], 0)
+        if shape.topical:
+            followers = np.arange(0, shape.hosts, FOLLOWER_EVERY)
+            self._kind[: len(followers)], self._sender[: len(followers)] = Kind.SUB, followers
+        self._is_direct = self._kind == Kind.MAIL
+        self._is_awake = np.ones((shape.hosts, legs), bool)
+        for host, day in enumerate(np.linspace(*SLEEP_DAYS, shape.sleepers), shape.hosts - shape.sleepers):
+            self._is_awake[host, 1 : int(day * (shape.moves + 1))] = False
         self._origin = self._route[self._sender, self._leg]
         self._times_of = [self._time[self._origin == origin] for origin in range(shape.stations)]
         self._facts = self._message_facts()
@@ -113,14 +137,14 @@ class Group:
         return {
             "slot": self._origin + 1,
             "n": _ranks(self._origin),
-            "kind": self._is_direct.astype(np.int64),
+            "kind": self._kind,
             "host": self._hosts[self._sender],
             "incarnation": self._sender + 1,
             "number": _ranks(self._sender),
             "hlc": BEGIN + self._time,
             "taken_e": self._leg + 1,
             "taken_c": taken,
-            "addressee": self._is_direct * self._hosts[self._addressee],
+            "addressee": np.select([self._is_direct, self._kind > 0], [self._hosts[self._addressee], TOPIC], 0),
             "size": np.full(len(taken), 100),
         }
 
@@ -150,30 +174,32 @@ class Group:
         }
 
     def _sessions(self, station: int) -> Columns:
-        host, leg = np.nonzero(self._route == station)
-        begin = np.append(0, self._leg_ends)[leg]
-        had = self._vectors(self._route[host, leg - 1], begin)
+        host, leg = np.nonzero((self._route == station) & self._is_awake)
+        legs_done = np.where(self._is_awake[host, leg - 1], leg, np.minimum(leg, 1))
+        begins = np.append(0, self._leg_ends)
+        had = self._vectors(self._route[host, legs_done - 1], begins[legs_done])
         zero = np.zeros_like(host)
         return self._identities(host, leg) | {
             "at": zero - 1,
-            "le": leg,
+            "le": legs_done,
             "c": had.sum(axis=1),
             "gap": zero,
             "base": np.column_stack((zero, had)).reshape(-1),
             "base_len": zero + self.shape.stations + 1,
             "spool": zero[:0],
             "spool_len": zero,
-            "wall": BEGIN + begin,
+            "wall": BEGIN + begins[leg],
         }
 
     def _acks(self, station: int, order: Ints, arrival: Ints) -> Columns:
         leg = np.searchsorted(self._leg_ends[:-1], arrival, side="right")
         direct = np.flatnonzero(self._is_direct[order])[::ACK_EVERY]
-        direct = direct[self._route[self._addressee[order[direct]], leg[direct]] == station]
+        is_here = (self._route == station) & self._is_awake
+        direct = direct[is_here[self._addressee[order[direct]], leg[direct]]]
         parts = [(self._addressee[order[direct]], direct)]
-        broadcasts = np.flatnonzero(~self._is_direct[order])[::ACK_EVERY]
+        broadcasts = np.flatnonzero(self._kind[order] == Kind.BROADCAST)[::ACK_EVERY]
         for number in np.unique(leg):
-            present = np.flatnonzero(self._route[:, number] == station)
+            present = np.flatnonzero(is_here[:, number])
             rows = np.union1d(broadcasts[leg[broadcasts] == number], np.flatnonzero(leg == number)[-1:])
             parts.append((np.repeat(present, len(rows)), np.tile(rows, len(present))))
         host, row = (np.concatenate(column) for column in zip(*parts, strict=True))
@@ -190,7 +216,7 @@ def _ranks(group: Ints) -> Ints:
 
 
 def write(shape: Shape, directory: Path, segment_events: int = 1 << 17) -> None:
-    """Write signed segments and key files as `logs upload` lays them out."""
+    """Write signed segments and key files as `logs upload` lays them out. With days, a segment has one hour."""
     group = Group(shape)
     secrets = [Ed25519PrivateKey.generate() for _ in range(shape.stations)]
     publics = [secret.public_key().public_bytes_raw() for secret in secrets]
@@ -200,7 +226,9 @@ def write(shape: Shape, directory: Path, segment_events: int = 1 << 17) -> None:
         folder.mkdir(parents=True)
         (folder / KEYS_NAME).write_text(keys_text(KeysFile(GROUP, own.id, BEGIN, keys)))
         prev = b""
-        for seq, rows in enumerate(_chunks(group.events(station), segment_events), 1):
+        events = group.events(station)
+        whole = ((BEGIN, BEGIN + 2 * HOUR, rows) for rows in _chunks(events, segment_events))
+        for seq, (opened, closed, rows) in enumerate(_hours(events, shape.days) if shape.days else whole, 1):
             header = SegmentHeader(
                 writer="station",
                 group=GROUP,
@@ -209,15 +237,27 @@ def write(shape: Shape, directory: Path, segment_events: int = 1 << 17) -> None:
                 generation=1,
                 seq=seq,
                 prev=prev,
-                opened=BEGIN,
+                opened=opened,
                 key=key_id(publics[station]),
             )
             encoder = SegmentEncoder(header)
-            (folder / f"{seq:08d}.rclog").write_bytes(_encoded(encoder, rows, secrets[station]))
+            (folder / f"{seq:08d}.rclog").write_bytes(_encoded(encoder, rows, closed, secrets[station]))
             prev = encoder.end
 
 
-def _encoded(encoder: SegmentEncoder, rows: list[tuple[str, Any]], secret: Ed25519PrivateKey) -> bytes:
+def _hours(events: dict[str, Columns], days: int) -> Iterator[tuple[int, int, list[tuple[str, Any]]]]:
+    """Yield the begin, the end and the events of each hour."""
+
+    def between(source: dict[str, Columns], begin: int, end: int) -> dict[str, Columns]:
+        return {name: chosen(each, (each["wall"] >= begin) & (each["wall"] < end)) for name, each in source.items()}
+
+    for midnight in range(BEGIN, BEGIN + days * DAY, DAY):
+        day = between(events, midnight, midnight + DAY)
+        for begin in range(midnight, midnight + DAY, HOUR):
+            yield begin, begin + HOUR, next(_chunks(between(day, begin, begin + HOUR), 1 << 62), [])
+
+
+def _encoded(encoder: SegmentEncoder, rows: list[tuple[str, Any]], closed: int, secret: Ed25519PrivateKey) -> bytes:
     parts = [encoder.head()]
     encoder.accept(parts[-1])
     for start in range(0, len(rows), BLOCK):
@@ -226,7 +266,7 @@ def _encoded(encoder: SegmentEncoder, rows: list[tuple[str, Any]], secret: Ed255
             block[event].append((seq, *row))
         parts.append(encoder.data(block))
         encoder.accept(parts[-1])
-    return b"".join(parts) + encoder.trailer(BEGIN + 2 * HOUR, secret.sign)
+    return b"".join(parts) + encoder.trailer(closed, secret.sign)
 
 
 def _chunks(events: dict[str, Columns], size: int) -> Iterator[list[tuple[str, Any]]]:
