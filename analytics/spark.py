@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from roamcast.analytics.command import Audit, Request
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.events import event_frames
 from roamcast.analytics.model.days import parse_day, today
+from roamcast.analytics.spark_events import event_frames
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.locations import UnsupportedLocation, check_apart
 from roamcast.analytics.storage.outputs import open_output

@@ -366,7 +366,7 @@ class Station:
             highest=lambda slot: state.current.core.highest_known(slot),
             alone=self._alone,
             mail=mail,
-            streams=lambda: state.current.core.station.fifo,
+            streams=lambda: state.current.core.stream_counters,
         )
         live = LivePort(links, metrics, clock, LiveBudget(lambda: state.current.core.live_sends))
         pubsub = PublishPort(

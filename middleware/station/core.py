@@ -45,6 +45,7 @@ from roamcast.middleware.model.station_frames import LiveCast
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Write
+from roamcast.middleware.peer_link.effects import StreamCounters
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
@@ -631,6 +632,11 @@ class StationCore:
         """Return the highest number known to exist in the stream of station `slot`."""
         known = self.station.fifo.known
         return known[slot] if slot < len(known) else 0
+
+    @property
+    def stream_counters(self) -> StreamCounters:
+        """The counters of log entries that a handshake with a peer compares."""
+        return self.station.fifo
 
     @property
     def stored_bytes(self) -> int:

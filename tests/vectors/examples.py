@@ -221,7 +221,8 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
 PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "link": sf.Link((1, 0), "fleet", "hill", 3, BIG, (1 << 64) - 1, 12, 70_000, 5, 3, 1_795_000_000_000_000, 41, 9),
     "link-stored": sf.Link((2, 1), "fleet", "hill", 3, BIG, 7, 12, 70, 5, 3, 1, 41, 9, ((1, 5), (3, 70))),
-    "wentback": sf.WentBack(13, 70_001, 42, 10, ((3, 152),)),
+    "wentback": sf.WentBack(13, 70_001, 42, 10),
+    "wentback-entries-acked": sf.WentBack(13, 70_001, 42, 10, ((3, 152),)),
     "nolink": sf.NoLink(),
     "rows-live": sf.DataBatch(
         3,

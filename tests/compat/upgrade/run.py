@@ -121,6 +121,12 @@ class Upgrade(run.Simulation):
         self.advance_by(options.duration)
         self._finish(adversary)
 
+    def _lives(self, name: str) -> list[int]:
+        """The released store has no host states."""
+        number = self.group.named[name].number
+        stores = (station.disk.state for station in self.stations.values() if station.is_upgraded)
+        return [store.host_states[number].life for store in stores if number in store.host_states]
+
     def _upgrade_stations(self) -> None:
         rng = self._rng
         self.operators.is_paused = True

@@ -77,7 +77,7 @@ def test_the_refusal_names_the_variable_that_accepts_a_mounted_secret(
         ("tcp://10.0.0.3:7001", "ipc:///tmp/x", "stations 1: endpoint must be of the form tcp://ADDRESS:PORT"),
         ("[[stations]]", "[stations]", "stations must be an array"),
         ("[[stations]]", "[[others]]", "stations must be a non-empty list"),
-        ("last = 3", "last = ", "is damaged"),
+        ("last = 3", "last = ", r"is not valid TOML \(at line 6, column 8\)"),
     ],
     ids=range(15),
 )

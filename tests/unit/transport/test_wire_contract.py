@@ -95,7 +95,8 @@ def boundary_values(kind: str) -> tuple[list[Any], list[Any]]:
 
 def complete_vector(rule: str) -> list[Any]:
     """Return the plain form of a rule's golden vector, with all optional elements."""
-    newest = (f"-{field}" for field in ("properties", "proof", "lossy") if f"? {field}" in RULES[rule])
+    fields = ("properties", "proof", "lossy", "stored", "entries-acked")
+    newest = (f"-{field}" for field in fields if f"? {field}" in RULES[rule])
     name = rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain

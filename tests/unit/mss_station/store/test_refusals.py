@@ -139,7 +139,7 @@ def test_newer_version_only_in_the_log_of_a_killed_process(directory: Path, iden
 @pytest.mark.parametrize("change", [{"station_id": "south"}, {"slot": 2}, {"generation": 5}])
 def test_another_stations_store(directory: Path, identity: StationIdentity, change: dict[str, object]) -> None:
     text = refused(directory, dataclasses.replace(identity, **change), StoreIdentity)  # type: ignore[arg-type]
-    assert "'north'" in text and "f00df00df00df00d" in text
+    assert "'north'" in text and f"generation {identity.generation};" in text  # in decimal, as in station.toml
 
 
 def filled(directory: Path, identity: StationIdentity, make_row: Callable[..., Row]) -> None:
