@@ -6,6 +6,7 @@ import itertools
 import math
 import random
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 
 from examples.support.cluster import Cluster
@@ -104,18 +105,22 @@ class Faults:
     def _change_network(self) -> Iterator[str]:
         """Reset the connections of all hosts, which stay on the new network."""
         network = self._rng.choice(HOST_NETWORKS)
-        for proxy in self._host_links():
-            proxy.shape(PROFILES[network], self._rng.getrandbits(32))
-            proxy.cut()
+        seeds = {proxy: self._rng.getrandbits(32) for proxy in self._host_links()}
+        self._on_host_links(lambda proxy: proxy.shape(PROFILES[network], seeds[proxy]))
+        self._on_host_links(Proxy.cut)
         yield f"all hosts to {network}"
 
     @contextmanager
     def _silence_hosts(self) -> Iterator[str]:
-        for proxy in self._host_links():
-            proxy.blackhole()
+        self._on_host_links(Proxy.blackhole)
         yield "all hosts"
-        for proxy in self._host_links():
-            proxy.heal()
+        self._on_host_links(Proxy.heal)
+
+    def _on_host_links(self, change: Callable[[Proxy], object]) -> None:
+        """Change all links at once. One by one, each would wait for the relay, which the fault keeps busy."""
+        proxies = self._host_links()
+        with ThreadPoolExecutor(len(proxies)) as pool:
+            list(pool.map(change, proxies))
 
     def _host_links(self) -> list[Proxy]:
         return [proxy for by_station in self._fleet.proxies.values() for proxy in by_station.values()]

@@ -21,6 +21,8 @@ from tests.soak.real.plan import Plan
 TOPIC = "news"
 BODY_BYTES = 64
 CATCH_UP_S = 300.0
+LOWEST = "19"
+"""The nice value of the agents."""
 
 
 class Fleet:
@@ -134,10 +136,18 @@ class Fleet:
 
 def _launch(command: list[str], **options: Any) -> subprocess.Popen[Any]:
     """Start an agent process with a low priority. Real hosts do not compete with the stations for a CPU."""
-    process = subprocess.Popen(["nice", *command], **options)
+    process = subprocess.Popen(["nice", "-n", LOWEST, *command], **options)
     with suppress(OSError):  # where Linux schedules each session as a group, `nice` counts only within it
-        Path(f"/proc/{process.pid}/autogroup").write_text("10")
+        _wait(lambda: _lowers_group(process.pid), "the agents' priority is lowered")
     return process
+
+
+def _lowers_group(pid: int) -> bool:
+    try:
+        Path(f"/proc/{pid}/autogroup").write_text(LOWEST)
+    except BlockingIOError:  # Linux allows ten changes per second
+        return False
+    return True
 
 
 def _is_replicated(admin: Admin, hosts: int) -> bool:
