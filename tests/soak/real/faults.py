@@ -137,7 +137,7 @@ class Faults:
         worker = self._rng.choice(self._fleet.workers)
         worker.kill()
         yield worker.name
-        worker.start()
+        self._fleet.start(worker)
         self._fleet.load(worker.hosts)
 
     @contextmanager

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import time
 from collections.abc import Callable, Iterable
@@ -21,7 +22,7 @@ from tests.soak.real.plan import Plan
 TOPIC = "news"
 BODY_BYTES = 64
 CATCH_UP_S = 300.0
-LOWEST = "19"
+LOWEST = 19
 """The nice value of the agents."""
 
 
@@ -33,7 +34,9 @@ class Fleet:
         self._plan = plan
         self._enrolled = [f"phone{number:05}" for number in range(plan.enrolled)]
         self.hosts = self._enrolled[: plan.attached]
-        self.workers = [Worker(cluster.directory, f"w{number}", _launch) for number in range(1, plan.processes + 1)]
+        launchers = {f"w{number}": _Launcher() for number in range(1, plan.processes + 1)}
+        self._launchers = launchers
+        self.workers = [Worker(cluster.directory, name, launcher) for name, launcher in launchers.items()]
         self._worker_of = {host: self.workers[index % plan.processes] for index, host in enumerate(self.hosts)}
         self.proxies = {
             worker: {station.hosts: relay.proxy(station.hosts) for station in cluster.stations}
@@ -56,7 +59,7 @@ class Fleet:
         """Open the agents, and spread them over the stations."""
         home = self._cluster.directory
         for worker in self.workers:
-            worker.start()
+            self.start(worker)
         for host, worker in self._worker_of.items():
             file = home / "hosts" / f"{host}.toml"
             routes = {endpoint: proxy.endpoint for endpoint, proxy in self.proxies[worker].items()}
@@ -65,6 +68,11 @@ class Fleet:
             worker.open(host, file, seed=self._plan.seed, journal=journal, poll_s=self._plan.poll_s)
         self.wait_attached()
         self.spread()
+
+    def start(self, worker: Worker) -> None:
+        """Start or restart an agent process. At the priority of the others, that could take minutes."""
+        worker.start()
+        self._launchers[worker.name].lower_priority()
 
     def spread(self) -> None:
         """Attach the same third of the hosts at each station, because a station's memory depends on its connections."""
@@ -134,17 +142,27 @@ class Fleet:
             _wait(is_delivered, "all messages are delivered")
 
 
-def _launch(command: list[str], **options: Any) -> subprocess.Popen[Any]:
-    """Start an agent process with a low priority. Real hosts do not compete with the stations for a CPU."""
-    process = subprocess.Popen(["nice", "-n", LOWEST, *command], **options)
-    with suppress(OSError):  # where Linux schedules each session as a group, `nice` counts only within it
-        _wait(lambda: _lowers_group(process.pid), "the agents' priority is lowered")
-    return process
+class _Launcher:
+    """Starts the agent process of one worker."""
+
+    def __init__(self) -> None:
+        self._pid = 0
+
+    def __call__(self, command: list[str], **options: Any) -> subprocess.Popen[Any]:
+        process = subprocess.Popen(command, **options)
+        self._pid = process.pid
+        return process
+
+    def lower_priority(self) -> None:
+        """Give the process the lowest priority. Real hosts do not compete with the stations for a CPU."""
+        os.setpriority(os.PRIO_PGRP, self._pid, LOWEST)
+        with suppress(OSError):  # where Linux schedules each session as a group, `nice` counts only within it
+            _wait(lambda: _lowers_group(self._pid), "the agents' priority is lowered")
 
 
 def _lowers_group(pid: int) -> bool:
     try:
-        Path(f"/proc/{pid}/autogroup").write_text(LOWEST)
+        Path(f"/proc/{pid}/autogroup").write_text(str(LOWEST))
     except BlockingIOError:  # Linux allows ten changes per second
         return False
     return True
