@@ -2,7 +2,12 @@
 --
 -- Deliveries from a station's order are derived from the audience, so only spools and journals can show another one.
 
--- check not_owed
+-- view early_bases
+-- The sessions whose base does not cover all that was sent before their host's enrolment.
+SELECT b.client FROM bases b JOIN lifetimes l ON l.client = b.client
+WHERE l.is_enrolled AND l.turn = 1 AND b.base < {{ pick('l.s', 'b.slot') }}
+
+-- check not_owed if any('journals') or any('early_bases')
 -- says host {host} received {message}, which was sent before it was enrolled
 SELECT d.client, d.station, d.id AS message, d.place, d.wall
 FROM deliveries d JOIN lifetimes l ON l.client = d.client JOIN entries x ON x.id = d.id

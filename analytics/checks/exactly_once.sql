@@ -15,27 +15,38 @@ FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
 WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.s', slot_of('m.message')) }}
 {% if any('carried_owed') %}
 UNION ALL
-SELECT client, message FROM backlog SEMI JOIN required USING (message) WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
+SELECT {{ 'DISTINCT' if any('aliases') }} client, message FROM backlog SEMI JOIN required USING (message)
+WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
 {% endif %}
 {% if any('subscribed_messages') %}
 UNION ALL
 SELECT client, message FROM subscribed_messages SEMI JOIN required USING (message)
 {% endif %}
 
--- table imbalances
--- The messages that a client did not acknowledge exactly once. For a client with a journal, `claimed` counts the
--- stations' claims and `acks` the journal's rows.
-SELECT client, message, sum(acks) AS acks, sum(claimed) AS claimed, bool_or(is_owed) AS is_owed
-FROM (
-    SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM owed
-    UNION ALL
-    SELECT client, message, 1, if(station = 0, 0, 1), false FROM deliveries WHERE acked AND message IS NOT NULL
-    {% if any('journals') %}
-    UNION ALL
-    SELECT client, message, 0, 1, false FROM journal_claims WHERE acked AND message IS NOT NULL
-    {% endif %}) counted
-GROUP BY client, message
-HAVING sum(counted.acks) > 1 OR (bool_or(counted.is_owed) AND (sum(counted.acks) = 0 OR sum(counted.claimed) = 0))
+-- view ledger
+-- For a client with a journal, `claimed` counts the stations' claims and `acks` the journal's rows.
+SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM owed
+UNION ALL
+SELECT client, message, 1, if(station = 0, 0, 1), false FROM deliveries WHERE acked AND message IS NOT NULL
+{% if any('journals') %}
+UNION ALL
+SELECT client, message, 0, 1, false FROM journal_claims WHERE acked AND message IS NOT NULL
+{% endif %}
+
+-- table unbalanced
+-- The stretches of an origin's messages in which a client did not simply acknowledge what it is owed. Elsewhere the
+-- salted hashes of both sides cancel out, so deliveries are summed up where they are and not matched one by one.
+SELECT client, shiftright(message, {{ bucket_bits }}) AS stretch
+FROM ledger
+GROUP BY client, shiftright(message, {{ bucket_bits }})
+HAVING bool_or(acks <> claimed) OR sum(if(is_owed, 1, -1)) <> 0 OR bit_xor({{ hash_function }}({{ salt }}, message)) <> 0
+
+-- table imbalances if any('unbalanced')
+-- The messages that a client did not acknowledge exactly once.
+SELECT g.client, g.message, sum(g.acks) AS acks, sum(g.claimed) AS claimed, bool_or(g.is_owed) AS is_owed
+FROM ledger g SEMI JOIN unbalanced u ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
+GROUP BY g.client, g.message
+HAVING sum(g.acks) > 1 OR (bool_or(g.is_owed) AND (sum(g.acks) = 0 OR sum(g.claimed) = 0))
 
 -- check duplicate if any('imbalances', 'acks > 1')
 -- says host {host} acknowledged {message} {acks} times: at {other_place:place} ({first_station:source}) and {place:place} ({station:source})

@@ -71,7 +71,7 @@ class Report:
     @cached_property
     def latencies(self) -> pa.Table:
         """The histograms, as `tables.LATENCIES`."""
-        return self.table("latencies")
+        return pa.Table.from_batches(self.workspace.stream("published_latencies", tables.LATENCIES), tables.LATENCIES)
 
     @cached_property
     def segments(self) -> pa.Table:
@@ -93,6 +93,8 @@ class Report:
         """Stream one of the tables in `SCHEMAS`."""
         if name == "segments":
             return iter(self.segments.to_batches())
+        if name == "latencies":
+            return iter(self.latencies.to_batches())
         return self.workspace.stream(f"published_{name}", SCHEMAS[name])
 
     def table(self, name: str) -> pa.Table:

@@ -26,14 +26,13 @@ FROM {{ scan('numbered', 'client', 'number', exclusive=true,
 -- One row per send. r# is the highest entry of origin # that the sender received since its previous send, and `hlc` the
 -- highest clock that it received meanwhile or sent before. No other station can know the entries beyond the cut of a lost
 -- one, so `hlc` leaves them out, and so does the additional column n# of a station that has ended.
-WITH merged AS (
-    SELECT client, place, id, hlc, CAST(NULL AS BIGINT) AS sent FROM receipts
-    UNION ALL
-    SELECT client, place, NULL, previous_clock, number FROM sends),
-known AS (
-    SELECT client, coalesce(sent, next_sent) AS number, hlc, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n,
+WITH known AS (
+    SELECT client, number, hlc, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n,
         id IS NULL OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), cuts, NEVER) }} AS is_within_cut
-    FROM {{ scan('merged', 'client', 'place', ties='sent IS NULL', min={'next_sent': 'sent'}, backward=true) }})
+    FROM (
+        SELECT client, next_sent AS number, id, hlc FROM receipts
+        UNION ALL
+        SELECT client, number, NULL, previous_clock FROM sends))
 SELECT client, number, max(if(is_within_cut, hlc, NULL)) AS hlc,
     {% for slot in slots if slot in cuts %}
     max(if(slot = {{ slot }} AND is_within_cut, n, NULL)) AS n{{ slot }},

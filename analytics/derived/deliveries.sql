@@ -20,12 +20,26 @@ audiences AS (
     UNION ALL
     SELECT session, {{ TO_TOPIC }}, topic, low + 1, required FROM spans WHERE depth = 0
     {% endif %})
-SELECT *, {{ buckets('low', 'high') }} AS bucket
+SELECT *
 FROM (
-    SELECT r.session, r.client, r.e, r.station, r.base, r.acked, r.reported, r.left_at, a.scope, a.target,
-        greatest(r.low, a.low) AS low, least(r.given, a.high) AS high
-    FROM reach r JOIN audiences a ON a.session = r.session)
+    SELECT r.session, r.client, r.e, r.station, r.base, r.acked, r.reported, r.left_at, g.lowest, g.highest, g.bits,
+        a.scope, a.target, greatest(r.low, a.low) AS low, least(r.given, a.high) AS high
+    FROM reach r
+    JOIN stride_grids g ON g.client = r.client AND g.e = r.e
+    JOIN audiences a ON a.session = r.session)
 WHERE low <= high
+
+-- table range_grids
+-- The buckets of each audience at a station. They are as wide as its ranges are long, so their number does not depend on
+-- the traffic of other audiences.
+SELECT r.station, r.scope, r.target, x.lowest, x.highest,
+    {{ bits_for('sum(greatest(least(r.high, x.highest) - greatest(r.low, x.lowest), 0))', '(2 * count(*))') }} AS bits
+FROM ranges r JOIN order_extents x ON x.station = r.station
+GROUP BY r.station, r.scope, r.target, x.lowest, x.highest
+
+-- table range_cells
+SELECT r.*, explode(sequence({{ cell('r.low', 'g') }}, {{ cell('r.high', 'g') }})) AS cell
+FROM ranges r JOIN range_grids g ON g.station = r.station AND g.scope = r.scope AND g.target = r.target
 
 -- view in_ranges
 -- A duplicate has no audience, except that a refusal always reaches the sender. A message that lies in the ranges of a
@@ -38,19 +52,21 @@ WITH offered AS (
     SELECT r.station, r.position, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.sent_at, x.is_resent
     FROM repeats r JOIN entries x ON x.id = r.id
     {% endif %}),
+located AS (
+    SELECT x.*, {{ cell('x.position', 'g') }} AS cell
+    FROM {{ with_via('offered', 'target', any('wildcards')) }} x
+    JOIN range_grids g ON g.station = x.station AND g.scope = x.scope AND g.target = x.via),
 matched AS (
     SELECT r.*, x.position, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
-    FROM {{ with_via('offered', 'target', any('wildcards')) }} x
-    JOIN ranges r
-        ON r.station = x.station AND r.scope = x.scope AND r.target = x.via AND {{ in_bucket('x.position', 'r.bucket') }}
+    FROM located x
+    JOIN range_cells r ON r.station = x.station AND r.scope = x.scope AND r.target = x.via AND r.cell = x.cell
     {% if any('carried_owed') %}
     UNION ALL
-    SELECT r.*, {{ pick('x.p', 'r.station') }}, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
+    SELECT r.*, 0, {{ pick('x.p', 'r.station') }}, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
     FROM {{ with_via('backlog', 'target', any('wildcards')) }} x
     JOIN ranges r ON r.client = x.client AND r.scope = x.scope AND r.target = x.via
-    WHERE r.bucket = shiftright(r.low, {{ bucket_bits }})
     {% endif %})
-SELECT m.session, m.client, m.e, m.station, m.base, m.acked, m.reported, m.left_at,
+SELECT m.session, m.client, m.e, m.station, m.base, m.acked, m.reported, m.left_at, m.lowest, m.highest, m.bits,
     m.position, m.id, m.message, m.kind, m.hlc, m.sent_at, m.is_resent
 FROM matched m
 {% if any('wildcards') %}
@@ -82,37 +98,32 @@ ANTI JOIN ends x ON x.client = p.client AND x.e = p.e AND x.c > {{ BEFORE }} AND
 WHERE NOT p.repeats_settled
 
 -- table claims
--- What the stations claim to have delivered. `id` is the entry, and `message` is null if no log has it. A claim that is
--- not `acked` is known from a send. One that is not `reported` is known from a later token, and the application may
--- still hold it.
-SELECT d.client, d.e, d.station, d.position, {{ place('d.e', 'd.position') }} AS place, d.id, d.message, d.hlc,
-    d.sent_at,
-    d.position <= d.acked AS acked, d.position <= d.reported AS reported, d.left_at
-FROM in_ranges d
-{% if any('covered_by_alias') %}ANTI JOIN covered_by_alias a ON a.session = d.session AND a.id = d.id{% endif %}
-{% if any('ends') %}
-ANTI JOIN ends x ON x.client = d.client AND x.change = d.message AND (d.e > x.e OR (d.e = x.e AND d.position > x.c))
-{% endif %}
-{% if any('spools') %}
-UNION ALL
-SELECT s.client, s.e, s.station, p.position, {{ place('s.e', 'p.position') }}, p.id, p.message, p.hlc, p.sent_at,
-    p.position <= s.acked, p.position <= s.reported, s.left_at
-FROM spooled p JOIN sessions s ON s.session = p.session
-WHERE p.position <= s.given
-{% endif %}
-
--- table timed_claims
--- `claims` with the time of the first acknowledgement that covers each, or 0.
-WITH merged AS (
-    SELECT client, e, position, false AS is_ack, CAST(NULL AS BIGINT) AS ack_wall, station, id, message, sent_at, acked,
-        reported, left_at
-    FROM claims
+-- What the stations claim to have delivered: the only table with a row per delivery. `id` is the entry, and `message` is
+-- null if no log has it. A claim that is not `acked` is known from a send. One that is not `reported` is known from a
+-- later token, and the application may still hold it. `wall` is the time of the first acknowledgement that covers it, or
+-- 0, and `next_sent` the number of the client's next message.
+WITH claimed AS (
+    SELECT d.client, d.e, d.station, d.position, d.id, d.message, d.hlc, d.sent_at, d.acked, d.reported, d.left_at,
+        d.lowest, d.highest, d.bits
+    FROM in_ranges d
+    {% if any('covered_by_alias') %}ANTI JOIN covered_by_alias a ON a.session = d.session AND a.id = d.id{% endif %}
+    {% if any('ends') %}
+    ANTI JOIN ends x ON x.client = d.client AND x.change = d.message AND (d.e > x.e OR (d.e = x.e AND d.position > x.c))
+    {% endif %}
+    {% if any('spools') %}
     UNION ALL
-    SELECT client, e, c, true, wall, NULL, NULL, NULL, NULL, NULL, NULL, NULL FROM acks)
-SELECT client, e, station, position, {{ place('e', 'position') }} AS place, id, message, sent_at, acked, reported,
-    coalesce(first_ack, if(acked, left_at, 0)) AS wall
-FROM {{ scan('merged', 'client, e', 'position', ties='is_ack DESC', min={'first_ack': 'ack_wall'}, backward=true) }}
-WHERE NOT is_ack
+    SELECT s.client, s.e, s.station, p.position, p.id, p.message, p.hlc, p.sent_at, s.acked, s.reported, s.left_at,
+        g.lowest, g.highest, g.bits
+    FROM spooled p JOIN sessions s ON s.session = p.session JOIN stride_grids g ON g.client = s.client AND g.e = s.e
+    WHERE p.position <= s.given
+    {% endif %})
+SELECT c.client, c.e, c.station, c.position, {{ place('c.e', 'c.position') }} AS place, c.id, c.message, c.hlc, c.sent_at,
+    c.position <= c.acked AS acked, c.position <= c.reported AS reported,
+    coalesce(t.ack_wall, if(c.position <= c.acked, c.left_at, 0)) AS wall, t.next_sent
+FROM claimed c JOIN strides t ON {{ in_stride('c', 't') }}
+
+-- view timed_claims
+SELECT * FROM claims
 
 -- view deliveries
 -- The evidence for exactly-once delivery. A host with a journal is judged by it, and by the stations' claims only where
@@ -130,10 +141,17 @@ SELECT client, e, 0, c, place, id, message, true, wall FROM journal_rows
 
 -- view receipts
 -- The evidence for order: a host's journal if it has one, else the stations' claims. `turn` orders equal places.
-SELECT client, place, 0 AS turn, id, message, hlc FROM claims
+{% if any('journals') %}
+WITH journaled AS (
+    SELECT g.*, j.place, j.log, j.id, j.message, j.hlc, {{ position_of('j.place') }} AS position
+    FROM journal_rows j JOIN stride_grids g ON g.client = j.client AND g.e = {{ e_of('j.place') }}
+    WHERE j.message IS NOT NULL)
+{% endif %}
+SELECT client, place, 0 AS turn, id, message, hlc, next_sent FROM claims
 {% if any('journals') %}ANTI JOIN journals USING (client){% endif %}
 WHERE message IS NOT NULL
 {% if any('journals') %}
 UNION ALL
-SELECT client, place, log, id, message, hlc FROM journal_rows WHERE message IS NOT NULL
+SELECT j.client, j.place, j.log, j.id, j.message, j.hlc, t.next_sent
+FROM journaled j JOIN strides t ON {{ in_stride('j', 't') }}
 {% endif %}

@@ -98,7 +98,7 @@ SELECT station, taken, handed, wall FROM untold_events ORDER BY station, seg, of
 SELECT client, log, e, c, slot, stamp, after, remaining, wall FROM heard_rows ORDER BY client, log
 
 -- query published_ranges
-SELECT DISTINCT client, station, e, scope, target, low, high, acked FROM ranges
+SELECT client, station, e, scope, target, low, high, acked FROM ranges
 ORDER BY client, e, station, scope, target, low
 
 -- query published_pending if any('pending')

@@ -68,6 +68,22 @@
     shiftright({{ point }}, {{ bucket_bits }}) % {{ bucket_count }} = {{ bucket }} % {{ bucket_count }}
 {%- endmacro %}
 
+{#- Buckets for ranges of very different lengths: the bits of a width at which `number` ranges of the total `length`
+    cover a few buckets each, and the bucket of a position if the buckets begin at `lowest`. -#}
+{% macro bits_for(length, number) -%}
+    CAST(floor(log2(1 + greatest({{ length }}, 0) / {{ number }})) AS INT)
+{%- endmacro %}
+{% macro cell(position, grid) -%}
+    shiftright(greatest(least({{ position }}, {{ grid }}.highest) - {{ grid }}.lowest, 0), {{ grid }}.bits)
+{%- endmacro %}
+
+{#- The condition that `stride` contains `row`, which has client, e, position and its session's `stride_grids`. -#}
+{% macro in_stride(row, stride) -%}
+    {{ stride }}.client = {{ row }}.client AND {{ stride }}.e = {{ row }}.e
+    AND {{ stride }}.cell = {{ cell(row ~ '.position', row) }}
+    AND {{ row }}.position > {{ stride }}.low AND {{ row }}.position <= {{ stride }}.high
+{%- endmacro %}
+
 {#- The rows of `source` with running maxima and minima ({column: expression}) per `keys`, by `along` and `ties`.
     One key can have most of a night's rows, so no window spans a key: a window covers one block of `along`, and a
     second one carries the blocks' totals forward. `exclusive` leaves out the current row. -#}
