@@ -11,7 +11,7 @@ import pyarrow as pa
 from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
 from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.session import failing, reason, start
-from roamcast.analytics.engines.spark.stores import ArrowTask, Store, open_store
+from roamcast.analytics.engines.spark.stores import ArrowTask, Store, in_driver, open_store
 from roamcast.transport.url_secrets import shown
 
 if TYPE_CHECKING:
@@ -56,6 +56,7 @@ class SparkEngine:
         self._store: Store = open_store(session, staging)
         self._frames: dict[str, DataFrame] = {}
         self._tunable: set[str] = set()
+        self._is_small = False
         self._resources.callback(self._store.close)
         self._resources.callback(self._drop_all)
 
@@ -113,6 +114,7 @@ class SparkEngine:
         """See `Engine`. Only a local session from `started` is adjusted, and not in what its user has set."""
         if not self._tunable:
             return
+        self._is_small = events < tuning.SMALL_ROWS
         with failing("Spark failed"):
             settings = tuning.for_size(events, self.session.sparkContext.defaultParallelism)
             for name in self._tunable:
@@ -121,7 +123,9 @@ class SparkEngine:
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            self._register(name, self._store.save(name, self.session.sql(sql)))
+            frame = self.session.sql(sql)
+            kept = in_driver(frame, tuning.SMALL_ROWS) if self._is_small else None
+            self._register(name, self._store.save(name, frame) if kept is None else kept)
 
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""

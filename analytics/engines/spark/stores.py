@@ -92,6 +92,21 @@ class ParquetStore:
             self._session.range(0).write.parquet(self._url, "overwrite")
 
 
+def in_driver(frame: DataFrame, rows_max: int) -> DataFrame | None:
+    """Compute a frame into the driver's JVM, or return None if it has more rows. Spark Connect cannot do that.
+
+    Spark filters such a table while it plans a query, and drops the parts of a plan that read an empty one. Most probes
+    and checks then need no job.
+    """
+    from pyspark.sql import DataFrame
+
+    rows = frame.limit(rows_max + 1)._jdf.collectAsList()
+    if rows.size() > rows_max:
+        return None
+    session = frame.sparkSession
+    return DataFrame(session._jsparkSession.createDataFrame(rows, frame._jdf.schema()), session)
+
+
 class ExecutorStore:
     """A `Store` on the executors' own disks, which needs no shared storage. Spark frees what is unreferenced."""
 

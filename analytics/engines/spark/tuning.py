@@ -30,6 +30,9 @@ PARTITION_BYTES = "16m"
 FEW_EVENTS = 100_000
 """Below this number, planning and generating code take longer than running it."""
 
+SMALL_ROWS = 10_000
+"""A run with fewer events keeps its tables in the driver, unless they have more rows."""
+
 
 def on_one_machine(configured: str, cores: int, memory_mib: int) -> dict[str, str]:
     """Return the settings for a local master, except those that `configured`, the user's configuration, mentions."""
@@ -54,4 +57,6 @@ def for_size(events: int, cores: int) -> dict[str, str]:
         "spark.sql.shuffle.partitions": str(partitions),
         "spark.sql.adaptive.enabled": is_large,
         "spark.sql.codegen.wholeStage": is_large,
+        "spark.sql.autoBroadcastJoinThreshold": "-1" if events < SMALL_ROWS else "10m",  # each broadcast is a job
+        "spark.sql.leafNodeDefaultParallelism": "1" if events < SMALL_ROWS else str(cores),
     }
