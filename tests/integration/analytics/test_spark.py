@@ -27,8 +27,10 @@ from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.model.days import DAY as ONE_DAY
 from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.summary import summary
 from roamcast.analytics.storage.locations import UnsupportedLocation
+from roamcast.analytics.warehouse.partitions import define_labels
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.audit_world import story
@@ -36,6 +38,7 @@ from tests.unit.analytics.auditing import engine, run_night
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.test_files import DAY, write
 from tests.unit.analytics.test_keys import upload
+from tests.unit.analytics.uploads import TOPICS
 
 NUMBERS = pa.schema([("number", pa.int64())])
 
@@ -52,6 +55,11 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(spark: SparkEngi
     assert json.dumps(summary(one, about())) == json.dumps(summary(other, about()))
     for name in SCHEMAS:
         assert one.report.table(name).to_pylist() == other.report.table(name).to_pylist(), name
+    for night in (one, other):
+        define_labels(night.report, Names.of(night.report, TOPICS))
+    for name in ("warehouse_messages", "warehouse_deliveries"):
+        rows, expected = (sorted(night.report.workspace.fetch(name), key=repr) for night in (one, other))
+        assert rows == expected and rows, name
 
 
 def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
