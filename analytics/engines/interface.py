@@ -9,6 +9,8 @@ import pyarrow as pa
 
 Row = dict[str, Any]
 
+PartitionTask = Callable[[Iterable[pa.RecordBatch]], str | None]
+
 Say = Callable[[str], None]
 """Receives a line of progress."""
 
@@ -60,6 +62,14 @@ class Engine(Protocol):
 
     def drop(self, name: str) -> None:
         """Remove a relation and its storage."""
+
+
+@runtime_checkable
+class Cluster(Protocol):
+    """An engine whose tasks may run on other machines."""
+
+    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
+        """Call `task` with each partition of a query. Return the results other than None, in the query's order."""
 
 
 @runtime_checkable

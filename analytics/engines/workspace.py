@@ -10,7 +10,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import Engine, Row, Say, silent
+from roamcast.analytics.engines.interface import Cluster, Engine, PartitionTask, Row, Say, silent
 from roamcast.analytics.engines.steps import Step, all_steps, macros
 
 GroupTask = tuple[Callable[[pa.Table], pa.Table], pa.Schema]
@@ -106,11 +106,17 @@ class Workspace:
     def stream(self, name: str, schema: pa.Schema) -> Iterator[pa.RecordBatch]:
         """Stream the rows of a `query` step, whose columns correspond to those of `schema`."""
         step = self._steps[name]
+        if self.applies(step):
+            yield from _with_schema(self.engine.batches(self._resolved(self.render(step))), schema)
+
+    def in_tasks(self, name: str, schema: pa.Schema, task: PartitionTask) -> list[str]:
+        """Like `stream`, but the rows go to the tasks of a `Cluster`."""
+        step = self._steps[name]
+        assert isinstance(self.engine, Cluster)
         if not self.applies(step):
-            return
-        for batch in self.engine.batches(self._resolved(self.render(step))):
-            columns = [_converted(values, field.type) for values, field in zip(batch.columns, schema, strict=True)]
-            yield pa.record_batch(columns, schema=schema)
+            return []
+        sql = self._resolved(self.render(step))
+        return self.engine.in_tasks(sql, lambda batches: task(_with_schema(batches, schema)))
 
     def rows(self, sql: str) -> list[Row]:
         """Return the rows of a small query on this workspace's relations."""
@@ -175,6 +181,12 @@ class Workspace:
                 self.engine.drop(previous)
             if not self._has_row(step.name, "has_changed"):
                 return
+
+
+def _with_schema(batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Iterator[pa.RecordBatch]:
+    for batch in batches:
+        columns = [_converted(values, field.type) for values, field in zip(batch.columns, schema, strict=True)]
+        yield pa.record_batch(columns, schema=schema)
 
 
 def _converted(values: pa.Array, kind: pa.DataType) -> pa.Array:

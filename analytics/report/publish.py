@@ -1,24 +1,23 @@
 """Publication of a day's report, state and tables, and of its deliveries.
 
-Tables are streamed from the engine, so the driver never holds one of them. The caller holds `Output.locked`.
+Tasks write the tables, or they are streamed, so the driver never holds one of them. The caller holds `Output.locked`.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import groupby
 from typing import Any
-
-import pyarrow as pa
-import pyarrow.parquet as pq
 
 from roamcast.analytics.checks.report import SCHEMAS, Report
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.page import page
+from roamcast.analytics.report.parquet import file_or_parts, row_groups, write_table, written_by_tasks
 from roamcast.analytics.report.reopened import Reopened
 from roamcast.analytics.report.summary import About, summary
 from roamcast.analytics.storage.interface import Create, Output
@@ -28,7 +27,9 @@ HTML = "report.html"
 TABLES = "tables"
 DELIVERIES = "deliveries"
 
-ROW_GROUP = 131_072
+IN_DRIVER = ("segments", "latencies")
+"""The tables that the driver has anyway."""
+
 BUCKET_ROW_GROUPS = 16
 """The number of row groups in one file of deliveries."""
 
@@ -58,10 +59,9 @@ def publish(
     prepare(content)
     with output.replacing(about.day, about.run) as create:
         for name in sorted(SCHEMAS.keys() - {DELIVERIES}):
-            report.workspace.say(f"writing {name}")
-            _write_table(create, f"{TABLES}/{name}.parquet", _row_groups(report.batches(name)), SCHEMAS[name])
+            _write_working_table(create, report, name)
         for name, table in (("findings", report.findings), ("hosts", figures.host_table)):
-            _write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)
+            write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)
         _write_text(create, HTML, page(content))
         for name, data in night.state.files().items():
             with create(name) as file:
@@ -73,36 +73,33 @@ def publish(
 def publish_deliveries(output: Output, report: Report, about: About) -> None:
     """Replace the folder deliveries/day=DAY. Raises PublishError."""
     report.workspace.say("writing deliveries")
-    numbered = enumerate(_row_groups(report.batches(DELIVERIES)))
+    schema = SCHEMAS[DELIVERIES]
     with output.replacing(f"{DELIVERIES}/day={about.day}", about.run) as create:
+        if written_by_tasks(create, report.workspace, "published_deliveries", schema, _buckets):
+            return
+        numbered = enumerate(row_groups(report.batches(DELIVERIES)))
         is_empty = True
         for bucket, groups in groupby(numbered, lambda group: group[0] // BUCKET_ROW_GROUPS):
-            _write_table(create, f"bucket={bucket}/part.parquet", (table for _, table in groups), SCHEMAS[DELIVERIES])
+            write_table(create, _bucket(bucket), (table for _, table in groups), schema)
             is_empty = False
         if is_empty:
-            _write_table(create, "bucket=0/part.parquet", [], SCHEMAS[DELIVERIES])
+            write_table(create, _bucket(0), [], schema)
 
 
-def write_batches(create: Create, path: str, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
-    """Write rows as one Parquet file."""
-    _write_table(create, path, _row_groups(batches), schema)
+def _write_working_table(create: Create, report: Report, name: str) -> None:
+    report.workspace.say(f"writing {name}")
+    path, schema = f"{TABLES}/{name}.parquet", SCHEMAS[name]
+    names = partial(file_or_parts, path)
+    if name in IN_DRIVER or not written_by_tasks(create, report.workspace, f"published_{name}", schema, names):
+        write_table(create, path, row_groups(report.batches(name)), schema)
 
 
-def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
-    waiting: list[pa.RecordBatch] = []
-    for batch in batches:
-        waiting.append(batch)
-        if sum(map(len, waiting)) >= ROW_GROUP:
-            yield pa.Table.from_batches(waiting)
-            waiting = []
-    if waiting:
-        yield pa.Table.from_batches(waiting)
+def _buckets(count: int) -> list[str]:
+    return [_bucket(index) for index in range(count)]
 
 
-def _write_table(create: Create, path: str, row_groups: Iterable[pa.Table], schema: pa.Schema) -> None:
-    with create(path) as file, pq.ParquetWriter(file, schema, compression="zstd", use_dictionary=False) as writer:
-        for table in row_groups:
-            writer.write_table(table)
+def _bucket(index: int) -> str:
+    return f"bucket={index}/part.parquet"
 
 
 def _write_text(create: Create, path: str, text: str) -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
-import pyarrow.parquet as pq
 from tabulate import tabulate
 
 from roamcast.analytics.derived.vocabulary import CONSTANTS
@@ -15,6 +15,7 @@ from roamcast.analytics.engines.interface import Engine, Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text, topic_text
+from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
 from roamcast.analytics.storage.interface import Output
@@ -150,18 +151,16 @@ class Timelines:
 
     def _load(self, output: Output, name: str) -> None:
         path = f"{self._day}/{TABLES}/{name}.parquet"
+        parts = read_table(output, path)
         try:
-            file = output.open(path)
+            first = next(parts)
         except FileNotFoundError:
             raise NotInTables(f"{output.shown(path)} does not exist; audit that day again") from None
-        with file:
-            table = pq.ParquetFile(file)
-            self._workspace.create(
-                f"stored_{name}",
-                lambda stored: self._workspace.engine.generate(
-                    stored, 1, lambda _: table.iter_batches(), table.schema_arrow
-                ),
-            )
+        batches = (batch for part in chain([first], parts) for batch in part.iter_batches())
+        self._workspace.create(
+            f"stored_{name}",
+            lambda stored: self._workspace.engine.generate(stored, 1, lambda _: batches, first.schema_arrow),
+        )
 
     def _attendance(self) -> Iterator[_Event]:
         fetch = self._workspace.fetch

@@ -54,6 +54,10 @@ class DirectoryOutput:
         """See `Output`."""
         return sorted(path.name for path in self.root.glob("[!.]*") if _has(path, name))
 
+    def files_in(self, folder: str) -> list[str]:
+        """See `Output`."""
+        return sorted(path.name for path in (self.root / folder).glob("[!.]*") if path.is_file())
+
     def open(self, path: str) -> BinaryIO:
         """See `Output`."""
         return (self.root / path).open("rb")

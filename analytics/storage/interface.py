@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
-from typing import BinaryIO, Protocol
+from typing import BinaryIO, Protocol, runtime_checkable
 
 PART = ".part"
 """The suffix of a hidden folder that is being written."""
@@ -15,6 +15,33 @@ Create = Callable[[str], AbstractContextManager[BinaryIO]]
 
 class PublishError(Exception):
     """The output cannot be used. No partial result is visible."""
+
+
+class Remote(Protocol):
+    """A picklable way into a `SharedFolder`. Its files count only once they are adopted."""
+
+    def can_create(self, name: str) -> bool:
+        """Return whether this process sees the folder, and may write the file."""
+
+    def create(self, name: str) -> BinaryIO:
+        """Create a file."""
+
+
+@runtime_checkable
+class SharedFolder(Protocol):
+    """A `Create` whose folder other machines can write to as well."""
+
+    is_reached: bool
+    """False once one of them has found that it cannot."""
+
+    def __call__(self, name: str, /) -> AbstractContextManager[BinaryIO]:
+        """See `Create`."""
+
+    def remote(self) -> Remote:
+        """Return what another machine needs to write here."""
+
+    def adopt(self, paths: Mapping[str, str]) -> None:
+        """Make files of `Remote.create` part of the folder. `paths` has the relative path for each name."""
 
 
 class Output(Protocol):
@@ -33,13 +60,17 @@ class Output(Protocol):
     def folders_with(self, name: str) -> list[str]:
         """Return the visible subfolders that contain the file `name`, sorted."""
 
+    def files_in(self, folder: str) -> list[str]:
+        """Return the names of the visible files in a folder, sorted. The list is empty if it is no folder."""
+
     def open(self, path: str) -> BinaryIO:
         """Open a file for reading. Raises OSError, or PublishError if the store cannot be reached."""
 
     def replacing(self, folder: str, run: str) -> AbstractContextManager[Create]:
         """Collect the files of `folder`, and put them in its place if the context ends normally.
 
-        The file that is created last marks the folder as complete. `run` is a name that no other run has.
+        The file that is created last marks the folder as complete. `run` is a name that no other run has. On an
+        object store the result is a `SharedFolder`.
 
         Raises:
             PublishError: It could not be written. The previous content is unchanged.

@@ -1,8 +1,9 @@
 """An `Output` on an object store, which can neither rename a folder nor lock one.
 
 A folder is uploaded under a hidden prefix, followed by a manifest that commits it. Its objects are then copied into
-place in their order of creation, and the manifest is removed. While a manifest exists, the folder in place may be a
-mixture of two runs, so it is read from the prefix instead. The next run repeats the copy.
+place, the tables side by side and the others in their order of creation, and the manifest is removed. While a manifest
+exists, the folder in place may be a mixture of two runs, so it is read from the prefix instead. The next run repeats
+the copy.
 """
 
 from __future__ import annotations
@@ -10,9 +11,12 @@ from __future__ import annotations
 import errno
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from typing import BinaryIO, NamedTuple
+from itertools import groupby
+from posixpath import basename, dirname
+from typing import Any, BinaryIO, NamedTuple
 
 from roamcast.analytics.storage.interface import PART, Create, PublishError
 from roamcast.analytics.storage.locations import Location
@@ -21,6 +25,10 @@ from roamcast.transport.url_secrets import shown
 
 MANIFEST = "manifest.json"
 PROBE = ".writable"
+TASKS = ".tasks"
+"""The folder in a prefix to which other machines write."""
+
+COPIES_AT_ONCE = 16
 BLOCK_BYTES = 16 << 20
 """The size of the parts of an upload, each of which is held in memory."""
 
@@ -34,6 +42,49 @@ class _Upload(NamedTuple):
     files: list[str]
 
 
+class _Remote(NamedTuple):
+    """A `Remote` for the folder `path` on the file system of `location`."""
+
+    location: Location
+    path: str
+
+    def can_create(self, name: str) -> bool:
+        try:
+            system = self.location.open()[0]
+            system.cat_file(f"{self.path}/{PROBE}")
+            system.pipe_file(f"{self.path}/{name}", b"")
+        except Exception:  # each file system has exceptions of its own
+            return False
+        return True
+
+    def create(self, name: str) -> BinaryIO:
+        return _created(self.location.open()[0], f"{self.path}/{name}")
+
+
+class _Prefix:
+    """The `SharedFolder` of an upload."""
+
+    def __init__(self, location: Location, system: Any, upload: _Upload) -> None:
+        self.is_reached = True
+        self._system = system
+        self._upload = upload
+        self._remote = _Remote(location, f"{upload.part}/{TASKS}")
+
+    def __call__(self, name: str, /) -> BinaryIO:
+        self._upload.files.append(name)
+        return _created(self._system, f"{self._upload.part}/{name}")
+
+    def remote(self) -> _Remote:
+        self._system.pipe_file(f"{self._remote.path}/{PROBE}", b"")
+        return self._remote
+
+    def adopt(self, paths: Mapping[str, str]) -> None:
+        self._system.invalidate_cache()
+        pairs = [(f"{self._remote.path}/{name}", f"{self._upload.part}/{path}") for name, path in paths.items()]
+        _copy_all(self._system, pairs)
+        self._upload.files.extend(paths.values())
+
+
 class ObjectStoreOutput:
     """An `Output` on any fsspec file system. Two runs must not write the same folder at once.
 
@@ -43,6 +94,7 @@ class ObjectStoreOutput:
 
     def __init__(self, location: Location) -> None:
         self._url = shown(location.url).rstrip("/")
+        self._location = location
         self._system, self._root = location.open()
 
     def shown(self, path: str) -> str:
@@ -72,6 +124,17 @@ class ObjectStoreOutput:
         found += (folder for folder, upload in uploads.items() if "/" not in folder and name in upload.files)
         return sorted(found)
 
+    def files_in(self, folder: str) -> list[str]:
+        """See `Output`."""
+        with reaching(self._url, PublishError):
+            upload = next((each for each in self._unfinished().values() if folder.startswith(f"{each.folder}/")), None)
+            if upload:
+                paths = [f"{self._root}/{upload.folder}/{name}" for name in upload.files]
+            else:
+                paths = self._system.find(f"{self._root}/{folder}")
+        names = (basename(path) for path in paths if dirname(path) == f"{self._root}/{folder}")
+        return sorted(name for name in names if name and not name.startswith("."))
+
     def open(self, path: str) -> BinaryIO:
         """See `Output`."""
         with reaching(self._url, PublishError):
@@ -90,14 +153,8 @@ class ObjectStoreOutput:
         """See `Output`."""
         part = f"{self._root}/.{folder.replace('/', '.')}.{run}.{int(time.time())}{PART}"
         upload = _Upload(part, folder, [])
-
-        def create(name: str) -> BinaryIO:
-            upload.files.append(name)
-            stream: BinaryIO = self._system.open(f"{part}/{name}", "wb", block_size=BLOCK_BYTES)
-            return stream
-
         try:
-            yield create
+            yield _Prefix(self._location, self._system, upload)
             if not self._is_complete(upload):
                 raise OSError("its uploaded files were removed, perhaps by another audit")
             manifest = json.dumps({"folder": folder, "files": upload.files})
@@ -164,19 +221,33 @@ class ObjectStoreOutput:
     def _finish(self, upload: _Upload) -> None:
         """Put a committed upload in place, and remove its prefix."""
         target = f"{self._root}/{upload.folder}"
+        paths = {f"{target}/{name}" for name in upload.files}
+        self._make_way(target, paths)
         try:
-            for name in upload.files:
-                self._system.cp_file(f"{upload.part}/{name}", f"{target}/{name}")
+            for _, names in groupby(upload.files, lambda name: name.endswith(".parquet") or name):
+                _copy_all(self._system, [(f"{upload.part}/{name}", f"{target}/{name}") for name in names])
         except FileNotFoundError:
             self._system.invalidate_cache()
             if is_file(self._system, f"{upload.part}/{MANIFEST}"):
                 raise
             return  # a run that started meanwhile has put it in place
         self._system.invalidate_cache()
-        for path in set(self._system.find(target)) - {f"{target}/{name}" for name in upload.files}:
+        for path in set(self._system.find(target)) - paths:
             with suppress(FileNotFoundError):
                 self._system.rm_file(path)
         self._remove(upload.part)
+
+    def _make_way(self, target: str, paths: set[str]) -> None:
+        """Remove each file that becomes a folder of parts, and each such folder that becomes a file."""
+        self._system.invalidate_cache()
+        folders = set(map(dirname, paths))
+        stale = [path for path in self._system.find(target) if path in folders or dirname(path) in paths]
+        for path in stale:
+            with suppress(FileNotFoundError):
+                self._system.rm_file(path)
+        for folder in set(map(dirname, stale)) & paths:
+            with suppress(OSError):  # most stores have no empty folders
+                self._system.rmdir(folder)
 
     def _remove(self, part: str) -> None:
         """Remove a prefix. The manifest goes first, so that it never names a removed file."""
@@ -184,6 +255,17 @@ class ObjectStoreOutput:
             self._system.rm_file(f"{part}/{MANIFEST}")
         with suppress(FileNotFoundError):
             self._system.rm(part, recursive=True)
+
+
+def _created(system: Any, path: str) -> BinaryIO:
+    stream: BinaryIO = system.open(path, "wb", block_size=BLOCK_BYTES)
+    return stream
+
+
+def _copy_all(system: Any, pairs: Iterable[tuple[str, str]]) -> None:
+    """Copy files within the store."""
+    with ThreadPoolExecutor(COPIES_AT_ONCE) as pool:
+        list(pool.map(lambda pair: system.cp_file(*pair), pairs))
 
 
 def _is_abandoned(part: str) -> bool:

@@ -6,7 +6,7 @@ A partition is replaced as a whole and has only the rows of its day, so no repea
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 from typing import Any
 
@@ -14,18 +14,20 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.nights import key_of
 from roamcast.analytics.report.names import Names
-from roamcast.analytics.report.publish import JSON, TABLES, write_batches
+from roamcast.analytics.report.parquet import part_name, row_groups, write_table, written_by_tasks
+from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output
 from roamcast.analytics.warehouse import schemas
 from roamcast.transport.url_secrets import shown as redacted
 
 FOLDER = "warehouse"
-PART = "part-0.parquet"
+PART = part_name(0)
 LABELS = pa.schema([("id", pa.int64()), ("name", pa.string())])
 
 
@@ -39,13 +41,12 @@ class Partitions:
 
     def write_traffic(self, report: Report, names: Names, *, with_deliveries: bool) -> None:
         """Replace the messages and the deliveries. Without deliveries, their partition is empty."""
-        workspace = report.workspace
         define_labels(report, names)
-        workspace.say("writing the warehouse's messages")
-        self._replace("messages", workspace.stream("warehouse_messages", schemas.MESSAGES), schemas.MESSAGES)
-        workspace.say("writing the warehouse's deliveries")
-        batches = workspace.stream("warehouse_deliveries", schemas.DELIVERIES) if with_deliveries else ()
-        self._replace("deliveries", batches, schemas.DELIVERIES)
+        self._replace("messages", report.workspace, schemas.MESSAGES)
+        if with_deliveries:
+            self._replace("deliveries", report.workspace, schemas.DELIVERIES)
+        else:
+            self._replace_rows("deliveries", [], schemas.DELIVERIES)
 
     def write_findings(self, report: Report, names: Names, reported: frozenset[str]) -> None:
         """Replace the findings. Each belongs to the first of the consecutive reports that have it.
@@ -74,11 +75,15 @@ class Partitions:
         self._replace_rows("daily", [asdict(totals)], schemas.DAILY)
 
     def _replace_rows(self, table: str, rows: list[dict[str, Any]], schema: pa.Schema) -> None:
-        self._replace(table, pa.Table.from_pylist(rows, schema).to_batches(), schema)
-
-    def _replace(self, table: str, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> None:
         with self._output.replacing(f"{FOLDER}/{table}/day={self._day}", self._run) as create:
-            write_batches(create, PART, batches, schema)
+            write_table(create, PART, [pa.Table.from_pylist(rows, schema)], schema)
+
+    def _replace(self, table: str, workspace: Workspace, schema: pa.Schema) -> None:
+        workspace.say(f"writing the warehouse's {table}")
+        step = f"warehouse_{table}"
+        with self._output.replacing(f"{FOLDER}/{table}/day={self._day}", self._run) as create:
+            if not written_by_tasks(create, workspace, step, schema, lambda parts: list(map(part_name, range(parts)))):
+                write_table(create, PART, row_groups(workspace.stream(step, schema)), schema)
 
     def _read(self, path: str) -> list[dict[str, Any]]:
         try:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
+from roamcast.analytics.engines.interface import EngineError, PartitionTask, Row, apply_to_groups
 from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.session import failing, reason, start
 from roamcast.analytics.engines.spark.stores import ArrowTask, Store, in_driver, open_store
@@ -37,7 +38,7 @@ _DDL |= {pa.list_(pa.int64()): "array<long>"}
 
 
 class SparkEngine:
-    """An `Engine` and `FileReader` on a Spark session. Close it, or use it as a context manager.
+    """An `Engine`, `Cluster` and `FileReader` on a Spark session. Close it, or use it as a context manager.
 
     Args:
         session: The session. Its settings and views are left as they were.
@@ -170,6 +171,20 @@ class SparkEngine:
         with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
             self.session.catalog.dropTempView(name)
             self._store.remove(name)
+
+    # ---- Cluster ----
+
+    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
+        """See `Cluster`."""
+
+        def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            result = task(batches)
+            deque(batches, maxlen=0)  # Spark cannot reuse a worker that leaves rows unread
+            if result is not None:
+                yield pa.record_batch({"result": [result]})
+
+        with failing("Spark failed"):
+            return [row[0] for row in self.session.sql(sql).mapInArrow(run, "result string").collect()]
 
     # ---- FileReader ----
 

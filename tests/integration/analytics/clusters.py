@@ -21,6 +21,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import fsspec
+import pyarrow.parquet as pq
 import pyspark
 import pytest
 
@@ -28,6 +29,7 @@ from benchmarks import synthetic_logs
 from roamcast.analytics import cli
 from roamcast.analytics.engines.spark.java import java_home
 from tests.integration.analytics.jvm import FAST_JAVA
+from tests.integration.analytics.s3_server import S3Server
 
 BIN = Path(pyspark.__file__).with_name("bin")
 SETTINGS = [
@@ -37,6 +39,7 @@ SETTINGS = [
     "--conf=spark.ui.enabled=false",
 ]
 LIFETIME_S = 900
+DAY = synthetic_logs.FIRST_DAY
 
 Serve = Callable[..., str]
 
@@ -44,7 +47,9 @@ Serve = Callable[..., str]
 @pytest.fixture
 def serve(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Serve]:
     """Upload logs to the bucket. The function starts a server, and returns what a pattern captures in its output."""
-    synthetic_logs.write(synthetic_logs.Shape(300, stations=3, hosts=10, moves=2, direct=0.5), tmp_path / "logs", 200)
+    synthetic_logs.write(
+        synthetic_logs.Shape(300, stations=3, hosts=10, moves=2, direct=0.5, days=1), tmp_path / "logs"
+    )
     fsspec.filesystem("s3").put(f"{tmp_path}/logs/", f"{bucket}/logs/", recursive=True)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SPARK_HOME", str(BIN.parent))
@@ -71,30 +76,35 @@ def serve(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
         yield start
 
 
-def audit(bucket: str, *command: object) -> None:
-    options = ["--logs", f"{bucket}/logs", "--out", f"{bucket}/audit", "--date", "all"]
+def audit(server: S3Server, bucket: str, *command: object) -> None:
+    options = ["--logs", f"{bucket}/logs", "--out", f"{bucket}/audit", "--date", DAY]
     done = subprocess.run([*map(str, command), *options], capture_output=True, text=True, timeout=LIFETIME_S)
     assert done.returncode == 0, done.stdout + "".join(re.findall(r"(?m)^(?!.* INFO ).*\n", done.stderr))
-    report = json.loads(fsspec.filesystem("s3").cat_file(f"{bucket}/audit/all/report.json"))
+    report = json.loads(fsspec.filesystem("s3").cat_file(f"{bucket}/audit/{DAY}/report.json"))
+    assert server.has_seen(bucket, r"PUT .*/\.[-0-9]+\..*/\.tasks/\w"), "no task has written a table"
     assert report["run"]["engine"] == f"spark {pyspark.__version__}"
     assert sum(report["counts"]["messages"].values()) == 300 < report["counts"]["deliveries"]
+    warehouse = f"{bucket}/audit/warehouse/deliveries".removeprefix("s3://")
+    assert len(pq.read_table(warehouse, filesystem=fsspec.filesystem("s3"))) == report["counts"]["deliveries"]
 
 
-def test_spark_submit_on_a_standalone_master_with_two_workers(serve: Serve, bucket: str, tmp_path: Path) -> None:
+def test_spark_submit_on_a_standalone_master_with_two_workers(
+    serve: Serve, s3_server: S3Server, bucket: str, tmp_path: Path
+) -> None:
     addresses = ("--host", "127.0.0.1", "--port", 0, "--webui-port", 0)
     daemon = (BIN / "spark-class", "org.apache.spark.deploy.master.Master", *addresses)
     master = serve("master", r"Starting Spark master at (\S+)", *daemon)
     for name in ("one", "two"):
         daemon = (BIN / "spark-class", "org.apache.spark.deploy.worker.Worker", *addresses)
         serve(name, r"(Successfully registered)", *daemon, "-c", 1, "-m", "1g", "-d", tmp_path / name, master)
-    audit(bucket, BIN / "spark-submit", "--master", master, *SETTINGS, cli.__file__)
+    audit(s3_server, bucket, BIN / "spark-submit", "--master", master, *SETTINGS, cli.__file__)
     assert all("Finished task" in next((tmp_path / name).rglob("stderr")).read_text() for name in ("one", "two"))
 
 
-def test_spark_connect(serve: Serve, bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_spark_connect(serve: Serve, s3_server: S3Server, bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
     binding = ("--conf=spark.connect.grpc.binding.address=127.0.0.1", "--conf=spark.connect.grpc.binding.port=0")
     server = ("--class", "org.apache.spark.sql.connect.service.SparkConnectServer", "spark-internal")
     submit = (BIN / "spark-submit", "--master", "local[2]", *SETTINGS, *binding, *server)
     port = serve("connect", r"Spark Connect server started at: \S*:(\d+)", *submit)
     monkeypatch.setenv("SPARK_REMOTE", f"sc://127.0.0.1:{port}")
-    audit(bucket, sys.executable, cli.__file__)
+    audit(s3_server, bucket, sys.executable, cli.__file__)

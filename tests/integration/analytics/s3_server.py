@@ -19,6 +19,7 @@ class S3Server:
     def __init__(self) -> None:
         self._application = DomainDispatcherApplication(create_backend_app)
         self._refusal: tuple[str, int, str, list[str]] | None = None
+        self._requests: list[str] = []
         self._server = make_server("127.0.0.1", 0, self._serve, threaded=True)
         self.url = f"http://127.0.0.1:{self._server.port}"
         self._thread = threading.Thread(target=self._server.serve_forever, daemon=True)
@@ -28,6 +29,10 @@ class S3Server:
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
+
+    def has_seen(self, bucket: str, pattern: str) -> bool:
+        """Return whether a request for the bucket with this URL has matched a regular expression."""
+        return any(bucket.removeprefix("s3://") in each and re.match(pattern, each) for each in self._requests)
 
     @contextmanager
     def refusing(self, pattern: str, status: int, code: str) -> Iterator[list[str]]:
@@ -42,6 +47,7 @@ class S3Server:
         query = unquote(environ["QUERY_STRING"])
         verb = "LIST" if "list-type" in query else "COPY" if "HTTP_X_AMZ_COPY_SOURCE" in environ else None
         request = f"{verb or environ['REQUEST_METHOD']} {environ['PATH_INFO']}?{query}"
+        self._requests.append(request)
         if self._refusal is None or not re.match(self._refusal[0], request):
             return self._application(environ, respond)
         _, status, code, refused = self._refusal

@@ -26,7 +26,6 @@ from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.storage.outputs import open_output
 from roamcast.mss_station.cli import main as station
 from tests.compat.releases import RECORDED_AT, V0_1
-from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.test_files import DAY
 from tests.unit.analytics.test_keys import folder, upload
 
@@ -312,24 +311,3 @@ def test_folders_that_do_not_exist(bucket: str, capsys: pytest.CaptureFixture[st
     assert f"{bucket}/logs: no such directory" in capsys.readouterr().err
     assert audit(f"{bucket}-none", DAY) == 3
     assert "reports cannot be written here" in capsys.readouterr().err
-
-
-READS = """
-import sys
-from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest import decoding, folders, keys, loading
-
-with SparkEngine.started(".", master="local[1]", conf={"spark.driver.extraJavaOptions": sys.argv[2]}) as engine:
-    folder = folders.LogFolder(engine, sys.argv[1])
-    loaded = loading.load(Workspace(engine), folder, decoding.Decoder(bool, keys.load(folder)[0]))
-    print(*(file.status for file in loaded.segments))
-"""
-
-
-@pytest.mark.spark
-def test_spark_tasks_read_through_fsspec_if_hadoop_lacks_the_scheme(bucket: str, tmp_path: Path) -> None:
-    s3().put(f"{upload(tmp_path / 'logs')}/", f"{bucket}/logs/", recursive=True)
-    url = f"{bucket}/logs".replace("s3:", "s3a:")
-    done = subprocess.run([sys.executable, "-c", READS, url, FAST_JAVA], capture_output=True, text=True)
-    assert done.stdout == "closed closed\n", done.stderr

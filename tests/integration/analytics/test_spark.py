@@ -21,6 +21,7 @@ from roamcast.analytics import spark as api
 from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines.interface import Engine, EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.engines.spark.tuning import SMALL_ROWS
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.decoding import READ, Decoder
 from roamcast.analytics.ingest.folders import LogFolder
@@ -79,6 +80,14 @@ def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
     assert session.read.parquet(str(tmp_path / "out/warehouse/deliveries")).where("recipient = 'ann'").count() == 5
     assert [table.name for table in session.catalog.listTables()] == ["orders"]
     assert session.sql("SET").collect() == settings
+
+
+def test_a_small_night_stores_a_table_that_is_too_large_for_the_driver(spark: SparkEngine) -> None:
+    spark.expect(1)
+    for name, count in (("few", SMALL_ROWS), ("many", SMALL_ROWS + 1)):
+        spark.keep(name, f"SELECT id FROM range({count})")
+        assert spark.rows(f"SELECT count(*) AS count FROM {name}") == [{"count": count}]
+        assert bool(spark.frame(name).inputFiles()) == (name == "many")
 
 
 # ---- reading ----

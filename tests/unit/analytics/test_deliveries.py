@@ -8,7 +8,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from roamcast.analytics.model.options import Options
-from roamcast.analytics.report import publish
+from roamcast.analytics.report import parquet, publish
 from roamcast.analytics.storage.directory import DirectoryOutput
 from roamcast.analytics.storage.interface import PublishError
 from tests.unit.analytics.audit_world import story
@@ -31,7 +31,7 @@ def test_the_deliveries_of_a_day_are_those_acknowledged_in_it(tmp_path: Path) ->
 
 def test_many_deliveries_are_split_into_buckets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("roamcast.analytics.engines.local.BATCH_ROWS", 3)
-    monkeypatch.setattr(publish, "ROW_GROUP", 3)
+    monkeypatch.setattr(parquet, "ROW_GROUP", 3)
     monkeypatch.setattr(publish, "BUCKET_ROW_GROUPS", 2)
     assert len(exported(tmp_path)) == 16
     assert sorted(path.parent.name for path in tmp_path.rglob("*.parquet")) == ["bucket=0", "bucket=1", "bucket=2"]

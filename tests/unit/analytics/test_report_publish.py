@@ -119,7 +119,7 @@ def stopped(out: Path, what: str, fatal: int, how: BaseException, made: Night) -
 
 
 @pytest.mark.parametrize("old", [False, True])
-@pytest.mark.parametrize("what", ["os.fsync", "os.rename", "publishing._write_table"])
+@pytest.mark.parametrize("what", ["os.fsync", "os.rename", "publishing.write_table"])
 @pytest.mark.parametrize("how", [OSError(28, "No space left on device"), Killed()], ids=["full", "killed"])
 def test_stopped_anywhere_there_is_no_half_report(
     tmp_path: Path, old: bool, what: str, how: BaseException, monkeypatch: pytest.MonkeyPatch

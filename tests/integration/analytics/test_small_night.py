@@ -1,0 +1,68 @@
+"""The whole command on Spark, with logs and reports in a bucket."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import fsspec
+import pyarrow.parquet as pq
+import pytest
+
+from benchmarks import synthetic_logs
+from roamcast.analytics import cli
+from tests.integration.analytics.jvm import FAST_JAVA
+from tests.integration.analytics.s3_server import S3Server
+
+JOBS_MAX = 100
+NIGHT = synthetic_logs.Shape(400, stations=3, hosts=10, moves=2, direct=0.7, topical=0.1, days=2, sleepers=1)
+FIRST_DAY, SECOND_DAY = synthetic_logs.FIRST_DAY, "2023-11-15"
+
+COUNTING = """
+import sys
+from roamcast.analytics import cli
+from roamcast.analytics.engines.spark.engine import SparkEngine
+
+def close(engine, close=SparkEngine.close):
+    print(engine.session.sparkContext._jsc.sc().dagScheduler().numTotalJobs())
+    close(engine)
+
+SparkEngine.close = close
+sys.exit(cli.main(sys.argv[1:]))
+"""
+
+
+@pytest.mark.spark
+def test_a_night_of_200_messages_takes_few_jobs_and_tasks_write_its_tables(
+    s3_server: S3Server, bucket: str, tmp_path: Path
+) -> None:
+    """Hadoop lacks the scheme, so the tasks read and write through fsspec."""
+    s3 = fsspec.filesystem("s3", use_listings_cache=False)
+    synthetic_logs.write(NIGHT, tmp_path / "logs")
+    s3.put(f"{tmp_path}/logs/", f"{bucket}/logs/", recursive=True)
+    local = [f"--logs={tmp_path}/logs", f"--out={tmp_path}/out", "--engine=local"]
+    assert cli.main([*local, f"--date={FIRST_DAY}..{SECOND_DAY}"]) == 0
+    s3.pipe(
+        {
+            f"{bucket}/out/{FIRST_DAY}/{path.name}": path.read_bytes()
+            for path in tmp_path.glob(f"out/{FIRST_DAY}/state*")
+        }
+    )
+
+    url = bucket.replace("s3:", "s3a:")
+    options = [f"--logs={url}/logs", f"--out={url}/out", f"--date={SECOND_DAY}", "--master=local[2]"]
+    variables = os.environ | {"PYSPARK_SUBMIT_ARGS": f"--driver-java-options '{FAST_JAVA}' pyspark-shell"}
+    done = subprocess.run([sys.executable, "-c", COUNTING, *options], env=variables, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    print(done.stdout)
+    assert int(done.stdout.split()[-1]) <= JOBS_MAX
+    for folder in (SECOND_DAY, "warehouse.messages", "warehouse.deliveries"):
+        assert s3_server.has_seen(bucket, rf"PUT .*/\.{folder}\..*/\.tasks/\w"), folder
+
+    for name in (f"{SECOND_DAY}/tables/orders.parquet", f"warehouse/deliveries/day={SECOND_DAY}"):
+        ours = pq.read_table(f"{bucket}/out/{name}".removeprefix("s3://"), filesystem=s3, partitioning=None)
+        theirs = pq.read_table(tmp_path / "out" / name, partitioning=None)
+        assert ours.schema == theirs.schema and len(ours) > 200
+        assert sorted(ours.to_pylist(), key=repr) == sorted(theirs.to_pylist(), key=repr)
