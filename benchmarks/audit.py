@@ -15,6 +15,8 @@ from itertools import product
 from multiprocessing import get_context
 from pathlib import Path
 
+import pyarrow.parquet as pq
+
 from benchmarks import synthetic_logs
 from benchmarks.child import ChildFailed, Json
 from benchmarks.cpu import watch
@@ -50,8 +52,8 @@ def shapes(order_events: int) -> dict[str, Shape]:
         LARGE: Shape(order_events // 10),
         FEW_HOSTS: Shape(order_events // 50, hosts=100, direct=1.0),
         MANY_HOSTS: Shape(order_events // 50, hosts=3_000, direct=1.0),
-        FEW_LISTENERS: Shape(order_events // 50, hosts=100, direct=0.98, topical=0.01),
-        MANY_LISTENERS: Shape(order_events // 50, hosts=3_000, direct=0.98, topical=0.01),
+        FEW_LISTENERS: Shape(order_events // 50, hosts=100, direct=0.98, topical=0.01, days=1),
+        MANY_LISTENERS: Shape(order_events // 50, hosts=3_000, direct=0.98, topical=0.01, days=1),
         BUSY_HOST: Shape(order_events // 10, busiest=0.5),
         MANY_STATIONS: Shape(order_events // 50, stations=50),
     }
@@ -60,16 +62,16 @@ def shapes(order_events: int) -> dict[str, Shape]:
 def fleet(order_events: int) -> Shape:
     """Return the group whose nights are compared. One host in a hundred is away for weeks."""
     days = max(NIGHTS)
-    return Shape(days * (order_events // 250), hosts=1_000, moves=1, direct=0.98, topical=0.01, days=days, sleepers=10)
+    return Shape(days * (order_events // 100), hosts=1_000, moves=1, direct=0.98, topical=0.01, days=days, sleepers=10)
 
 
 def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", rows: bool = False) -> Json:
     """Run the command on the logs, and return its cost.
 
     `code` is an export of another version. A `day` continues from the state of the day before. With `rows`,
-    the warehouse gets a row per delivery.
+    its warehouse gets a row per delivery.
     """
-    out, printed = logs.with_name(f"{logs.name}-out"), logs.with_name(f"{logs.name}-{engine}.txt")
+    out, printed = _output_of(logs), logs.with_name(f"{logs.name}-{engine}.txt")
     command = [sys.executable, "-m", "roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
     command += [] if rows or code else [NO_ROWS]
     command += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
@@ -92,6 +94,7 @@ def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", r
     driver = used.pop(process.pid)
     return {
         "deliveries": report["counts"]["deliveries"],
+        "delivery_rows": sum(pq.read_metadata(path).num_rows for path in out.glob(f"warehouse/deliveries/*={day}/*")),
         "pending": report["counts"]["pending"],
         "wall_s": wall_s,
         "cpu_s": driver.cpu_s + sum(each.cpu_s for each in used.values()),
@@ -120,6 +123,10 @@ def uploads(shape: Shape, logs: Path) -> Iterator[str]:
     shutil.rmtree(written)
 
 
+def _output_of(logs: Path) -> Path:
+    return logs.with_name(f"{logs.name}-out")
+
+
 def _write(shape: Shape, logs: Path) -> None:
     with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:  # so that its memory is returned
         pool.submit(synthetic_logs.write, shape, logs).result()
@@ -139,15 +146,17 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     chosen = {CHOSEN: shapes(order_events)[LARGE]} if order_events else shapes(plan.audit_order_events)
     for name, shape in chosen.items():
         _write(shape, logs)
-        run(name, shape)
+        day = synthetic_logs.FIRST_DAY if shape.days else "all"  # only a day has a warehouse
+        run(name, shape, day=day)
         if name == MANY_LISTENERS:
-            run(WITH_ROWS, shape, rows=True)
+            run(WITH_ROWS, shape, day=day, rows=True)
         if name == LARGE:
             try:
                 run(RELEASED, shape, export(RELEASE, workdir / "release"))
             except (subprocess.CalledProcessError, FileNotFoundError):
                 plan.progress(f"{RELEASED}: left out, because git does not find commit {RELEASE}")
         shutil.rmtree(logs)
+        shutil.rmtree(_output_of(logs), ignore_errors=True)
     if not order_events:
         shape = fleet(plan.audit_order_events)
         for number, day in enumerate(uploads(shape, logs), 1):

@@ -18,6 +18,7 @@ from benchmarks.audit import (
     RELEASED,
     SMALL,
     SPARK,
+    WITH_ROWS,
 )
 from benchmarks.child import Json
 from benchmarks.tables import table
@@ -38,7 +39,7 @@ def limits(results: Json) -> Iterator[Limit]:
     if SMALL not in cases:
         return
     small = cases[SMALL][SPARK]
-    for name in (LARGE, BUSY_HOST, MANY_STATIONS):
+    for name in (LARGE, BUSY_HOST, MANY_STATIONS, WITH_ROWS, NIGHTS[30]):
         spark = cases[name][SPARK]
         yield Limit(f"{name}: driver above the small case, MiB", spark["driver_mib"] - small["driver_mib"], 100)
         yield Limit(f"{name}: worker above the small case, MiB", spark["worker_mib"] - small["worker_mib"], 200)
@@ -89,6 +90,7 @@ def report(results: Json) -> str:
         "The whole command, on local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
         "10 stations, 200 hosts and 99 % direct messages, unless named otherwise. The host cases have no broadcasts.",
         "Shared cases and nights: 1 % broadcasts, and 1 % on a topic that a tenth follow. The nights have 1,000 hosts.",
+        "These audit one day and write the warehouse, without a row per delivery unless named. The others audit `all`.",
     ]
     checked = [
         [limit.name, f"{limit.value:.1f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]

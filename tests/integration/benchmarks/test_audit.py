@@ -22,7 +22,9 @@ def test_a_run_is_measured_and_must_be_clean(tmp_path):
 def test_nights_with_a_sleeper_are_clean_without_their_settled_segments(tmp_path):
     logs = tmp_path / "logs"
     shape = synthetic_logs.Shape(300, stations=2, hosts=10, moves=1, direct=0.8, topical=0.1, days=2, sleepers=1)
-    first, second = (audit.audit(logs, audit.LOCAL, day=day) for day in audit.uploads(shape, logs))
+    days = enumerate(audit.uploads(shape, logs))
+    first, second = (audit.audit(logs, audit.LOCAL, day=day, rows=bool(number)) for number, day in days)
+    assert (first["delivery_rows"], second["delivery_rows"]) == (0, second["deliveries"])
     assert 0 < first["pending"] < second["pending"]
     assert sum(not path.stat().st_size for path in logs.rglob("*.rclog")) == 2 * 23
 
@@ -37,7 +39,7 @@ def test_an_exceeded_limit_fails_the_run_and_is_marked():
         "worker_mib": 1,
         "jvm_mib": 1,
     }
-    names = [*audit.shapes(5_000_000), audit.RELEASED, *audit.NIGHTS.values()]
+    names = [*audit.shapes(5_000_000), audit.RELEASED, audit.WITH_ROWS, *audit.NIGHTS.values()]
     cases = {name: {"order_events": 5_000_000, audit.SPARK: cost, audit.LOCAL: cost} for name in names}
     cases[audit.LARGE][audit.SPARK] = cost | {"cpu_s": 30}
     assert audit_tables.passed({"audit": cases})
