@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from roamcast.analytics.command import Audit, Request
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.model.days import parse_day, today
+from roamcast.analytics.model.days import WHOLE, parse_day, parse_days, span, today
 from roamcast.analytics.spark_events import event_frames
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.locations import UnsupportedLocation, check_apart
@@ -78,9 +78,14 @@ def audit(
 
 
 def read_events(
-    spark: SparkSession, logs: str | Path, *, group: str | None = None, keys: str | Path | None = None
+    spark: SparkSession,
+    logs: str | Path,
+    date: str | datetime.date = "all",
+    *,
+    group: str | None = None,
+    keys: str | Path | None = None,
 ) -> dict[str, DataFrame]:
-    """Decode and verify all delivery logs and journals in a folder, and return their events.
+    """Decode and verify the delivery logs and journals in a folder, and return their events.
 
     The files are read once, by this call, and the rows stay on the executors. Copies of a segment count once. A
     station's segment without a valid signature has no events.
@@ -88,6 +93,8 @@ def read_events(
     Args:
         spark: A classic or Spark Connect session. Its settings and views are left unchanged.
         logs: The directory or URL to which the stations upload their logs.
+        date: The events of a UTC day that is over, of `"yesterday"`, of a range `"FROM..TO"`, or `"all"`. Of segments
+            that cannot have any, only the header is decoded.
         group: The group to read, if `logs` has several.
         keys: A file from `mss-station logs keys`. Only its keys are then trusted.
 
@@ -98,8 +105,10 @@ def read_events(
         `writer`, `segment`, `status`, `events` and `path` of each file.
 
     Raises:
-        ValueError: The pinned keys are invalid, or the logs belong to several groups.
+        ValueError: The date or the pinned keys are invalid, or the logs belong to several groups.
         UnsupportedLocation: The URL is malformed, or no installed package serves it.
         EngineError: Spark failed, or the logs cannot be listed or read.
     """
-    return event_frames(spark, str(logs), group, Path(keys) if keys else None)
+    days = parse_days(str(date), today())
+    period = None if days == [WHOLE] else (span(days[0])[0], span(days[-1])[1])
+    return event_frames(spark, str(logs), group, Path(keys) if keys else None, period)

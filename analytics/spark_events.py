@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,6 +12,7 @@ from roamcast.analytics.engines.spark.session import failing
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.ingest.decoding import EVENT_CODES, LAYOUTS, READ, SKIP, SUMMARY, Decoder, parse_summary
 from roamcast.analytics.ingest.folders import LogFolder
+from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import FOREIGN, SegmentFile, without_copies
 from roamcast.transport.url_secrets import shown
 
@@ -20,16 +22,20 @@ if TYPE_CHECKING:
 SEGMENTS = "file long, writer string, segment long, status string, events long, path string"
 
 
-def event_frames(spark: SparkSession, logs: str, group: str | None, pinned: Path | None) -> dict[str, DataFrame]:
-    """See `roamcast.analytics.spark.read_events`."""
+def event_frames(
+    spark: SparkSession, logs: str, group: str | None, pinned: Path | None, period: tuple[int, int] | None
+) -> dict[str, DataFrame]:
+    """See `roamcast.analytics.spark.read_events`. `period` has the begin and the end of its days."""
+
+    def wanted(header: Mapping[str, Any]) -> int:
+        if header and period and not period[0] - DAY < header["opened"] < period[1]:  # no segment spans more than a day
+            return SKIP
+        return READ if group is None or header.get("group", group) == group else SKIP
+
     name = f"events_{secrets.token_hex(4)}"
     with SparkEngine(spark) as engine:
         folder = LogFolder(engine, logs)
-        decoder = Decoder(
-            lambda header: READ if group is None or header.get("group", group) == group else SKIP,
-            keys.load(folder, pinned)[0],
-        )
-        folder.decode(engine, name, range(len(folder)), decoder)
+        folder.decode(engine, name, range(len(folder)), Decoder(wanted, keys.load(folder, pinned)[0]))
         rows = engine.frame(name)
 
     with failing("reading failed"):
@@ -38,6 +44,8 @@ def event_frames(spark: SparkSession, logs: str, group: str | None, pinned: Path
     if len(groups := sorted({file.header["group"] for file in files if file.used and file.is_station})) > 1:
         raise ValueError(f"found logs of the groups {' and '.join(map(ascii, groups))}: choose one with `group`")
     segments = spark.createDataFrame(list(map(_row, files)), SEGMENTS)
+    if period:
+        rows = rows.where(f"wall >= {period[0]} AND wall < {period[1]}")
     named = rows.join(segments.select("file", "writer", "segment").hint("broadcast"), "file")
     common = ("writer", "station", "segment", "off AS seq", "timestamp_micros(wall) AS wall")
     frames = {

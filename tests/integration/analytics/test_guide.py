@@ -12,7 +12,9 @@ from typing import Any
 import pytest
 
 from roamcast.analytics import cli
+from roamcast.analytics import spark as api
 from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.model.days import span
 from roamcast.middleware.model.delivery_log import EVENTS
 from tests.unit.analytics.uploads import DAYS, audit, three_days, upload
 
@@ -54,3 +56,9 @@ def test_the_queries(
     for event, columns in EVENTS.items():
         assert events[event].columns == ["writer", "station", "segment", "seq", "wall", *columns], event
     assert session.catalog.listTables() == []
+
+    monkeypatch.setattr(api, "today", lambda: date.max)
+    of_day = api.read_events(session, tmp_path / "logs", DAYS[1])
+    orders = [row for log in world.logs.values() for row in log if row[1] == "order"]
+    assert of_day["order"].count() == sum(row[0] in range(*span(DAYS[1])) for row in orders) > 0
+    assert {row.segment for row in of_day["segments"].collect()} == {2, None}, "a file without a header has no day"
