@@ -112,6 +112,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
         if step.file == "positions":
             night.report.workspace.fetch(step.name)
     night.report.workspace.fetch("active_clients")
+    night.report.workspace.any("early_bases")  # a condition asks for it only if there are no journals
     define_labels(night.report, Names.of(night.report))
     for name in ("warehouse_messages", "warehouse_deliveries"):
         night.report.workspace.fetch(name)
