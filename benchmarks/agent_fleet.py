@@ -14,6 +14,7 @@ import sys
 import time
 from collections import Counter
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import zmq
@@ -25,7 +26,6 @@ from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Di
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import Welcome
-from roamcast.middleware.model.lazy_dataclass import replace
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import connect_host

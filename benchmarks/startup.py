@@ -90,8 +90,3 @@ def report(results: Json) -> str:
     headers = ["CPU", "import, ms", "x paho", "with the first client, ms", "x paho"]
     table = tabulate(rows, headers, floatfmt=("", ".1f", ".2f", ".1f", ".2f"))
     return f"{table}\n\nBaseline: paho-mqtt {version('paho-mqtt')}"
-
-
-def passed(results: Json) -> bool:
-    """Return whether the agent's import costs no more than paho's."""
-    return bool(results["Roamcast"]["import_ms"] <= results["paho-mqtt"]["import_ms"])

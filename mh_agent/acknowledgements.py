@@ -14,13 +14,13 @@ from __future__ import annotations
 import heapq
 import logging
 from collections import deque
+from dataclasses import dataclass
 from typing import Final
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.readers import Outcome, Reader
 from roamcast.middleware.mobile_host.effects import Delivered, Notice
 from roamcast.middleware.mobile_host.parking import Parking
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 from roamcast.middleware.model.settings import SECOND
 
 BLOCKED_AFTER: Final = 30 * SECOND
@@ -31,7 +31,7 @@ BLOCKED: Final = (
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Request:
     """One call of `receive` or `close`, as of the moment at which the application made it."""
 
@@ -42,7 +42,7 @@ class Request:
     """Deliveries before the call. A task can have overlapping calls, which must not finish each other's events."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class _Entry:
     token: int
     content: Delivered | Notice

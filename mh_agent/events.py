@@ -7,12 +7,12 @@ Every field has a default, so that a test can make an event from keywords: `Mess
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 from roamcast.mh_agent.errors import AgentClosed as AgentClosed  # import path of release 0.1.0
 from roamcast.mh_agent.receipt import Receipt as Receipt  # import path of release 0.1.0
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
-from roamcast.middleware.model.lazy_dataclass import field, lazy_dataclass
 from roamcast.middleware.model.payloads import MARKER, split
 from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind, MessageId
 from roamcast.transport.wire.properties import MessageKey, decode_properties
@@ -25,7 +25,7 @@ def _no_agent(_token: int) -> None:
     """Acknowledge an event that a test has made."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class _Acknowledgeable:
     _acknowledge: Callable[[int], None] = field(default=_no_agent, repr=False, compare=False)
     _token: int = field(default=0, repr=False, compare=False)
@@ -62,7 +62,7 @@ class _WithBody(_Acknowledgeable):
         return self.body.decode()
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Message(_WithBody):
     """A durable message: a broadcast, a direct message, or a message on a topic.
 
@@ -100,7 +100,7 @@ class Message(_WithBody):
     redelivered: bool = field(default=False, compare=False, kw_only=True)
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Subscription(_Acknowledgeable):
     """A change of one of this host's subscriptions. The topic's messages are delivered while it is `subscribed`.
 
@@ -126,7 +126,7 @@ class Subscription(_Acknowledgeable):
     redelivered: bool = field(default=False, compare=False, kw_only=True)
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Presence(_Acknowledgeable):
     """A host has attached or gone away. Subscribe to `Presence.topic(host)` to receive these events.
 
@@ -156,7 +156,7 @@ class Presence(_Acknowledgeable):
         return PRESENCE_PREFIX + host
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Live(_WithBody):
     """A live message, which was sent with a deadline. It is delivered at most once and needs no acknowledgement.
 
@@ -182,7 +182,7 @@ class Live(_WithBody):
     redelivered: bool = field(default=False, compare=False, kw_only=True)
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class _Notice(_Acknowledgeable):
     redelivered: bool = field(default=False, compare=False, kw_only=True)
 

@@ -12,6 +12,7 @@ import contextlib
 import math
 import socket
 from collections.abc import Container
+from dataclasses import replace
 from typing import cast
 
 import zmq
@@ -29,7 +30,6 @@ from roamcast.middleware.model.host_frames import (
     TopicData,
     UpFrame,
 )
-from roamcast.middleware.model.lazy_dataclass import replace
 from roamcast.middleware.model.runs import coalesce
 from roamcast.transport.errors import DecodeError, UnknownKind
 from roamcast.transport.identity.curve import CurveKeys

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 from binascii import b2a_base64
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, Literal
 
 from roamcast.mh_agent.state_log import StateStore
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.model.lazy_dataclass import replace
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.errors import KeyFileError

@@ -8,13 +8,13 @@ durable ones. All frames leave in the order in which they were added.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 import zmq
 
 from roamcast.mh_agent import clock
 from roamcast.middleware.mobile_host.effects import SendLive
-from roamcast.middleware.model.lazy_dataclass import replace
 from roamcast.middleware.model.settings import MIB, MS
 from roamcast.transport.wire.host import encode_up
 

@@ -6,24 +6,24 @@ application. `AgentCore.flush` returns at most one `Save`, and it comes first.
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from roamcast.middleware.mobile_host.state import Fact
 from roamcast.middleware.model.host_frames import LiveData, UpFrame
-from roamcast.middleware.model.lazy_dataclass import field, lazy_dataclass
 from roamcast.middleware.model.rows import Kind, MessageId
 
 # ---- effects ----
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Save:
     """Append all facts to the agent's state in one atomic, durable step."""
 
     facts: tuple[Fact, ...]
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Connect:
     """Make `connection` the current one, opening it unless it exists. Close all others except those in `keep`.
 
@@ -40,7 +40,7 @@ class Connect:
     keep: tuple[int, ...] = field(default=(), compare=False)
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Disconnect:
     """Close all connections except those in `keep`. If `polite`, first let queued frames (a DETACH) leave."""
 
@@ -48,14 +48,14 @@ class Disconnect:
     keep: tuple[int, ...] = field(default=(), compare=False)
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class SendUp:
     """Send a frame on the current connection. Queue it until the connection is up, or call `AgentCore.link_lost`."""
 
     frame: UpFrame
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class SendLive(SendUp):
     """Send a live frame in its turn, or drop it and call `AgentCore.drop_live`. It may wait only briefly."""
 
@@ -64,7 +64,7 @@ class SendLive(SendUp):
     """The time from which its deadline counts. A driver that makes it wait shortens the deadline."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Receipt:
     """Report the outcome of an outgoing message to the application."""
 
@@ -88,7 +88,7 @@ class Receipt:
     """The text of a refusal, or the code of a drop."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Report:
     """Log an event. The docstring of `core.py` lists them."""
 
@@ -99,7 +99,7 @@ class Report:
 AgentEffect = Save | Connect | Disconnect | SendUp | Receipt | Report
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ConnectionEvent:
     """The driver's report on a connection that carries no frames yet."""
 
@@ -115,7 +115,7 @@ class ConnectionEvent:
 # Parked events are stored in the field order of these classes: only append fields.
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Delivered:
     """A message, a change of a subscription (SUB, UNSUB, NOSUB), or a host's presence (ONLINE, OFFLINE).
 
@@ -143,14 +143,14 @@ class Delivered:
     """The session's epoch and the position at which it was delivered."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Discontinuity:
     """Notice that messages for this host were discarded. Like every notice, it is repeated until acknowledged."""
 
     token: int
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class StateLost:
     """Notice that the stations do not know this host's last session, or that its state was rolled back.
 
@@ -161,7 +161,7 @@ class StateLost:
     token: int
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class SubscriptionEnded:
     """Notice that a station ended a subscription, for example because its permission was revoked."""
 
@@ -172,7 +172,7 @@ class SubscriptionEnded:
     """Empty for all subscriptions."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class LiveDelivered:
     """A live message. It is never repeated, and needs no acknowledgement."""
 
@@ -188,7 +188,7 @@ class LiveDelivered:
     body: bytes
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Ended:
     """The end of the stream, which every later `take` returns again."""
 

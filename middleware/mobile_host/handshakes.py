@@ -6,17 +6,17 @@ after `attach_timeout`, leaves the earlier handshake running, and uses the conne
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Station
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 
 ROUND_TRIPS: Final = 5
 """Round trips of one handshake: one for TCP, two for the ZMTP greeting, two for CURVE."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Handshake:
     """One connection to a station. Times are monotonic microseconds."""
 

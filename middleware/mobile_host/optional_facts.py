@@ -16,10 +16,10 @@ drops it when it compacts the state, so each must have a safe meaning when it is
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 from roamcast.middleware.model.rows import MessageId, Vector, entry
 
 SESSION: Final = -1
@@ -38,14 +38,14 @@ Presences = dict[tuple[str, int], tuple[int, bool]]
 """The two halves of each `PresenceValue`, oldest first."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Proof:
     """The newest proof from a station, for the next HELLO."""
 
     proof: bytes
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Lost:
     """The messages `first` to `last` were stored, and no remaining station has them. A `Failed` fact overrides it."""
 
@@ -54,14 +54,14 @@ class Lost:
     last: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LastChange:
     """No message after this sequence number is a SUB or UNSUB."""
 
     number: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Received:
     """The application has acknowledged these messages; see repeats.py."""
 
@@ -69,14 +69,14 @@ class Received:
     """The fingerprint and the id of each."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Stable:
     """Every station has these entries, so the `Received` messages among them cannot come again."""
 
     vector: Vector
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Present:
     """The application has acknowledged these Presence events; see presence_order.py."""
 

@@ -11,18 +11,18 @@ its station, even if it has appeared in the host's stream. A new process assumes
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
+from dataclasses import dataclass
 from itertools import islice
 
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import CHANGE_KINDS, AgentImage, leading
 from roamcast.middleware.model.host_frames import STORED_MAX
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 from roamcast.middleware.model.payloads import counted_size, has_properties
 from roamcast.middleware.model.rows import Kind
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class OutEntry:
     """One queued message."""
 

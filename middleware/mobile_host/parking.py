@@ -9,12 +9,12 @@ again after a restart.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import fields
 from typing import Any, Final
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Delivered, Discontinuity, Notice, StateLost, SubscriptionEnded
 from roamcast.middleware.mobile_host.state import AgentImage, Parked, Unparked
-from roamcast.middleware.model.lazy_dataclass import defaults
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MIB
 
@@ -77,7 +77,7 @@ def _size(event: Delivered | Notice) -> int:
 
 
 def _to_stored(event: Delivered | Notice) -> tuple[Any, ...]:
-    _token, *values = (getattr(event, name) for name in defaults(type(event)))
+    _token, *values = (getattr(event, one.name) for one in fields(event))
     return (_TYPES.index(type(event)), *(int(value) if isinstance(value, Kind) else value for value in values))
 
 

@@ -7,12 +7,13 @@ the last owner received, and after a restart the last one acknowledged.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from roamcast.middleware.mobile_host.state import Unfinished
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Transfer:
     """The progress of the retained messages of one SUB."""
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
+from dataclasses import dataclass
+
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 
 DEADLINE_S_MAX = 86_400
@@ -28,7 +29,7 @@ def deadline_of(seconds: float) -> float:
     return seconds * 1e6
 
 
-@lazy_dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, slots=True)
 class AgentSettings:
     """The limits and timers of an agent. Sizes are in bytes, and **durations are in microseconds**.
 

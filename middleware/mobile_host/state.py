@@ -30,6 +30,7 @@ optional_facts.py has the facts that earlier releases skip.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field, fields
 from itertools import takewhile
 from typing import Any, Final
 
@@ -46,7 +47,6 @@ from roamcast.middleware.mobile_host.optional_facts import (
     Unstable,
 )
 from roamcast.middleware.model import payloads
-from roamcast.middleware.model.lazy_dataclass import defaults, field, lazy_dataclass
 from roamcast.middleware.model.rows import Kind, MessageId, Vector
 
 Station = tuple[str, int, str, bytes]
@@ -60,7 +60,7 @@ FAILED_MAX: Final = 1_000
 CHANGE_KINDS: Final = (Kind.SUB, Kind.UNSUB)
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Checkpoint:
     """The first fact of a compacted state. It sets the scalar fields of `AgentImage` and clears the rest."""
 
@@ -76,7 +76,7 @@ class Checkpoint:
     """-1 in records of releases that lacked the field: every message may have been sent."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class NewIncarnation:
     """The host has a new incarnation: sequence numbers restart at 1, and the outbox is empty."""
 
@@ -87,14 +87,14 @@ class NewIncarnation:
     """Whether StateLost must be delivered."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Epoch:
     """Epochs up to this one have been used."""
 
     epoch: int
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Queued:
     """A message has received its sequence number and is in the outbox."""
 
@@ -108,21 +108,21 @@ class Queued:
     """As in TopicData; 0 for a broadcast or a direct message."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Sent:
     """Messages up to this sequence number may have been sent."""
 
     upto: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class OutboxTrimmed:
     """Messages up to this sequence number are stored at a station."""
 
     upto: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Welcomed:
     """Session `last_epoch` has opened at station `last`. Its positions begin after `cursor`."""
 
@@ -137,7 +137,7 @@ class Welcomed:
     """Whether StateLost must be delivered, because the stations know an older incarnation of this host."""
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Acked:
     """The application has acknowledged session `last_epoch` up to `cursor`."""
 
@@ -149,7 +149,7 @@ class Acked:
     """The changed entries (slot, n) of `AgentImage.seen`."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LateAck:
     """The application has acknowledged message (slot, n), whose position in the next session is not known yet."""
 
@@ -157,12 +157,12 @@ class LateAck:
     n: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Told:
     """The application has acknowledged every Discontinuity and StateLost so far."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class SubsEnded:
     """A change to the record of subscriptions that stations have ended. Each is identified by its SUB."""
 
@@ -174,14 +174,14 @@ class SubsEnded:
     """Ends that no station repeats any more, and that are forgotten."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Stations:
     """The complete list of stations that serve hosts."""
 
     stations: tuple[Station, ...]
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Parked:
     """An event that the application has not finished is kept here instead of at the station; see parking.py."""
 
@@ -190,14 +190,14 @@ class Parked:
     event: tuple[Any, ...]
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Unparked:
     """The application has finished a parked event."""
 
     key: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Token:
     """The durable part of the resume token; see `ResumeToken`. Empty vectors mean that there is none."""
 
@@ -207,7 +207,7 @@ class Token:
     """The sequence number of an acknowledged SUB that `acked` does not cover, because its retained message is not."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Stamped:
     """Queued topic messages have received their timestamps, which every retransmission repeats."""
 
@@ -215,7 +215,7 @@ class Stamped:
     """(sequence number, timestamp) pairs."""
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Given:
     """The messages that the application may have been given; see redelivery.py. It replaces the previous such fact."""
 
@@ -227,7 +227,7 @@ class Given:
     """Whether further messages may have been given."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Failed:
     """A message has left the outbox in another state than `stored`, or has lost that state."""
 
@@ -240,7 +240,7 @@ class Failed:
     """For renumbered, the message's new incarnation32 and number."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Unfinished:
     """An acknowledged SUB to a wildcard has retained messages that are not. It replaces the previous such fact."""
 
@@ -297,7 +297,7 @@ _FACTS: Final[tuple[type[Any], ...]] = (
 )
 """A fact's tag on disk is its index here: append only."""
 
-_FIELDS: Final = {kind: (tag, list(defaults(kind))) for tag, kind in enumerate(_FACTS)}
+_FIELDS: Final = {kind: (tag, [one.name for one in fields(kind)]) for tag, kind in enumerate(_FACTS)}
 _QUEUED_TAG: Final = _FACTS.index(Queued)
 _ACKED_TAG: Final = _FACTS.index(Acked)
 
@@ -373,7 +373,7 @@ def add_failure(failures: dict[tuple[int, int], Failed], fact: Failed) -> None:
         del failures[min(message for message in failures if message[0] == oldest_incarnation)]
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class AgentImage:
     """The in-memory form (*image*) of the agent's whole stored state. Incarnation 0 means that there is none yet."""
 
@@ -410,7 +410,7 @@ class AgentImage:
     unfinished: Unfinished = Unfinished()
     timestamps: dict[int, int] = field(default_factory=dict)
     """Sequence number -> timestamp, for the messages in the outbox that have one."""
-    given: Given = Given()
+    given: Given = field(default_factory=Given)
     failed: dict[tuple[int, int], Failed] = field(default_factory=dict)
     """The newest failures by incarnation32 and number, oldest first. They outlive an incarnation."""
     lost_ranges: tuple[Lost, ...] = ()

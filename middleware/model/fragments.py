@@ -7,10 +7,9 @@ a station can send the same fragments to all receivers of a message.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
-
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 
 FRAGMENT_BYTES: Final = 4_096
 """Fragment size on host links: 3.3 s of line time at 10 kbit/s. Framing and encryption add 1.3 %."""
@@ -20,7 +19,7 @@ PEER_FIRST_FRAGMENT_BYTES: Final = 1 << 10
 """The first fragment is short, so that the peer learns early that a frame is coming."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Fragment:
     """Part of a large encoded frame. Drivers reassemble it; cores count it as progress."""
 

@@ -14,8 +14,9 @@ protocol, and transport/wire.cddl the encoding, which follows the order of the f
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 from roamcast.middleware.model.rows import Item, Kind, Vector
 
 VERSION_1_1 = (1, 1)
@@ -62,7 +63,7 @@ that the older incarnation's whole backlog fits between it and position 0."""
 # ---- agent to station ----
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ResumeToken:
     """A host's position in a form that every station understands. The agent only merges and returns these vectors."""
 
@@ -74,7 +75,7 @@ class ResumeToken:
     """Everything that the host has ever received or been notified of. The next station must have delivered it."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Hello:
     """An attach attempt: the agent's first frame on every connection."""
 
@@ -109,7 +110,7 @@ class Hello:
     """With a token: no message from this sequence number on is a SUB or UNSUB. 0 if that is not stated."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Ack:
     """A cumulative acknowledgement. The agent sends it in batches, and once to confirm each WELCOME."""
 
@@ -120,7 +121,7 @@ class Ack:
     """As in `ResumeToken`; empty while the agent has no token."""
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Data:
     """A broadcast or direct message. The agent resends it in later sessions until a station acknowledges it."""
 
@@ -134,7 +135,7 @@ class Data:
     body: bytes
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class TopicData:
     """A publication or a change of subscription. It shares the outbox and the sequence numbers with `Data`."""
 
@@ -152,7 +153,7 @@ class TopicData:
     """For TOPIC and RETAINED, the message's timestamp in UTC microseconds; 0 if the station sets it."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class DataRun:
     """Several `Data` frames with consecutive numbers that differ only in their bodies. See `model.runs`."""
 
@@ -165,7 +166,7 @@ class DataRun:
     """The bodies."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class TopicRun:
     """Several `TopicData` frames of kind TOPIC with consecutive numbers, on one topic. See `model.runs`."""
 
@@ -178,7 +179,7 @@ class TopicRun:
     """(body, timestamp) of each message."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Ping:
     """The agent's keepalive, answered by PONG. It also acknowledges up to `cursor`, like `Ack`."""
 
@@ -187,21 +188,21 @@ class Ping:
     acked: Vector = ()
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Detach:
     """The agent ends the session. The host counts as away at once, and the station keeps custody."""
 
     epoch: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Leave:
     """The agent ends the host's membership permanently. The station answers LEFT once that is durable."""
 
     epoch: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Seen:
     """The agent's answer to ASK: the host's own record of its progress, which replaces that of a lost station."""
 
@@ -217,14 +218,14 @@ class Seen:
     """The newest `STORED_MAX` sequence numbers up to `ack` that are not known to be stored at every station."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Heard:
     """The agent's acknowledgement of UNSUBSCRIBED. The station stops repeating what it has reported so far."""
 
     epoch: int
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class LiveData:
     """A live message. The station forwards it at once or not at all, and answers only with LIVE_REFUSED."""
 
@@ -253,7 +254,7 @@ STORED_MAX = 1_000
 # ---- station to agent ----
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Grant:
     """The start of the resume token in a session."""
 
@@ -265,7 +266,7 @@ class Grant:
     """The station's hybrid clock. The agent's timestamps must exceed it."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Welcome:
     """The station's acceptance of a HELLO, which opens the session. The agent ignores messages that precede it."""
 
@@ -303,7 +304,7 @@ class Welcome:
     """The first number that disappeared, if `absent` lists only the last ones; otherwise 0."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Msg:
     """A batch from the station: every entry for this host at the positions (prev, last].
 
@@ -323,7 +324,7 @@ class Msg:
     """As in `Grant`."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Uack:
     """The station's cumulative acknowledgement of the host's messages, sent after the commit."""
 
@@ -336,7 +337,7 @@ class Uack:
     """As in `Welcome`."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Pong:
     """The station's answer to PING."""
 
@@ -358,14 +359,14 @@ class Pong:
     """The entries that every station has stored, which no loss of a station can undo. Empty if it has not changed."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Ask:
     """The station's request for SEEN after another station was lost, during the attempt or session `epoch`."""
 
     epoch: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Fates:
     """The answer of a station with store format 4 to SEEN during an open session."""
 
@@ -374,7 +375,7 @@ class Fates:
     """The numbers of `Seen.stored` that no remaining station has. These messages are lost."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Unsubscribed:
     """The station's report that it has ended subscriptions, for example because a permission was revoked.
 
@@ -388,7 +389,7 @@ class Unsubscribed:
     """As in `Grant`."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Move:
     """The station's request to attach elsewhere, because it is retiring, stopping, isolated or still joining."""
 
@@ -396,7 +397,7 @@ class Move:
     """As in `Welcome`."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Wait:
     """The station's notice that an attach or a send is delayed. The agent suspends its timeouts for 15 s."""
 
@@ -410,14 +411,14 @@ class Wait:
     """For a host with a token: the microseconds after which another station may be faster. It replaces the 15 s."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Reset:
     """The station's answer to a HELLO that names an unknown session. The agent must start a new incarnation."""
 
     epoch: int
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Stale:
     """The station's answer to a HELLO whose epoch is too low."""
 
@@ -425,7 +426,7 @@ class Stale:
     """The highest epoch that the stations have seen. The next attempt must exceed it."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Replaced:
     """The station's notice that a newer attachment has ended this session or attempt."""
 
@@ -433,7 +434,7 @@ class Replaced:
     """The session or attempt that has ended; 0 if a newer incarnation has replaced this one permanently."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Refused:
     """The station's refusal of a frame."""
 
@@ -443,17 +444,17 @@ class Refused:
     """The explanation, for people."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class NoSession:
     """The station's answer to any frame but HELLO on a connection without a session."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Left:
     """The station's answer to LEAVE, sent once the end of the membership is durable."""
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class LiveMsg:
     """A live message from the station, ordered after everything sent before it. It is never retransmitted."""
 
@@ -480,7 +481,7 @@ class LiveMsg:
     """As in `Grant`."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LiveRefused:
     """The station's notice that it refused a live message of this session, or dropped it later.
 
@@ -498,14 +499,14 @@ class LiveRefused:
 # ---- host link 1.2 ----
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LiveFlow:
     """The agent's request to pause or resume live messages, because the connection's queue is too long for them."""
 
     paused: bool
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LinkOptions:
     """The station's acceptance of version 1.2, sent just before WELCOME."""
 
@@ -517,12 +518,12 @@ class LinkOptions:
     """Whether the station accepts version 1.5. Its driver sets this, because the cores do not look into payloads."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Progress:
     """The station's notice that fragments, or a long run of ACKs, have arrived. It acknowledges no message."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Rejected:
     """The station's refusal of the message `number`, sent before the UACK that covers it.
 
@@ -540,7 +541,7 @@ class Rejected:
 # ---- host link 1.6 ----
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class RetainedPage:
     """Some of the retained messages of the wildcard SUB that ended the last MSG, or that HELLO has named.
 
@@ -554,7 +555,7 @@ class RetainedPage:
     is_last: bool
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class RetainedAck:
     """The agent's notice that it has received the session's pages up to `page`, and has room for more."""
 

@@ -11,11 +11,10 @@ merged.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from itertools import zip_longest
 from typing import ClassVar
-
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 
 HostId = tuple[int, int]
 """(host number, incarnation). The host number is `enrolling slot << 32 | counter`. The incarnation is 64 random bits,
@@ -100,7 +99,7 @@ def is_wildcard(topic: int) -> bool:
     return topic >= FAMILIES_FROM and not topic % FAMILIES_FROM
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Steps:
     """The timestamps of an entry in transit, as deltas from the previous entry of its stream."""
 
@@ -110,7 +109,7 @@ class Steps:
     """(slot, increase) pairs of the vector timestamp, each at least 1. `Row.stamp` holds the other changes."""
 
 
-@lazy_dataclass()
+@dataclass(slots=True)
 class Row:
     """A log entry: one message or membership event.
 
@@ -164,7 +163,7 @@ class Row:
         return (self.slot, self.n)
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class SpoolItem:
     """A message in a host's stream or spool, or a retained message. The first four fields are as in `Row`."""
 
@@ -179,7 +178,7 @@ class SpoolItem:
     lean: ClassVar[bool] = False
 
 
-@lazy_dataclass(unsafe_hash=True)  # never changed, but freezing slows its construction
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Item:
     """A decoded payload (`Row.item`): one message as the agent receives it in a MSG frame."""
 

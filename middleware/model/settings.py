@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
+from dataclasses import dataclass
 
 MS = 1_000
 """One millisecond. The cores measure all times in microseconds."""
@@ -13,7 +13,7 @@ AUTO_COPIES = 0
 """The value of `Settings.copies` that means two copies in a group of three or more stations, and otherwise one."""
 
 
-@lazy_dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
     """The settings of a station core. Durations are in microseconds, and sizes in bytes.
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+from dataclasses import dataclass
 from pathlib import Path
 
-from roamcast.middleware.model.lazy_dataclass import lazy_dataclass
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys, generate, is_key
 from roamcast.transport.identity.toml_files import ENDPOINT, ENDPOINT_WANTED, Table, parse_table, read_table
@@ -22,7 +22,7 @@ SecretKey = str | bytes | bytearray | CurveKeys
 _SHORTER_THAN_A_KEY = 32
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class StationAddress:
     """The endpoint and public key at which hosts reach a station."""
 
@@ -33,7 +33,7 @@ class StationAddress:
     """CURVE public key, Z85."""
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Credential:
     """Everything that a host needs to attach. Its `repr` omits the secret key."""
 

@@ -6,12 +6,12 @@ pyzmq is imported on first use, because importing the agent does not load it.
 from __future__ import annotations
 
 import struct
+from dataclasses import dataclass, field
 
-from roamcast.middleware.model.lazy_dataclass import field, lazy_dataclass
 from roamcast.transport.limits import KEY_BYTES
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class CurveKeys:
     """A key pair. Its `repr` omits the secret key."""
 

@@ -14,13 +14,13 @@ A *plain* value consists only of types that cbor2 encodes directly: integers, st
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from dataclasses import dataclass, fields
+from typing import Any, Generic, TypeVar, cast
 
 from cbor2 import dumps
 
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
-from roamcast.middleware.model.lazy_dataclass import defaults, lazy_dataclass
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.wire.cbor import FALSE, NULL, TRUE, TRUNCATED, Reader, read_whole
@@ -32,7 +32,7 @@ def _identity(value: Any) -> Any:
     return value
 
 
-@lazy_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Field:
     """The codec of one value."""
 
@@ -78,7 +78,7 @@ def group(*parts: Field) -> Field:
 def record(kind: type, *parts: Field) -> Field:
     """Return a field for a dataclass, encoded as an array of exactly its fields in order."""
     whole = group(*parts)
-    names = list(defaults(kind))
+    names = [one.name for one in fields(kind)]
     return Field(
         lambda reader: kind(*whole.read(reader)),
         lambda value: whole.plain([getattr(value, name) for name in names]),
@@ -152,7 +152,7 @@ class Layout(Generic[F]):
     """
 
     def __init__(self, kind: int, frame: type[F], *parts: Field, added: tuple[Field, ...] = ()) -> None:
-        declared = defaults(frame)
+        declared = {one.name: one.default for one in fields(cast(Any, frame))}
         self.kind = kind
         self.frame = frame
         self.parts = parts + added

@@ -1,4 +1,4 @@
-"""The benchmark of the agent's import runs. `tests/unit/project/test_agent_is_thin.py` guards the cost itself."""
+"""The benchmark of the agent's import runs."""
 
 from __future__ import annotations
 
