@@ -42,7 +42,7 @@ from roamcast.middleware.mobile_host.redelivery import UNKNOWN_BOOT
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Queued
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.host_frames import DownFrame, Uack
+from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
@@ -141,6 +141,7 @@ class Driver:
             rng=random.SystemRandom(),
             ephemeral=self._ephemeral,
             boot=boot,
+            version=VERSION_1_7,
         )
 
     # ---- ticks ----

@@ -12,7 +12,6 @@ import contextlib
 import math
 import socket
 from collections.abc import Container
-from dataclasses import replace
 from typing import cast
 
 import zmq
@@ -22,10 +21,8 @@ from roamcast.mh_agent.uplink_queue import UplinkQueue
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
 from roamcast.middleware.model.host_frames import (
-    VERSION_1_7,
     Data,
     DownFrame,
-    Hello,
     LinkOptions,
     TopicData,
     UpFrame,
@@ -175,9 +172,6 @@ class Link:
 
     def _encode(self, frame: UpFrame) -> list[bytes]:
         """Return the encoded frame, or its fragments."""
-        if isinstance(frame, Hello):
-            # The core offers 1.1. Later versions need fragments, which the driver implements.
-            frame = replace(frame, version=VERSION_1_7)
         data = encode_up(frame)
         if len(data) > FRAGMENT_BYTES and self._options is not None and isinstance(frame, Data | TopicData):
             return list(map(encode_up, split(data)))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from roamcast.middleware.custody.admission import Admission
 from roamcast.middleware.custody.attempt import may_fail_over
 from roamcast.middleware.custody.sessions import Sessions
-from roamcast.middleware.model.host_frames import VERSION_1_3, Hello, Move, NoSession, UpFrame
+from roamcast.middleware.model.host_frames import Hello, Move, NoSession, UpFrame
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
@@ -50,7 +50,7 @@ class Failover:
     def enabled(self) -> None:
         """Make the agents that support a resume token attach again, because failover has been turned on."""
         for record in list(self.station.channels.values()):
-            if not record.tokens and record.version >= VERSION_1_3:
+            if not record.tokens and record.features.tokens:
                 self._sessions.end(record, NoSession(), "failover has been turned on")
 
     def stations_changed(self) -> None:

@@ -17,7 +17,7 @@ from enum import Enum, auto
 from hashlib import blake2b
 from hmac import compare_digest
 
-from roamcast.middleware.model.host_frames import VERSION_1_7, Hello
+from roamcast.middleware.model.host_frames import Hello
 from roamcast.middleware.model.rows import HostId, entry
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.record import Record
@@ -72,7 +72,7 @@ class RollbackEvidence:
     def proof(self, record: Record) -> bytes:
         """Return a proof for the next frame of a session; empty if the agent has the newest or cannot use one."""
         position = self._station.table.last_position
-        if record.version < VERSION_1_7 or position == record.proven or not self._key:
+        if not record.features.proofs or position == record.proven or not self._key:
             return b""
         record.proven = position
         return self._sign(record.host_id[0], position.to_bytes(POSITION_BYTES))

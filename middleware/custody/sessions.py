@@ -23,11 +23,6 @@ from roamcast.middleware.model.host_frames import (
     JOINED_AT,
     PAGES_AHEAD,
     STORED_MAX,
-    VERSION_1_1,
-    VERSION_1_2,
-    VERSION_1_3,
-    VERSION_1_4,
-    VERSION_1_7,
     DownFrame,
     Grant,
     Hello,
@@ -37,6 +32,7 @@ from roamcast.middleware.model.host_frames import (
     Welcome,
 )
 from roamcast.middleware.model.host_state import EndedSub, HostProgress, Stage
+from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
@@ -88,15 +84,16 @@ class Sessions:
         settings = station.settings
         writes = [*writes, *self.subscriptions.drop_revoked(record), *station.spools.renumber(record)]
         replaces = bool(record.join) and not hello.last_epoch and not station.is_current((record.host_id[0], 0))
-        wants_token = settings.failover and hello.version >= VERSION_1_3 and not (replaces and record.spool)
+        features = record.features = features_of(hello.version)
+        wants_token = settings.failover and features.tokens and not (replaces and record.spool)
         record.tokens = hello.token is not None or wants_token
         self._begin(record, channel, hello, JOINED_AT if replaces else -len(record.spool) - 1)
         ended = self._ended(record, hello)
         if not record.join:
             self._log_session(record, hello, alone)
         station.save(record, *writes)
-        if hello.version >= VERSION_1_2:
-            station.send_to_host(channel, LinkOptions(settings.window_bytes, runs=hello.version >= VERSION_1_4))
+        if features.options:
+            station.send_to_host(channel, LinkOptions(settings.window_bytes, features.runs, features.properties))
         station.send_to_host(channel, self._welcome(record, hello, ended))
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.send_wait(channel)
@@ -113,7 +110,6 @@ class Sessions:
         record.past = station.vector()
         record.order = record.join or station.bound_order(record.host_id) or 0
         record.ephemeral = hello.ephemeral
-        record.version = hello.version
         record.stations = station.stations
         record.ping_us = hello.ping_s * SECOND
         record.last_received_at = station.now
@@ -185,7 +181,7 @@ class Sessions:
         passed = state.floor if record.spool else base
         is_passed_known = hello.token is None and (not record.spool or state.stage is Stage.COMPLETE)
         return Welcome(
-            VERSION_1_3 if record.tokens else VERSION_1_2 if hello.version >= VERSION_1_2 else VERSION_1_1,
+            record.features.welcome_version(record.tokens),
             hello.epoch,
             station.registry.delivered.get(record.host_id, 0),
             record.gap or self._lacks_loss_notice(record),
@@ -199,7 +195,7 @@ class Sessions:
             self.live.core.read(station.wall),
             Grant(base or (0,), station.vector(), station.hlc) if record.tokens else None,
             self.evidence.proof(record),
-            first_lost if len(lost) > ABSENT_MAX and hello.version >= VERSION_1_7 else 0,
+            first_lost if len(lost) > ABSENT_MAX and record.features.loss_ranges else 0,
         )
 
     def confirm(self, record: Record) -> None:

@@ -14,7 +14,7 @@ from heapq import heappop, heappush
 from itertools import count
 
 from roamcast.middleware.model.effects import Channel
-from roamcast.middleware.model.host_frames import VERSION_1_2, Data, Leave, Progress, TopicData, Wait
+from roamcast.middleware.model.host_frames import Data, Leave, Progress, TopicData, Wait
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, Kind
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.middleware.state.quotas import BURST, Quotas
@@ -155,7 +155,7 @@ class SlowedSenders:
             self._quotas.report(record.host_id[0], "slowed", queue.setting)
             if station.now - queue.answered_at >= KEEPALIVE:
                 queue.answered_at = station.now
-                station.send_to_host(channel, Progress() if record.version >= VERSION_1_2 else wait)
+                station.send_to_host(channel, Progress() if record.features.progress else wait)
             self._schedule(queue, paid_at - BURST + 1 if queue.messages else paid_at)
             return
         self._end(queue)

@@ -17,10 +17,6 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     JOINED_AT,
-    VERSION_1_2,
-    VERSION_1_3,
-    VERSION_1_6,
-    VERSION_1_7,
     Ack,
     Data,
     DataRun,
@@ -140,7 +136,7 @@ class Uplink:
             case Ack(_, cursor, acked):
                 self._acknowledge(channel, record, cursor, acked)
                 record.unanswered_acks += 1
-                if record.unanswered_acks >= ACKS_PER_PROGRESS and record.version >= VERSION_1_2:
+                if record.unanswered_acks >= ACKS_PER_PROGRESS and record.features.progress:
                     record.unanswered_acks = 0
                     self._progress[channel] = None
             case Data() | TopicData():
@@ -179,7 +175,7 @@ class Uplink:
         sent = self.downlink.sent_to(record)
         passed = () if record.tokens and record.acked else self._passed(record)
         reading = station.wall if record.tokens else 0
-        if record.version < VERSION_1_7:
+        if not record.features.long_pong:
             return Pong(sent, safe, passed, reading, record.pages_sent)
         before, record.stable = record.stable, tuple(stable) if record.tokens else ()
         ping_max = -(-station.settings.ping_idle_max // SECOND)
@@ -267,7 +263,7 @@ class Uplink:
         if record.spool and record.spool[-1].position <= cursor:
             record.base_cursor = cursor
             station.save(record, *station.spools.trim(record, cursor))
-            if station.settings.failover and not record.tokens and record.version >= VERSION_1_3:
+            if station.settings.failover and not record.tokens and record.features.tokens:
                 self.sessions.end(record, NoSession(), "the inherited spool has been read, so a token can be granted")
                 return False
         self.downlink.window_opened(record)
@@ -324,7 +320,7 @@ class Uplink:
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
             timestamp=self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0,
         )
-        if record.version >= VERSION_1_2 and kind in (Kind.REFUSED, Kind.NOSUB):
+        if record.features.early_rejection and kind in (Kind.REFUSED, Kind.NOSUB):
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(channel, Rejected(record.session_epoch, frame.number, *row.id, body.decode()))
 
@@ -369,7 +365,7 @@ class Uplink:
                 return Kind.NOSUB, number, b"no right to see presence (settings/may-see-presence)"
             if not known or not topics.may_receive(number, host):
                 return Kind.NOSUB, number, b"no right to receive" if known else _no_such_topic(frame.topic)
-            if is_wildcard(number) and record.version < VERSION_1_6:
+            if is_wildcard(number) and not record.features.wildcards:
                 return Kind.NOSUB, number, b"this agent is too old for wildcards: upgrade it, or name each topic"
             if not self.subscriptions.has_room(channel, number, self.station.settings.topics_max):
                 return Kind.NOSUB, number, f"limit of {self.station.settings.topics_max} topics a host".encode()

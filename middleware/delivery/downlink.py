@@ -26,7 +26,6 @@ from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.retained import accompanying, begin_transfer, has_credit, send_page
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.model.effects import Channel, Deliver
-from roamcast.middleware.model.host_frames import VERSION_1_6
 from roamcast.middleware.model.rows import FAMILIES_FROM, Kind, Row, SpoolItem, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.record import Record, Transfer
 from roamcast.middleware.state.station import StationState
@@ -438,7 +437,7 @@ class Downlink:
             entries.append((position, holder))
             size += holder.size
             if type(holder) is SpoolItem and holder.sub == (holder.slot, holder.n):
-                if is_wildcard(holder.topic) and record.version >= VERSION_1_6:
+                if is_wildcard(holder.topic) and record.features.wildcards:
                     begin_transfer(self.station, record, holder)
                     return entries, self._due
                 logged_at = None if spooled and position <= spool_end else position

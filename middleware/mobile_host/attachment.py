@@ -29,7 +29,7 @@ from roamcast.middleware.mobile_host.roaming import Roaming
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station, Stations
-from roamcast.middleware.model.host_frames import VERSION_1_1, Hello
+from roamcast.middleware.model.host_frames import Hello
 from roamcast.middleware.model.settings import MS, SECOND
 
 EPOCH_LEAP_MAX = 1 << 32
@@ -61,6 +61,7 @@ class Attachment:
         session: Session,
         rng: random.Random,
         ephemeral: bool,
+        version: tuple[int, int],
     ) -> None:
         self.phase = Phase.OFF
         self.epoch = image.epoch
@@ -84,6 +85,7 @@ class Attachment:
         self._effects = effects
         self._session = session
         self._ephemeral = ephemeral
+        self._version = version
         self._stale_answers = 0
         """The STALE answers to the current attempt."""
         self._attempt_by = NEVER
@@ -329,7 +331,7 @@ class Attachment:
         token = session.inbox.resume.token()
         self._effects.send(
             Hello(
-                version=VERSION_1_1,  # a driver offers its own version instead; see `mh_agent.link.Link.send`
+                version=self._version,
                 name=self._name,
                 incarnation=session.incarnation,
                 ephemeral=self._ephemeral,

@@ -82,6 +82,7 @@ class AgentCore:
         rng: the source of incarnations, the order of stations, and pauses.
         ephemeral: whether stations may remove the host 60 s after its connection ends.
         boot: the boot of the operating system, for a driver that uses `redelivery` and the session's `outcomes`.
+        version: the version of the host link to offer. From 1.2 on, the driver must reassemble fragments.
     """
 
     def __init__(
@@ -95,6 +96,7 @@ class AgentCore:
         rng: random.Random,
         ephemeral: bool = False,
         boot: str = "",
+        version: tuple[int, int] = PROTOCOL_VERSION,
     ) -> None:
         self._settings = settings
         self._answers_later_runs = bool(boot)
@@ -111,7 +113,9 @@ class AgentCore:
         self.parking = Parking(image, self._effects)
         self._session = Session(name, image, settings, self._effects)
         self.redelivery = Redelivery(image, settings, self._session, self._effects, boot)
-        self._attachment = Attachment(name, stations, image, settings, self._effects, self._session, rng, ephemeral)
+        self._attachment = Attachment(
+            name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
+        )
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
             self._identity.new_incarnation(lost=False)

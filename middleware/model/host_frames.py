@@ -515,7 +515,7 @@ class LinkOptions:
     runs: bool = False
     """Whether the station accepts version 1.4."""
     properties: bool = False
-    """Whether the station accepts version 1.5. Its driver sets this, because the cores do not look into payloads."""
+    """Whether the station accepts version 1.5."""
 
 
 @dataclass(frozen=True, slots=True)

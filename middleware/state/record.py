@@ -9,8 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.link_features import LinkFeatures
 from roamcast.middleware.model.rows import HostId, MessageId, SpoolItem, Vector
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, Legacy, RecordImage, RecordKey
+
+_NO_FEATURES = LinkFeatures()
 
 
 @dataclass(slots=True)
@@ -97,8 +100,8 @@ class Record:
     """The bytes sent in this session in frames for this host alone."""
     unanswered_acks: int = 0
     """The number of ACKs since the last PING or PROGRESS."""
-    version: tuple[int, int] = (0, 0)
-    """The host link version that the agent has offered."""
+    features: LinkFeatures = _NO_FEATURES
+    """The extensions of the host link that the agent has offered."""
     proven: int = 0
     """The log position in the session's last proof."""
     stable: Vector = ()

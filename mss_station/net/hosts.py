@@ -26,8 +26,6 @@ import zmq
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, split
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
-    VERSION_1_2,
-    VERSION_1_5,
     Ack,
     Data,
     DataRun,
@@ -49,6 +47,7 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     UpFrame,
 )
+from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.net.auth import Owner, has_chosen_id, user_id, user_of
@@ -267,9 +266,10 @@ class HostPort:
             case Hello():
                 if not self._may_attach(channel, owner, frame, now):
                     return None
-                if frame.version >= VERSION_1_2:
+                features = features_of(frame.version)
+                if features.fragments:
                     streams.open(channel, owner.number)
-                if frame.version >= VERSION_1_5:
+                if features.properties:
                     streams.with_properties.add(channel)
                 else:
                     streams.with_properties.discard(channel)

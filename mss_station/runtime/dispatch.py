@@ -21,7 +21,6 @@ from roamcast.middleware.model.effects import (
     SendLive,
     SendPeer,
 )
-from roamcast.middleware.model.host_frames import LinkOptions
 from roamcast.middleware.model.payloads import has_properties, without_properties
 from roamcast.middleware.model.rows import Row, SpoolItem
 from roamcast.middleware.model.station_frames import (
@@ -158,10 +157,7 @@ class Dispatcher:
         return [one for one in channels if one in current], [one for one in channels if one not in current]
 
     def _send_host(self, effect: SendHost) -> None:
-        frame = effect.frame
-        if type(frame) is LinkOptions and effect.channel in self._hosts.with_properties:
-            frame = replace(frame, properties=True)
-        self._hosts.deliver((cast(bytes, effect.channel),), encode_down(frame))
+        self._hosts.deliver((cast(bytes, effect.channel),), encode_down(effect.frame))
 
     def _send_live(self, effect: SendLive) -> None:
         now, expires_at = self._peers.live.now(), self._opened_at + effect.frame.left

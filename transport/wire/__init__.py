@@ -37,12 +37,10 @@ The effect of an unknown kind depends on the receiver:
 The versions of the host link are constants in `middleware/model/host_frames.py`. Add a constant for a new version, and
 never raise an existing one: stations compare with `>=`, so they would silently treat 1.2 agents as 1.1 agents.
 
-- Offer: the agent states its highest version in HELLO.
-- Negotiation: `middleware/custody/sessions.py` sets `Record.version` and chooses the version in WELCOME, and
-  `mss_station/net/hosts.py` enables fragments for the connection. A `Grant` in WELCOME accepts version 1.3,
-  `LinkOptions.runs` version 1.4, and `LinkOptions.properties`, which `mss_station/runtime/dispatch.py` sets,
-  version 1.5.
-- Sending: for the frames of 1.2, a station checks `Record.version`, and an agent checks that LINK_OPTIONS has arrived.
+- Offer: the agent states its highest version in HELLO. Its driver passes that version to `AgentCore`.
+- Negotiation: `middleware/model/link_features.py` turns the version into named features. A `Grant` in WELCOME accepts
+  version 1.3, `LinkOptions.runs` version 1.4, and `LinkOptions.properties` version 1.5.
+- Sending: a station checks `Record.features`, and an agent checks the LINK_OPTIONS that has arrived.
 
 Stations exchange `LINK_VERSION` (`middleware/model/station_frames.py`) in `Link`, and refuse another major version.
 A feature of a new minor version may be used only towards a peer whose `LinkPeer.version` has it, so that stations can

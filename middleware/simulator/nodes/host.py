@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from random import Random
 from typing import Any
@@ -28,7 +27,7 @@ from roamcast.middleware.mobile_host.effects import (
 )
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, NewIncarnation
-from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Hello, UpFrame
+from roamcast.middleware.model.host_frames import VERSION_1_1, VERSION_1_7, DownFrame, UpFrame
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
@@ -131,6 +130,7 @@ class HostNode:
             image=self.disk.load(),
             settings=self._settings,
             rng=Random(self._rng.random()),
+            version=VERSION_1_7 if self.offers_token or self.offers_wildcards else VERSION_1_1,
         )
         self.act(AgentCore.start)
         if self.left:
@@ -409,8 +409,6 @@ class HostNode:
             self.connection = None
 
     def _send(self, frame: UpFrame) -> None:
-        if (self.offers_token or self.offers_wildcards) and isinstance(frame, Hello):
-            frame = replace(frame, version=VERSION_1_7)
         if self.connection is not None:
             self._radio.send_up(self.connection, frame)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from copy import deepcopy
-from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +11,7 @@ from roamcast.middleware.mobile_host import effects as fx
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Hello, UpFrame
+from roamcast.middleware.model.host_frames import VERSION_1_1, VERSION_1_7, DownFrame, Hello, UpFrame
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 
@@ -113,6 +112,7 @@ class Device:
             image=deepcopy(self.disk),
             settings=AgentSettings(),
             rng=Random(self.number * 100 + self._boots),
+            version=VERSION_1_1 if self.is_old else VERSION_1_7,
         )
         self.do(lambda core: core.move(slot))
 
@@ -185,5 +185,4 @@ class Device:
             return
         if isinstance(frame, Hello):
             self.hellos.append(self.net.links[channel][0])
-            frame = frame if self.is_old else replace(frame, version=VERSION_1_7)
         self.net.radio.append(lambda: self.net.up(channel, frame))
