@@ -7,7 +7,7 @@ from typing import Any
 
 from roamcast.mh_agent.events import Live, Message
 from roamcast.middleware.mobile_host.errors import BadHeaders
-from roamcast.middleware.model.payloads import MARKER, join
+from roamcast.middleware.model.payloads import join
 from roamcast.transport.limits import (
     HEADER_BYTES_MAX,
     HEADER_NAME_BYTES_MAX,
@@ -25,7 +25,7 @@ Headers = Mapping[str, str]
 def payload_of(body: Body, headers: Headers | None, in_reply_to: MessageKey | None = None) -> bytes:
     """Return the payload of one message. Raises TypeError, BadHeaders."""
     if headers is None and in_reply_to is None:
-        return body if type(body) is bytes and not body.startswith(MARKER) else join(b"", _body_bytes(body))
+        return join(b"", _body_bytes(body))
     return join(_properties(headers, in_reply_to), _body_bytes(body))
 
 

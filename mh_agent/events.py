@@ -13,7 +13,7 @@ from roamcast.mh_agent.errors import AgentClosed as AgentClosed  # import path o
 from roamcast.mh_agent.receipt import Receipt as Receipt  # import path of release 0.1.0
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
-from roamcast.middleware.model.payloads import MARKER, split
+from roamcast.middleware.model.payloads import is_bare, split
 from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind, MessageId
 from roamcast.transport.wire.properties import MessageKey, decode_properties
 
@@ -214,7 +214,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
     if isinstance(delivery, LiveDelivered):
         mail = delivery.kind is _MAIL
         live = Live(acknowledge, token, delivery.sender, delivery.body, mail, delivery.topic or None, delivery.id)
-        return _unpacked(live) if live.body.startswith(MARKER) else live
+        return live if is_bare(live.body) else _unpacked(live)
     if not isinstance(delivery, Delivered):
         if isinstance(delivery, effects.SubscriptionEnded):
             return Subscription(acknowledge, token, delivery.topic, "ended", _ENDED_REASON)
@@ -233,7 +233,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
     message = Message(
         acknowledge, token, sender, body, delivery.own, kind is _MAIL, delivery.id, topic, delivery.retained, stamp, key
     )
-    return _unpacked(message) if body.startswith(MARKER) else message
+    return message if is_bare(body) else _unpacked(message)
 
 
 def _unpacked(event: Message | Live) -> Message | Live:

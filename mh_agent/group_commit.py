@@ -23,10 +23,10 @@ from roamcast.middleware.model.rows import Kind
 class Submission:
     """The durable messages of one call, which are queued together or not at all."""
 
-    __slots__ = ("bodies", "kind", "outcome", "to")
+    __slots__ = ("kind", "outcome", "payloads", "to")
 
-    def __init__(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> None:
-        self.bodies = bodies
+    def __init__(self, payloads: Sequence[bytes], to: str | None, kind: Kind) -> None:
+        self.payloads = payloads
         self.to = to
         self.kind = kind
         self.outcome: list[Receipt] | Exception | None = None

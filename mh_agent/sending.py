@@ -268,7 +268,7 @@ class Sender(Driver):
         def queue(core: AgentCore) -> None:
             for one in group:
                 try:
-                    accepted.append((one, core.submit_many(one.bodies, one.to, one.kind)))
+                    accepted.append((one, core.submit_many(one.payloads, one.to, one.kind)))
                 except (LocalProtocolError, TypeError, UnicodeError) as error:
                     one.outcome = error
 

@@ -23,7 +23,7 @@ from typing import Any, Final, Protocol, cast
 
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, Given, Queued, Unparked, from_plain, to_plain
-from roamcast.middleware.model.payloads import MARKER
+from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.rows import Vector
 
 COMPACT_BYTES: Final = 1 << 20
@@ -148,7 +148,7 @@ class StateLog:
             current.apply(fact)
             if type(fact) is Unparked:
                 self._compact_on_close = True
-            elif type(fact) is Queued and fact.body.startswith(MARKER):
+            elif type(fact) is Queued and has_properties(fact.body):
                 self._has_headers = True
         if self.error is not None:
             return
@@ -320,7 +320,7 @@ class StateLog:
         for fact in image.snapshot():
             self._current.apply(fact)
         self._has_marks = image.given != Given()
-        self._has_headers = any(body.startswith(MARKER) for _, body, _ in image.outbox.values())
+        self._has_headers = any(has_properties(payload) for _, payload, _ in image.outbox.values())
         self._compact()
         return image
 

@@ -53,7 +53,7 @@ from roamcast.middleware.model.host_frames import (
     Wait,
     Welcome,
 )
-from roamcast.middleware.model.payloads import MARKER, has_properties
+from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind
 from roamcast.middleware.model.settings import MS, SECOND
 
@@ -433,9 +433,9 @@ class Session:
 
     # ---- sending ----
 
-    def submit(self, bodies: Sequence[bytes], to: str | None, kind: int) -> range:
+    def submit(self, payloads: Sequence[bytes], to: str | None, kind: int) -> range:
         """Queue messages and, in an open session, send them. See `AgentCore.submit_many`."""
-        numbers = self.outbox.extend(to, bodies, self.inbox.delivered_position, kind)
+        numbers = self.outbox.extend(to, payloads, self.inbox.delivered_position, kind)
         entries = self.outbox.entries
         self._effects.save(*[Queued(n, to, entries[n].body, self.is_open, entries[n].kind) for n in numbers])
         if self.is_open and numbers:
@@ -459,25 +459,25 @@ class Session:
         if stamped:
             self._effects.save(Stamped(tuple(stamped)))
 
-    def send_live(self, body: bytes, to: str | None, kind: Kind, deadline: float, room: bool, since: int) -> Receipt:
+    def send_live(self, payload: bytes, to: str | None, kind: Kind, deadline: float, room: bool, since: int) -> Receipt:
         """Send a live message. See `AgentCore.send_live`."""
         if kind not in LIVE_KINDS:
             raise ValueError("a retained message cannot have a deadline")
         if not 0 < deadline < NEVER:
             raise ValueError("deadline must be positive and finite")
         is_topic = kind is Kind.TOPIC
-        self.outbox.check(to, body, kind, LIVE_BYTES_MAX)
+        self.outbox.check(to, payload, kind, LIVE_BYTES_MAX)
         self._live_number -= 1
         number = self._live_number
         if not self.is_open or not room or self._uplink_congested():
             return self.drop_live(number, "congested" if self.is_open else "not-attached")
-        if body.startswith(MARKER) and self._cannot_carry(body):
+        if self._cannot_carry(payload):
             return self.drop_live(number, "no-headers")
-        frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, max(1, int(deadline)), body, -number)
+        frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, max(1, int(deadline)), payload, -number)
         self._effects.send_live(frame, since)
         self.liveness.record_traffic(self.now)
         self.live_sent += 1
-        self._live_uplink.sent(FRAME_OVERHEAD + len(body))
+        self._live_uplink.sent(FRAME_OVERHEAD + len(payload))
         if not self.liveness.awaits_pong and self._live_uplink.probe_due(self.now):
             self.ping()
         return Receipt(number, "sent")
@@ -596,7 +596,7 @@ class Session:
         epoch, send = self._epoch, self._effects.send
         for number in numbers:
             entry = self.outbox.entries[number]
-            if entry.body.startswith(MARKER) and self._cannot_carry(entry.body):
+            if self._cannot_carry(entry.body):
                 self._rejected[number] = Receipt(number, "refused", reason=NO_HEADERS)
                 send(Data(epoch, number, entry.cursor, NO_HEADERS_HOST, b""))
             elif entry.kind:

@@ -309,7 +309,7 @@ def to_plain(fact: Fact) -> list[Any]:
     possible, for earlier releases.
     """
     if type(fact) is Queued:
-        properties, body = payloads.split(fact.body) if fact.body.startswith(payloads.MARKER) else (b"", fact.body)
+        properties, body = payloads.split(fact.body)
         plain = [_QUEUED_TAG, fact.number, fact.to, body, fact.sent]
         return [*plain, fact.kind, properties] if properties else [*plain, fact.kind] if fact.kind else plain
     if isinstance(fact, OptionalFact):

@@ -5,7 +5,8 @@ forward a payload in their `body` fields without looking into it. The codecs spl
 station's store or an agent's state, so its form is part of none of these formats.
 
 A payload is normally the body itself. With properties it is `MARKER`, their length in two bytes, their encoding, and
-the body. A body that starts with `MARKER` gets the same prefix with the length 0, so no body is misread.
+the body. A body that starts with `MARKER` gets the same prefix with the length 0, so no body is misread. Only
+this module and the codec know the prefix.
 """
 
 from __future__ import annotations
@@ -34,7 +35,12 @@ def split(payload: bytes) -> tuple[bytes, bytes]:
 
 def has_properties(payload: bytes) -> bool:
     """Return whether the message has headers or is a reply."""
-    return bool(split(payload)[0])
+    return payload.startswith(MARKER) and not payload.startswith(_ESCAPE)
+
+
+def is_bare(payload: bytes) -> bool:
+    """Return whether the payload equals its body, so that it needs no `split`."""
+    return not payload.startswith(MARKER)
 
 
 def counted_size(payload: bytes) -> int:

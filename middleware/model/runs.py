@@ -12,7 +12,7 @@ from typing import Final
 
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES
 from roamcast.middleware.model.host_frames import RUN_MESSAGES_MAX, Data, DataRun, TopicData, TopicRun, UpFrame
-from roamcast.middleware.model.payloads import MARKER
+from roamcast.middleware.model.payloads import is_bare
 from roamcast.middleware.model.rows import Kind
 
 HEADER_BYTES: Final = 160
@@ -27,9 +27,7 @@ def coalesce(frames: Iterable[UpFrame]) -> Iterator[UpFrame]:
     messages: list[Message] = []
     size = 0
     for frame in frames:
-        if (
-            type(frame) is Data or (type(frame) is TopicData and frame.kind is Kind.TOPIC)
-        ) and not frame.body.startswith(MARKER):
+        if (type(frame) is Data or (type(frame) is TopicData and frame.kind is Kind.TOPIC)) and is_bare(frame.body):
             size += MESSAGE_HEADER_BYTES + len(frame.body)
             has_room = size <= FRAGMENT_BYTES - HEADER_BYTES and len(messages) < RUN_MESSAGES_MAX
             if messages and not (has_room and _continues(messages[-1], frame)):
