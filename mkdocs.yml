@@ -91,6 +91,7 @@ nav:
       - operations/troubleshooting.md
   - Reference:
       - reference/api.md
+      - reference/acknowledgement.md
       - reference/admin-api.md
       - reference/commands.md
       - reference/settings.md

@@ -148,6 +148,10 @@ class Acknowledgements:
         held = self._held.get(request.reader)
         return request.exception is not None and not (held and held[-1].exception is request.exception)
 
+    def holds(self, reader: Reader) -> bool:
+        """Return whether the reader has unfinished events."""
+        return reader in self._held
+
     def others_are_busy(self, reader: Reader) -> bool:
         """Return whether another reader is still handling an event."""
         return any(other != reader and other.outcome() is Outcome.RUNNING for other in self._held)

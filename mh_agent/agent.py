@@ -2,29 +2,30 @@
 
 from __future__ import annotations
 
-import atexit
 import contextlib
 import functools
-import logging
 import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final, Self, cast
+from typing import Any, Self, cast
 
 from roamcast.mh_agent import clock
-from roamcast.mh_agent.acknowledgements import RETURNED_READERS, Acknowledgements, Request
+from roamcast.mh_agent.acknowledgements import Request
+from roamcast.mh_agent.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.drain import Drain
-from roamcast.mh_agent.driver import finite
+from roamcast.mh_agent.driver import POLL_S, finite
 from roamcast.mh_agent.errors import AgentClosed
-from roamcast.mh_agent.events import Event, Live, event_of
+from roamcast.mh_agent.events import Event, Message
+from roamcast.mh_agent.life_cycle import LEAVE_UNCONFIRMED
 from roamcast.mh_agent.options import (
     BESIDE,
     Acknowledge,
     State,
     Sync,
+    broadcast_kind,
     check_acknowledge,
     check_limit,
     check_no_secret,
@@ -32,28 +33,18 @@ from roamcast.mh_agent.options import (
     locate_state,
     settings_with,
 )
-from roamcast.mh_agent.readers import current_reader, in_signal_handler
-from roamcast.mh_agent.sending import Sender
-from roamcast.middleware.mobile_host import effects as do
+from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.runtime import Runtime
+from roamcast.mh_agent.stack_walk import guess_reader, in_signal_handler
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.rows import Kind
 from roamcast.transport.identity.credential import CredentialSource, SecretKey, load_credential
-
-POLL_S: Final = 0.05
-HANDLER_GRACE_S: Final = 1.0
-"""The time that `close` waits for other readers to finish their events."""
-INTERRUPTED_CLOSE_S: Final = 1.0
-"""The time that `close` waits for queued messages after Ctrl-C."""
-LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
-DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
-DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them"
-_log = logging.getLogger("roamcast.mh_agent.agent")
-_open_agents: set[Agent] = set()
+from roamcast.transport.wire.properties import MessageKey
 
 
-class Agent(Sender):
+class Agent:
     """The connection of one mobile host to its group of stations.
 
     An agent queues outgoing messages on disk, reconnects by itself in a background thread, and delivers incoming events
@@ -66,8 +57,8 @@ class Agent(Sender):
         file: The credential that `mss-station hosts enrol` wrote: its path, or its content (which requires `state`).
         state: The path of the state file, or a `StateStore`. The default is the credential's path with the suffix
             `.state`. None keeps no state: the host is ephemeral, and is removed a minute after its connection ends.
-        acknowledge: `"auto"` acknowledges an event when the thread that received it asks for the next one, or closes
-            the agent without an exception. `"manual"` leaves that to `event.ack()`.
+        acknowledge: `"auto"` acknowledges an event when its reader asks for the next one, ends its `reader` block, or
+            closes the agent without an exception. `"manual"` leaves that to `event.ack()`.
         on_status: Called with `status` when that changes, in a thread of its own. It may call the agent.
         settings: Limits and timers.
         journal: A folder in which to record sent and received messages for the audit.
@@ -80,8 +71,6 @@ class Agent(Sender):
 
     Attributes:
         name (str): The host's name.
-        watchers (list[Callable[[], None]]): Functions that are called, under the agent's lock, whenever something may
-            have changed. They must not block. Most programs use `on_status` instead.
 
     Raises:
         KeyFileError: The credential is missing, invalid, or accessible to other users.
@@ -110,13 +99,12 @@ class Agent(Sender):
         credential, path = load_credential(file, secret_key)
         check_no_secret("state", state, credential.keys.secret)
         check_no_secret("journal", journal, credential.keys.secret)
-        self._auto = acknowledge == "auto"
-        self._acks = Acknowledgements(credential.name)
-        self._end_code = ""
-        self._closing = False
         folder = None if journal is None else Path(journal).absolute()
-        super().__init__(credential, locate_state(state, path), settings, on_status, folder, sync == "deferred")
-        _open_agents.add(self)
+        auto, deferred = acknowledge == "auto", sync == "deferred"
+        self.name = credential.name
+        self._runtime = Runtime(credential, locate_state(state, path), settings, folder, auto=auto, deferred=deferred)
+        self._driver = self._runtime.driver
+        self._runtime.start(on_status)
 
     def __enter__(self) -> Self:
         return self
@@ -125,7 +113,7 @@ class Agent(Sender):
         if kind is None:
             self.close()
             return
-        self._closing = True  # nothing is acknowledged for a caller that finds the agent closing
+        self._runtime.receiver.closing = True  # nothing is acknowledged for a caller that finds the agent closing
         if kind is KeyboardInterrupt:
             with contextlib.suppress(KeyboardInterrupt):  # a second one ends the wait; the first one propagates
                 self.close()
@@ -144,7 +132,230 @@ class Agent(Sender):
                 raise StopIteration from None
             raise
 
+    # ---- sending ----
+
+    def broadcast(
+        self,
+        body: Body,
+        topic: str | None = None,
+        retain: bool = False,
+        deadline: float | None = None,
+        *,
+        headers: Headers | None = None,
+    ) -> Receipt:
+        """Send a message to every host, or to the subscribers of a topic.
+
+        A durable message is synced to the agent's state before this returns, and is sent once a station is reachable.
+        If the call raises, the message is not sent.
+
+        Args:
+            body: Bytes, or text to send as UTF-8. The limit is 256 KiB, or the group's `message-bytes-max` if that is
+                lower; for a live message it is 64 KiB.
+            topic: The topic to publish on. None sends to every host, including this one.
+            retain: Keep the message as the topic's retained message, which later subscribers receive. An empty body
+                clears it. Requires `topic`, and excludes `deadline`.
+            deadline: Seconds, up to 86,400. Makes this a live message, which is sent now or dropped. It is delivered
+                within this time of reaching the station (and within the group's `live-delta`), or never.
+            headers: Up to 64 names with their values, all of them text, 8 KiB together. They count towards the limit of
+                `body`. Agents of release 0.1.0 receive only the body, and stations of that release refuse the message.
+
+        Returns:
+            A receipt, which the agent updates as it learns the outcome.
+
+        Raises:
+            OutboxFull: Too many messages are waiting for a station.
+            MessageTooLarge: The body exceeds the limit.
+            BadHeaders: The headers are invalid or exceed a limit.
+            BadAddressee: The topic's name is invalid, or `retain` was set without a topic.
+            StateWriteError: The state could not be written.
+            AgentEnded: The host's membership has ended.
+            AgentClosed: The agent is closed.
+            TypeError: An argument has the wrong type.
+            ValueError: `deadline` is out of range, or was combined with `retain`.
+        """
+        return self._submit(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline)
+
+    def broadcast_many(
+        self, bodies: Iterable[Body], topic: str | None = None, *, headers: Headers | None = None
+    ) -> list[Receipt]:
+        """Send several durable messages to every host or to a topic, with one write and one sync.
+
+        All of them are queued, in order, or none is: if the call raises, no message is sent, and a crash leaves all or
+        none in the state. Recipients get them as separate messages.
+
+        Args:
+            bodies: The bodies, each as for `broadcast`. Together they must fit the outbox.
+            topic: As for `broadcast`.
+            headers: The headers of each message, as for `broadcast`.
+
+        Returns:
+            One receipt for each body.
+
+        Raises:
+            OutboxFull: The outbox has no room for all of them.
+            TypeError: `bodies` is a single body, or holds something that is not a body.
+            Error: As for `broadcast`.
+        """
+        return self._runtime.sender.submit(payloads_of(bodies, headers), topic, broadcast_kind(topic))
+
+    def send(self, host: str, body: Body, deadline: float | None = None, *, headers: Headers | None = None) -> Receipt:
+        """Send a direct message to one host, in the same causal order as broadcasts.
+
+        Args:
+            host: The recipient's name. If there is no such host, the receipt becomes `refused`.
+            body: As for `broadcast`.
+            deadline: Seconds. Makes this a live message, as for `broadcast`.
+            headers: As for `broadcast`.
+
+        Returns:
+            A receipt, which the agent updates as it learns the outcome.
+
+        Raises:
+            BadAddressee: `host` is not 1 to 64 bytes long.
+            Error: As for `broadcast`.
+        """
+        return self._submit(payload_of(body, headers), host, Kind.MAIL, deadline)
+
+    def send_many(self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None) -> list[Receipt]:
+        """Send several durable messages to one host: all or none, with one write and one sync.
+
+        Args:
+            host: As for `send`.
+            bodies: As for `broadcast_many`.
+            headers: As for `broadcast_many`.
+
+        Returns:
+            One receipt for each body.
+
+        Raises:
+            Error: As for `send` and `broadcast_many`.
+        """
+        return self._runtime.sender.submit(payloads_of(bodies, headers), host, Kind.MAIL)
+
+    def reply(
+        self,
+        message: Message | MessageKey,
+        body: Body,
+        deadline: float | None = None,
+        *,
+        headers: Headers | None = None,
+    ) -> Receipt:
+        """Send a direct message to the sender of `message`, with `message.key` as its `in_reply_to`.
+
+        The sender receives it among its other events, and finds the request by comparing `in_reply_to` with the
+        `Receipt.key` that it kept. Replying does not acknowledge `message`.
+
+        Args:
+            message: The message to answer, of any kind but live; or its `key`, which may be from an earlier run.
+            body: As for `broadcast`.
+            deadline: Seconds. Makes the reply a live message, as for `broadcast`.
+            headers: As for `broadcast`. Those of `message` are not copied.
+
+        Returns:
+            A receipt, which the agent updates as it learns the outcome.
+
+        Raises:
+            TypeError: `message` is neither a `Message` nor a key.
+            Error: As for `broadcast`.
+        """
+        key = key_to_answer(message)
+        return self._submit(payload_of(body, headers, key), key[0], Kind.MAIL, deadline)
+
+    def subscribe(self, topic: str) -> Receipt:
+        """Subscribe to `topic`. The subscription lasts across moves and restarts.
+
+        The request is queued like a message. A `Subscription` event marks the point from which the topic's messages are
+        delivered, or reports a refusal. The topic's retained message follows it, also when the call is repeated.
+
+        Args:
+            topic: The topic's name, a family's wildcard such as `pos.*`, or `Presence.topic(host)`.
+
+        Returns:
+            The receipt of the request.
+
+        Raises:
+            BadAddressee: The topic's name is invalid.
+            Error: As for `broadcast`.
+        """
+        return self._submit(b"", topic, Kind.SUB)
+
+    def unsubscribe(self, topic: str) -> Receipt:
+        """Cancel the subscription to `topic`.
+
+        The request is queued like a message. The topic's messages are delivered up to the `Subscription` event that
+        confirms it.
+
+        Args:
+            topic: The topic's name.
+
+        Returns:
+            The receipt of the request.
+
+        Raises:
+            BadAddressee: The topic's name is invalid.
+            Error: As for `broadcast`.
+        """
+        return self._submit(b"", topic, Kind.UNSUB)
+
+    def flush(self, timeout: float | None = None) -> bool:
+        """Wait until a station has answered every message queued before this call, including those of earlier runs.
+
+        A refusal counts as an answer: check the message's receipt.
+
+        Args:
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            False if messages are still pending after `timeout`, or when the agent is closed or its membership ends.
+        """
+        sender = self._runtime.sender
+        return sender.wait_for_station(sender.flush_condition(), timeout)
+
+    def receipt(self, key: MessageKey) -> Receipt:
+        """Return the receipt of a durable message that this host sent, in this run or an earlier one.
+
+        The agent keeps updating it. The state remembers the newest 1,000 failures. The outcome of a message before
+        those, or of one that this state never sent, is `unknown`.
+
+        Args:
+            key: The message's `Receipt.key`, as a tuple or a list.
+
+        Raises:
+            TypeError: `key` is not a key.
+            ValueError: `key` is that of another host's message.
+            AgentClosed: The agent is closed.
+        """
+        return self._runtime.sender.receipt(key)
+
+    def receipts(self) -> list[Receipt]:
+        """Return the receipts of all durable messages that are not `stored`, including those of earlier runs.
+
+        These are the pending messages, and the newest 1,000 that are `refused`, `lost` or `unknown`, in the order of
+        sending. Requests to subscribe and unsubscribe count as messages.
+
+        Raises:
+            AgentClosed: The agent is closed.
+        """
+        return self._runtime.sender.receipts()
+
+    def _submit(self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
+        if deadline_s is None:
+            return self._runtime.sender.submit((payload,), to, kind)[0]
+        return self._runtime.sender.send_live(payload, to, kind, deadline_s, clock.now())
+
     # ---- receiving ----
+
+    @contextlib.contextmanager
+    def reader(self) -> Iterator[None]:
+        """Return a context manager whose block is one reader: receive events inside it, and handle them there.
+
+        If an exception leaves the block, its unacknowledged events are delivered again, to any reader. If it ends
+        normally, they are acknowledged in auto mode. The block extends to tasks and calls of `asyncio.to_thread` that
+        start inside it, so give each concurrent worker a block of its own.
+        """
+        runtime = self._runtime
+        with runtime.blocks.enter(lambda block: runtime.receiver.end_block(block, runtime.deliveries)):
+            yield
 
     def receive(self, timeout: float | None = None) -> Event | None:
         """Return the next event. In auto mode this acknowledges the caller's previous event.
@@ -187,12 +398,12 @@ class Agent(Sender):
     def _receive(self, limit: int, timeout: float | None) -> list[Event]:
         end = None if timeout is None else time.monotonic() + timeout
         request = self._request()
-        with self._lock:
-            while not (events := self._poll(request, limit)):
+        with self._driver.lock:
+            while not (events := self._runtime.receiver.poll(request, limit)):
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
                     break
-                self._stream_changed.wait(finite(left))
+                self._driver.stream_changed.wait(finite(left))
             return events
 
     def drain(self, timeout: float = 30.0) -> Drain:
@@ -209,106 +420,17 @@ class Agent(Sender):
         return Drain(self._drain(timeout))
 
     def _drain(self, timeout: float) -> Generator[Event, None, bool]:
-        self.resume()
-        end = time.monotonic() + timeout
-        while time.monotonic() < end and not self._tick(lambda core: core.drained):
+        life_cycle = self._runtime.life_cycle
+        drain = life_cycle.begin_drain(timeout)
+        while life_cycle.continues(drain):
             if (event := self.receive(POLL_S)) is not None:
                 yield event
             else:
-                self._tick(AgentCore.probe)
-        return self._end_drain(self._request())
-
-    def _end_drain(self, request: Request) -> bool:
-        with self._lock:
-            self._tick(lambda _: self._finish_previous(request))
-            complete = self._core.drained
-            if not complete:
-                status = self._status()
-                held = status["state"] == "open" and status["unacknowledged"] > status["in_hand"]
-                problem = status["problem"] or (DRAIN_UNACKNOWLEDGED if held else DRAIN_UNFINISHED)
-                _log.warning("%s: drain timed out: %s", self.name, problem)
-        self._disconnect(AgentCore.detach)
-        return complete
+                life_cycle.probe()
+        return life_cycle.end_drain(drain, self._request())
 
     def _request(self) -> Request:
-        return Request(current_reader(), sys.exception(), self._acks.deliveries)
-
-    def _poll(self, request: Request, limit: int) -> list[Event]:
-        events, end = self._tick(lambda _: self._take(request, limit))
-        if self._state.error is not None and self._state.has_new_marks and events:
-            self._put_back(events)  # after a crash they would not count as redelivered
-            events, end = [], None
-        if not events and self._closing:
-            raise AgentClosed("the agent is closed")
-        if not events and end is not None:
-            self._end_code = end.code
-            raise AgentEnded(f"{end.code}: {end.text}")
-        return events
-
-    def _take(self, request: Request, limit: int) -> tuple[list[Event], do.Ended | None]:
-        """Deliver up to `limit` events. Also return the end of the stream, if that follows them."""
-        self._finish_previous(request)
-        events: list[Event] = []
-        if self._closing or (self._state.error is not None and self._state.has_new_marks):
-            return events, None
-        core, acks = self._core, self._acks
-        acknowledge = self._acknowledge_through
-        durable: Event | None = None
-        while len(events) < limit and (repeated := acks.next_abandoned() or core.parking.take()) is not None:
-            content, redelivered = repeated if isinstance(repeated, tuple) else (repeated, True)
-            acks.deliver(content, request, redelivered)
-            events.append(durable := event_of(content, acknowledge))
-            durable.redelivered = redelivered
-        for _ in range(limit - len(events)):
-            delivery = core.take()
-            if delivery is None or isinstance(delivery, do.Ended):
-                return events, delivery
-            if isinstance(delivery, do.LiveDelivered):
-                events.append(event_of(delivery, functools.partial(self._acknowledge_live, request, durable)))
-            else:
-                redelivered = core.redelivery.check(delivery)
-                acks.deliver(delivery, request, redelivered)
-                events.append(durable := event_of(delivery, acknowledge))
-                durable.redelivered = redelivered
-        return events, None
-
-    def _put_back(self, events: list[Event]) -> None:
-        """Deliver `events` again, except live ones, which might miss their deadlines."""
-        with self._lock:
-            for event in events:
-                if not isinstance(event, Live):
-                    self._acks.put_back(event._token)
-            self._notify()
-
-    def _finish_previous(self, request: Request) -> None:
-        if self._acks.collect(request.reader if self._auto else RETURNED_READERS):
-            self._notify()
-        if self._auto:
-            self._acks.finish_before(request)
-            self._advance(self._core)
-
-    def _acknowledge_through(self, token: int) -> None:
-        self._acknowledge(self._acks.finish_through, token)
-
-    def _acknowledge_live(self, request: Request, before: Event | None, _token: int) -> None:
-        """Acknowledge the events that the reader received before a live one; `before` is the last of the same batch.
-
-        The live event's token is that of an earlier event, perhaps another reader's.
-        """
-        if before is None:
-            self._acknowledge(self._acks.finish_before, request)
-        else:
-            before.ack()
-
-    def _acknowledge(self, finish: Callable[[Any], None], through: int | Request) -> None:
-        with self._lock:
-            finish(through)
-            self._tick(self._advance)
-            self._require_saved()
-
-    def _advance(self, core: AgentCore) -> None:
-        if (token := self._acks.advance(core.parking)) is not None:
-            core.ack(token)
+        return Request(self._runtime.blocks.current() or guess_reader(), sys.exception(), self._runtime.deliveries)
 
     # ---- the link ----
 
@@ -322,7 +444,7 @@ class Agent(Sender):
             LocalProtocolError: The station is unknown.
             AgentClosed: The agent is closed.
         """
-        self._tick(lambda core: core.move(station))
+        self._driver.tick(lambda core: core.move(station))
 
     def suspend(self) -> None:
         """Tell the station that the host is away, and close all sockets until `resume`. Later messages are queued.
@@ -330,7 +452,7 @@ class Agent(Sender):
         Raises:
             AgentClosed: The agent is closed.
         """
-        self._disconnect(AgentCore.detach)
+        self._runtime.life_cycle.suspend()
 
     def resume(self) -> None:
         """Attach again after `suspend` or `drain`. This does not wait for the connection.
@@ -338,7 +460,7 @@ class Agent(Sender):
         Raises:
             AgentClosed: The agent is closed.
         """
-        self._tick(AgentCore.resume)
+        self._runtime.life_cycle.resume()
 
     def network_changed(self) -> None:
         """Reconnect now. Call this when the device changes network.
@@ -346,7 +468,7 @@ class Agent(Sender):
         Raises:
             AgentClosed: The agent is closed.
         """
-        self._tick(AgentCore.network_changed)
+        self._driver.tick(AgentCore.network_changed)
 
     def leave(self, timeout: float = 30.0) -> None:
         """End the host's membership permanently. Iteration over the agent then ends.
@@ -358,25 +480,16 @@ class Agent(Sender):
             TimeoutError: No station confirmed in time. The agent keeps asking while it is open.
             AgentClosed: The agent is closed.
         """
-        self._begin_leave()
-        if not self.wait_for(self._has_ended, timeout):
+        self._runtime.life_cycle.begin_leave()
+        if not self.wait_for(lambda: self._driver.has_ended, timeout):
             raise TimeoutError(LEAVE_UNCONFIRMED)
-
-    def _begin_leave(self) -> None:
-        self._tick(AgentCore.leave)
-        self.resume()
-
-    def _disconnect(self, call: Callable[[AgentCore], None]) -> None:
-        """Run a call that disconnects, and wait until the network thread has closed the sockets."""
-        self._tick(call)
-        self.wait_for(lambda: not self._todo.is_changing_connection)
 
     # ---- status ----
 
     @property
     def ended_well(self) -> bool:
         """Whether the stream of events ends normally (`leave` or `close`), rather than by a failure or revocation."""
-        return self._failure is None and self._end_code in ("", "left")
+        return self._runtime.ended_well
 
     @property
     def status(self) -> dict[str, Any]:
@@ -399,90 +512,56 @@ class Agent(Sender):
         | `epoch`, `incarnation` | The number of the latest attempt to attach; the identity of the state, in hex. |
         | `journal` | With a journal: its last write error (`problem`) and the count of `unwritten` events. |
         """
-        return self._tick(lambda _: self._status())
+        return self._driver.tick(lambda _: self._driver.status())
 
-    def _status(self) -> dict[str, Any]:
-        status = super()._status()
-        status["problem"] = status["problem"] or self._acks.problem()
-        return status
+    @property
+    def watchers(self) -> list[Callable[[], None]]:
+        """Functions that are called, under the agent's lock, whenever something may have changed.
 
-    def _observe(self, now: int) -> None:
-        super()._observe(now)
-        self._acks.problem()  # logs a new one
+        They must not block. Most programs use `on_status` instead.
+        """
+        return self._driver.watchers
+
+    @watchers.setter
+    def watchers(self, watchers: list[Callable[[], None]]) -> None:
+        self._driver.watchers = watchers
+
+    def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
+        """Wait until `condition` is true, the timeout passes or the agent closes.
+
+        Args:
+            condition: A function of the agent's status or receipts. It runs under the agent's lock and must not block.
+            timeout: Seconds to wait; None waits indefinitely.
+
+        Returns:
+            The last result of `condition`.
+        """
+        return self._driver.wait_for(condition, timeout)
 
     # ---- closing ----
 
-    def close(self, timeout: float | None = None) -> None:
+    def close(self, timeout: float | None = None, *, acknowledge: bool = True) -> None:
         """Wait for queued messages to be sent, detach and release the state. The host stays a member.
 
-        In auto mode this acknowledges the caller's last event, unless an exception or a signal is being handled.
+        In auto mode this acknowledges the caller's last event, unless an exception is being handled.
         Messages that are still queued are sent by the next run. Closing twice does nothing.
 
         Args:
             timeout: Seconds to wait for queued messages. By default the wait lasts while the link makes progress,
                 30 s at most, and ends at once if every station refuses the connection.
+            acknowledge: False acknowledges nothing. Pass it in a signal handler or an exit handler, which cannot know
+                whether the last event was finished.
 
         Raises:
             StateWriteError: The final acknowledgements could not be saved. The agent is closed nevertheless.
         """
-        if self._pid != os.getpid():
+        if self._driver.is_inherited:
             return
         request = self._request()
-        with self._mutex:
-            if self._ticking or threading.current_thread() is self._thread:
-                # A signal handler or a watcher has interrupted the agent's own work, which must finish first.
-                threading.Thread(target=self.close, args=(timeout,), daemon=False).start()
+        with self._driver.lock:
+            if self._driver.is_reentered:  # the work that the caller has interrupted must finish first
+                later = functools.partial(Agent.close, self, timeout, acknowledge=acknowledge)
+                threading.Thread(target=later, daemon=False).start()
                 return
-            acknowledge = self._begin_close(request, failed=in_signal_handler())
-        self._finish_close(request, acknowledge, timeout)
-
-    def _begin_close(self, request: Request, failed: bool) -> bool:
-        """End the delivery of events. Return whether the caller has finished its own."""
-        with self._mutex:
-            finished = not (failed or self._closing or self._acks.is_unwinding(request))
-            self._closing = True
-            self._notify()
-            return finished
-
-    def _finish_close(self, request: Request, acknowledge: bool, timeout: float | None) -> None:
-        started = clock.now()
-        try:
-            with self._mutex:
-                grace_s = HANDLER_GRACE_S if timeout is None else min(timeout, HANDLER_GRACE_S)
-                while not self._stopped:
-                    busy = self._acks.others_are_busy(request.reader)
-                    if acknowledge:
-                        self._tick(lambda _: self._finish_previous(request))
-                    if not busy or clock.now() >= started + grace_s * SECOND:
-                        break
-                    self._changed.wait(POLL_S)
-                self._wait_for_outbox(started, timeout, request.exception)
-        finally:
-            _open_agents.discard(self)
-            self._stop()
-
-    @property
-    def _has_live_waiting(self) -> bool:
-        return bool(self._todo.live) or self._link.queue.live_until is not None
-
-    def _wait_for_outbox(self, started: int, timeout: float | None, exception: BaseException | None) -> None:
-        if timeout is None and isinstance(exception, KeyboardInterrupt):
-            timeout = INTERRUPTED_CLOSE_S
-        while (self._core.session.outbox or self._has_live_waiting) and not self._stopped:
-            now = clock.now()
-            self._linger.observe(now)
-            end = self._linger.deadline(started) if timeout is None else started + timeout * SECOND
-            if now >= end or self._is_offline or self._state.error is not None:
-                break
-            self._changed.wait(POLL_S)
-
-
-@atexit.register
-def _flush_at_exit() -> None:
-    """Wait for the queued messages of agents that were not closed. The agents stay open for other exit handlers."""
-    started = clock.now()
-    for agent in list(_open_agents):
-        if agent._pid == os.getpid() and not agent._closed:
-            with agent._mutex:
-                agent._wait_for_outbox(started, None, getattr(sys, "last_value", None))
-                agent._log_unsent()
+            finished = self._runtime.begin_close(request, acknowledge and not in_signal_handler())
+        self._runtime.finish_close(request, finished, timeout)

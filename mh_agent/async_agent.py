@@ -17,19 +17,22 @@ import inspect
 import os
 import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import Context
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Request
-from roamcast.mh_agent.agent import INTERRUPTED_CLOSE_S, LEAVE_UNCONFIRMED, POLL_S, Agent
+from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.drain import AsyncDrain
+from roamcast.mh_agent.driver import POLL_S
 from roamcast.mh_agent.errors import AgentClosed
 from roamcast.mh_agent.events import Event, Message
 from roamcast.mh_agent.group_commit import Submission
+from roamcast.mh_agent.life_cycle import LEAVE_UNCONFIRMED, Draining
 from roamcast.mh_agent.options import (
     BESIDE,
     Acknowledge,
@@ -41,9 +44,10 @@ from roamcast.mh_agent.options import (
     check_sync,
     settings_with,
 )
-from roamcast.mh_agent.readers import Outcome, Reader, current_reader
+from roamcast.mh_agent.readers import Block, Outcome, Reader
 from roamcast.mh_agent.receipt import Receipt
-from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.mh_agent.runtime import INTERRUPTED_CLOSE_S, Runtime
+from roamcast.mh_agent.stack_walk import guess_reader
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
@@ -75,7 +79,8 @@ class AsyncAgent:
     """The asyncio counterpart of `Agent`, with the same arguments.
 
     Open it with `async with AsyncAgent(...) as agent`, and read events with `async for event in agent`. Calls take
-    effect in the order in which they start, and each task is one reader. Disk writes run outside the event loop.
+    effect in the order in which they start, and each task is one reader unless it uses `reader`.
+    Disk writes run outside the event loop.
 
     A plain `on_status` function runs in a thread of the agent; a coroutine function runs in the event loop. Errors of
     the credential or the state are raised on entering the `async with` block.
@@ -140,7 +145,7 @@ class AsyncAgent:
 
     @coroutine_method
     def __aexit__(self, kind: type[BaseException] | None = None, *_: object) -> Coroutine[Any, Any, None]:
-        return self._close(self._request(), None, failed=kind is not None)
+        return self._close(self._request(), None, acknowledge=kind is None)
 
     def __aiter__(self) -> Self:
         return self
@@ -156,6 +161,10 @@ class AsyncAgent:
         return self._agent
 
     @property
+    def _runtime(self) -> Runtime:
+        return self.agent._runtime
+
+    @property
     def name(self) -> str:
         """The host's name."""
         return self.agent.name
@@ -163,7 +172,7 @@ class AsyncAgent:
     @property
     def status(self) -> dict[str, Any]:
         """A snapshot of the connection and the queues, like `Agent.status`. It reflects every returned call."""
-        self.agent._require_open()
+        self._runtime.driver.require_open()
         return dict(self._snapshot)
 
     @property
@@ -226,8 +235,8 @@ class AsyncAgent:
 
     async def flush(self, timeout: float | None = None) -> bool:
         """Wait up to `timeout` seconds until no earlier message is pending, like `Agent.flush`."""
-        flushed = await self._call(self.agent._flush_condition)
-        await self._until(lambda: self._call(lambda: flushed() or self.agent._has_ended()), timeout)
+        flushed = await self._call(self._runtime.sender.flush_condition)
+        await self._until(lambda: self._call(lambda: flushed() or self._runtime.driver.has_ended), timeout)
         return await self._call(flushed)
 
     async def receipt(self, key: MessageKey) -> Receipt:
@@ -259,6 +268,20 @@ class AsyncAgent:
 
         return await self._until(check, timeout)
 
+    @contextlib.contextmanager
+    def reader(self) -> Iterator[None]:
+        """Return a context manager whose block is one reader, like `Agent.reader`. Use a plain `with`.
+
+        Its acknowledgement is written in the background, before any later call takes effect.
+        """
+        runtime = self._runtime
+
+        def end(block: Block) -> None:
+            self._submit(runtime.receiver.end_block, block, self._deliveries)
+
+        with runtime.blocks.enter(end):
+            yield
+
     @coroutine_method
     def receive(self, timeout: float | None = None) -> Coroutine[Any, Any, Event | None]:
         """Return the next event, like `Agent.receive`. Cancelling the call loses no durable event."""
@@ -283,19 +306,17 @@ class AsyncAgent:
 
     def drain(self, timeout: float = 30.0) -> AsyncDrain:
         """Attach, exchange all waiting messages and suspend, like `Agent.drain`. Iterate with `async for`."""
-        agent = self.agent
-        end: float | None = None
+        life_cycle = self._runtime.life_cycle
+        drain: Draining | None = None
 
         async def step(request: Request) -> Event | bool:
-            nonlocal end
-            if end is None:
-                await self.resume()
-                end = time.monotonic() + timeout
-            while time.monotonic() < end and not await self._call(agent._tick, lambda core: core.drained):
+            nonlocal drain
+            drain = drain or await self._call(life_cycle.begin_drain, timeout)
+            while await self._call(life_cycle.continues, drain):
                 if (event := await self._receive_one(request, POLL_S)) is not None:
                     return event
-                await self._call(agent._tick, AgentCore.probe)
-            return await self._call(agent._end_drain, request)
+                await self._call(life_cycle.probe)
+            return await self._call(life_cycle.end_drain, drain, request)
 
         return AsyncDrain(lambda: step(self._request()))
 
@@ -317,36 +338,40 @@ class AsyncAgent:
 
     async def leave(self, timeout: float = 30.0) -> None:
         """End the host's membership permanently, like `Agent.leave`."""
-        await self._call(self.agent._begin_leave)
+        await self._call(self._runtime.life_cycle.begin_leave)
         if not await self.wait_for(lambda: self._snapshot["state"] == "ended", timeout):
             raise TimeoutError(LEAVE_UNCONFIRMED)
 
     @coroutine_method
-    def close(self, timeout: float | None = None) -> Coroutine[Any, Any, None]:
+    def close(self, timeout: float | None = None, *, acknowledge: bool = True) -> Coroutine[Any, Any, None]:
         """Close the agent, like `Agent.close`. Once started, closing continues even if the call is cancelled."""
-        return self._close(self._request(), timeout, failed=False)
+        return self._close(self._request(), timeout, acknowledge)
 
     # ---- in the event loop ----
 
     def _request(self) -> Request:
-        task = None
+        return Request(self._reader(), sys.exception(), self._deliveries)
+
+    def _reader(self) -> Reader:
+        if self._agent is not None and (block := self._runtime.blocks.current()) is not None:
+            return block
         with contextlib.suppress(RuntimeError):  # no loop: the caller passes the coroutine to one
-            task = asyncio.current_task()
-        reader: Reader = current_reader() if task is None else TaskReader(task)
-        return Request(reader, sys.exception(), self._deliveries)
+            if (task := asyncio.current_task()) is not None:
+                return TaskReader(task)
+        return guess_reader()
 
     async def _send(self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
         if deadline_s is None:
             return (await self._send_many((payload,), to, kind))[0]
-        return await self._call(self.agent._send_live, payload, to, kind, deadline_s, clock.now())
+        return await self._call(self._runtime.sender.send_live, payload, to, kind, deadline_s, clock.now())
 
-    async def _send_many(self, bodies: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
+    async def _send_many(self, payloads: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
         """Join the sends that start in this turn of the loop, or while the worker commits earlier ones."""
-        self.agent._require_own_process()
-        submission = Submission(bodies, to, kind)
+        self._runtime.driver.require_own_process()
+        submission = Submission(payloads, to, kind)
         loop = asyncio.get_running_loop()
         if loop is not self._loop:  # it may run in another thread, or end before the commit
-            await self._call(self.agent._commit, [submission])
+            await self._call(self._runtime.sender.commit, [submission])
             return submission.result()
         if not self._sends and not self._commits:
             loop.call_soon(self._commit_sends)
@@ -372,7 +397,7 @@ class AsyncAgent:
                 self._commit_sends()
 
         self._commits += 1
-        asyncio.wrap_future(self._submit(self.agent._commit, list(sends))).add_done_callback(finish)
+        asyncio.wrap_future(self._submit(self._runtime.sender.commit, list(sends))).add_done_callback(finish)
 
     async def _next(self, request: Request) -> Event:
         try:
@@ -389,12 +414,12 @@ class AsyncAgent:
     async def _receive(self, request: Request, limit: int, timeout: float | None) -> list[Event]:
         """Wait for events. Overlapping calls take turns, so that the earlier call gets the earlier events."""
         check_limit(limit)
-        agent = self.agent
+        receiver = self._runtime.receiver
         end = None if timeout is None else time.monotonic() + timeout
         self._receivers += 1
         try:
             if self._receivers > 1:  # the caller's previous event is finished now, not when its turn comes
-                self._submit(agent._tick, lambda _: agent._finish_previous(request))
+                self._submit(receiver.finish_previous, request)
             try:
                 async with asyncio.timeout(timeout):
                     await self._receiving.acquire()
@@ -410,27 +435,27 @@ class AsyncAgent:
 
     async def _poll(self, request: Request, limit: int) -> list[Event]:
         async with self._polling:  # the events of a cancelled call must be back before the next call takes any
-            job = self._submit(self.agent._poll, request, limit)
+            job = self._submit(self._runtime.receiver.poll, request, limit)
             try:
                 events = await asyncio.shield(asyncio.wrap_future(job))
             except asyncio.CancelledError:
                 self._submit(self._undo_poll, job)
                 raise
-            self._deliveries = self.agent._acks.deliveries
+            self._deliveries = self._runtime.deliveries
             return events
 
-    async def _close(self, request: Request, timeout: float | None, failed: bool) -> None:
-        agent = self._agent
-        if agent is None or agent._pid != os.getpid():
+    async def _close(self, request: Request, timeout: float | None, acknowledge: bool) -> None:
+        if self._agent is None or self._runtime.driver.is_inherited:
             return
+        runtime = self._runtime
         if timeout is None and isinstance(request.exception, asyncio.CancelledError):  # as by Ctrl-C or a timeout
             timeout = INTERRUPTED_CLOSE_S
-        begun = self._submit(agent._begin_close, request, failed)
+        begun = self._submit(runtime.begin_close, request, acknowledge)
         worker = self._worker
 
         def finish() -> None:
             try:
-                agent._finish_close(request, begun.result(), timeout)
+                runtime.finish_close(request, begun.result(), timeout)
             finally:
                 worker.shutdown()
 
@@ -440,7 +465,7 @@ class AsyncAgent:
         """Repeat `check` after every change, until its result is true, the time is up or the agent has stopped."""
         end = None if timeout is None else time.monotonic() + timeout
         while True:
-            stopped = self.agent._stopped
+            stopped = self._runtime.driver.stopped
             changed = self._changed
             result = await check()
             left = None if end is None else end - time.monotonic()
@@ -454,7 +479,8 @@ class AsyncAgent:
         return await asyncio.wrap_future(self._submit(function, *arguments))
 
     def _submit(self, function: Callable[..., T], *arguments: object) -> Future[T]:
-        lock = self.agent._lock
+        driver = self._runtime.driver
+        lock = driver.lock
         if self._sends and asyncio.get_running_loop() is self._loop:
             self._commit_sends()  # they started earlier
 
@@ -463,7 +489,7 @@ class AsyncAgent:
                 try:
                     return function(*arguments)
                 finally:
-                    self._snapshot = self.agent._status()
+                    self._snapshot = driver.status()
 
         try:
             return self._worker.submit(job)
@@ -485,18 +511,19 @@ class AsyncAgent:
 
     def _open(self) -> Agent:
         agent = self._make()
-        with agent._lock:
+        driver = agent._runtime.driver
+        with driver.lock:
             self._agent = agent
-            self._snapshot = agent._status()
+            self._snapshot = driver.status()
             agent.watchers.append(self._on_change)
         return agent
 
     def _undo_poll(self, job: Future[list[Event]]) -> None:
         if job.exception() is None and (events := job.result()):
-            self.agent._put_back(events)
+            self._runtime.receiver.put_back(events)
 
     def _on_change(self) -> None:
-        self._snapshot = self.agent._status()
+        self._snapshot = self._runtime.driver.status()
         with contextlib.suppress(RuntimeError):  # the loop was closed with the agent still open
             self._loop.call_soon_threadsafe(self._announce)
 
@@ -504,4 +531,4 @@ class AsyncAgent:
         self._opened.result()  # the callback may use the name that `async with` binds
         result = on_status(status)
         if inspect.isawaitable(result):
-            self._loop.call_soon_threadsafe(self._start_callback, result)
+            self._loop.call_soon_threadsafe(self._start_callback, result, context=Context())  # not in this reader

@@ -1,4 +1,4 @@
-"""`Driver`, the base class of `Agent`: it runs the protocol core against the clock, the durable state and the network.
+"""Run the protocol core against the clock, the durable state and the network.
 
 One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
 returns. Messages are synced at once; acknowledgements are synced before a frame reports them. A resume token that
@@ -52,6 +52,7 @@ from roamcast.transport.wire.properties import MessageKey
 T = TypeVar("T")
 
 SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so a timer's clock is read at least this often
+POLL_S: Final = 0.05
 NEVER: Final = 1 << 62
 REPAIR_INTERVAL: Final = SECOND
 _QUIET: Final = frozenset({Uack, Fragment})
@@ -60,16 +61,20 @@ _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
 class Driver:
-    """The lowest base class of `Agent`. It owns the core, the state, the lock and the thread."""
+    """The core, the state, the lock and the thread of one agent. It does nothing until `start`.
+
+    Args:
+        problem: returns a problem of the application's making, for the status. It is called after every tick.
+    """
 
     def __init__(
         self,
         credential: Credential,
         state: Path | StateStore | None,
         settings: AgentSettings,
-        on_status: Callable[[dict[str, Any]], object] | None,
         journal: Path | None,
         deferred: bool,
+        problem: Callable[[], str | None],
     ) -> None:
         # These load pyzmq and the codecs, which a program needs only once it creates an agent.
         from roamcast.mh_agent.linger import Linger
@@ -80,32 +85,38 @@ class Driver:
         self.watchers: list[Callable[[], None]] = []  # documented in `Agent`
         self._ephemeral = state is None
         self._deferred = deferred
+        self._problem = problem
         self._syncs_unlocked = isinstance(state, Path)
-        self._receipts = Receipts()
+        self.receipts = Receipts()
         self._mutex = threading.RLock()
-        self._changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
-        self._stream_changed = threading.Condition(self._mutex)
-        """Like `_changed`, but not notified of confirmations of sent messages. Readers wait for it."""
+        self.changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
+        self.stream_changed = threading.Condition(self._mutex)
+        """Like `changed`, but not notified of confirmations of sent messages. Readers wait for it."""
         self._pid = os.getpid()
-        self._closed = False
+        self.closed = False
         self._woken = False
         self._ticking = False
         self._running = True
-        self._failure: Exception | None = None
+        self.failure: Exception | None = None
         self._todo = PendingEffects()
         self._sleep_until = NEVER
         self._repair_at = NEVER
         self._callback: StatusCallback | None = None
         with contextlib.ExitStack() as undo:
             self._resources = undo.enter_context(contextlib.ExitStack())
-            self._state = self._open_state(state)
-            self._resources.callback(self._state.close)
-            self._core = self._make_core(credential, settings, journal, _boot_of(state))
-            self._linger = Linger(self._core)
+            self.state = self._open_state(state)
+            self._resources.callback(self.state.close)
+            self.core = self._make_core(credential, settings, journal, _boot_of(state))
+            self._linger = Linger(self.core)
             self._link = Link(credential.keys, credential.routes)
             undo.callback(self._link.close)
-            self._tick(AgentCore.start)
-            self._require_saved()
+            self._undo_opening = undo.pop_all()
+
+    def start(self, on_status: Callable[[dict[str, Any]], object] | None) -> None:
+        """Begin to attach, and start the threads. If this fails, everything is released."""
+        with self._undo_opening as undo:
+            self.tick(AgentCore.start)
+            self.require_saved()
             if on_status is not None:
                 self._callback = StatusCallback(self.name, on_status)
                 undo.callback(self._callback.stop)
@@ -136,7 +147,7 @@ class Driver:
             name=self.name,
             stations=tuple((known.id, known.slot, known.endpoint, known.key.encode()) for known in credential.stations),
             enrolled_at=credential.last,
-            image=self._state.initial_image,
+            image=self.state.initial_image,
             settings=settings,
             rng=random.SystemRandom(),
             ephemeral=self._ephemeral,
@@ -147,42 +158,56 @@ class Driver:
     # ---- ticks ----
 
     @property
-    def _lock(self) -> threading.RLock:
+    def lock(self) -> threading.RLock:
+        """The lock that guards the agent. Raises AgentClosed in a forked child."""
         if self._pid != os.getpid():  # in a forked child the lock may be held forever
-            self._require_own_process()
+            self.require_own_process()
         return self._mutex
 
-    def _require_own_process(self) -> None:
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a forked child of the one that opened the agent."""
+        return self._pid != os.getpid()
+
+    def require_own_process(self) -> None:
+        """Raise AgentClosed in a forked child."""
         if self._pid != os.getpid():
             raise AgentClosed("forked: this agent belongs to the parent process; a child needs one of its own")
 
     @property
-    def _stopped(self) -> bool:
-        return self._closed or self._failure is not None
+    def stopped(self) -> bool:
+        """Whether the agent is closed or has failed."""
+        return self.closed or self.failure is not None
 
-    def _require_open(self) -> None:
-        if self._stopped:
-            raise AgentClosed(str(self._failure or "the agent is closed")) from self._failure
+    @property
+    def is_reentered(self) -> bool:
+        """Whether the caller, which holds the lock, is a signal handler or a watcher inside the agent's own work."""
+        return self._ticking or threading.current_thread() is self._thread
 
-    def _tick(self, call: Callable[[AgentCore], T], submits: bool = False) -> T:
+    def require_open(self) -> None:
+        """Raise AgentClosed if the agent has stopped."""
+        if self.stopped:
+            raise AgentClosed(str(self.failure or "the agent is closed")) from self.failure
+
+    def tick(self, call: Callable[[AgentCore], T], submits: bool = False) -> T:
         """Run one call of the application and save what it changed.
 
         If the call `submits` messages, they are synced, or written if syncing is deferred. If that fails they are
         withdrawn, and StateWriteError is raised.
         """
-        with self._lock:
-            if self._closed or self._failure is not None:  # tested here, because calls are slow
-                self._require_open()
+        with self.lock:
+            if self.closed or self.failure is not None:  # tested here, because calls are slow
+                self.require_open()
             is_nested = self._ticking  # a signal handler has interrupted a call, which may be using the link
             try:
                 self._ticking = True
-                self._core.begin(now := clock.now())
+                self.core.begin(now := clock.now())
                 if submits:
                     self._repair()
-                    self._require_saved()
-                has_unconfirmed = submits and bool(self._core.session.outbox)
-                result = call(self._core)
-                if effects := self._core.flush():
+                    self.require_saved()
+                has_unconfirmed = submits and bool(self.core.session.outbox)
+                result = call(self.core)
+                if effects := self.core.flush():
                     waiting = len(self._todo)
                     self._perform(effects, submits)
                     may_leave = len(self._todo) > waiting and not (self._todo.needs_thread or self._todo.syncing)
@@ -203,7 +228,7 @@ class Driver:
         """Save a tick's facts, apply its receipts and reports, and add its network effects to `_todo`."""
         defer = submits and self._deferred
         error = self._save(effects, sync or submits, defer)
-        is_saved = self._state.error is None
+        is_saved = self.state.error is None
         self._todo.sync_due |= defer and is_saved
         for effect in effects:
             if type(effect) is do.Save:
@@ -220,8 +245,8 @@ class Driver:
         facts = [fact for effect in effects if isinstance(effect, do.Save) for fact in effect.facts]
         withdrawn = [fact.number for fact in facts if submits and isinstance(fact, Queued)]
         if withdrawn:
-            self._core.withdraw(withdrawn[0])
-            self._state.withdraw(withdrawn[0])
+            self.core.withdraw(withdrawn[0])
+            self.state.withdraw(withdrawn[0])
         self._go_offline(error)
         if submits:
             self._repair()  # the store may hold the withdrawn messages
@@ -231,7 +256,7 @@ class Driver:
         """Pass `_todo`, or its first `count` effects, to the link. Report the live messages that it has dropped."""
         effects = self._todo.take(len(self._todo) if count is None else count)
         queue = self._link.queue
-        if self._state.error is not None:  # a deferred sync may have been outstanding
+        if self.state.error is not None:  # a deferred sync may have been outstanding
             for effect in effects:
                 if isinstance(effect, do.SendLive):
                     queue.drop(effect, "not-attached")
@@ -239,8 +264,8 @@ class Driver:
         self._link.perform(effects)
         if queue.dropped:
             while queue.dropped:
-                self._settle(self._core.drop_live(*queue.dropped.pop()))
-            self._notify(stream=False)
+                self._settle(self.core.drop_live(*queue.dropped.pop()))
+            self.notify(stream=False)
 
     def _send_for_caller(self) -> None:
         """Send in the application's thread. A failure stops the agent but not the call, whose messages are saved."""
@@ -250,25 +275,35 @@ class Driver:
             _log.exception("%s: the agent has stopped", self.name)
             self._fail(error)
 
-    def _send_held(self) -> None:
-        """End the wait for further messages, because the application now waits for an answer."""
-        self._todo.held_until = clock.now()
-        self._wake()
+    def send_held(self) -> None:
+        """End any wait for further messages, because the application now waits for an answer."""
+        if self._todo.held_until is not None:
+            self._todo.held_until = clock.now()
+            self._wake()
+
+    def has_room_for_live(self, payload: bytes) -> bool:
+        """Return whether another live message may wait for the link."""
+        return self._todo.live.has_room(payload)
+
+    def disconnect(self) -> None:
+        """Detach, and wait until the thread has closed the sockets."""
+        self.tick(AgentCore.detach)
+        self.wait_for(lambda: not self._todo.is_changing_connection)
 
     def _settle(self, effect: do.Receipt) -> None:
         """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
-        if (receipt := self._receipts.get(effect.number)) is not None:
+        if (receipt := self.receipts.get(effect.number)) is not None:
             if effect.state != "renumbered":
                 receipt.id = effect.id or receipt.id
                 receipt.reason = effect.reason
                 receipt.state = effect.state
             else:
-                self._receipts.renumber(receipt, effect.became)
-                receipt.key = self._key_of(effect.became)
+                self.receipts.renumber(receipt, effect.became)
+                receipt.key = self.key_of(effect.became)
 
-    def _key_of(self, number: int) -> MessageKey:
+    def key_of(self, number: int) -> MessageKey:
         """Return the key of this incarnation's message `number`, as its receivers see it."""
-        return self.name, self._core.session.outcomes.incarnation32, number
+        return self.name, self.core.session.outcomes.incarnation32, number
 
     def _report(self, report: do.Report) -> None:
         level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
@@ -276,73 +311,70 @@ class Driver:
         _log.log(level, "%s: %s%s", self.name, report.event, printable(fields))
 
     def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Wait until `condition` is true, the timeout passes or the agent closes.
-
-        Args:
-            condition: A function of the agent's status or receipts. It runs under the agent's lock and must not block.
-            timeout: Seconds to wait; None waits indefinitely.
-
-        Returns:
-            The last result of `condition`.
-        """
-        with self._lock:
-            self._changed.wait_for(lambda: condition() or self._stopped, finite(timeout))
+        """Wait until `condition` is true, the timeout passes or the agent stops. Return its last result."""
+        with self.lock:
+            self.changed.wait_for(lambda: condition() or self.stopped, finite(timeout))
             return condition()
 
-    def _has_ended(self) -> bool:
-        return self._core.phase is Phase.ENDED
+    @property
+    def has_ended(self) -> bool:
+        """Whether the host's membership has ended."""
+        return self.core.phase is Phase.ENDED
 
-    def _status(self) -> dict[str, Any]:
-        status = self._core.status() | {"name": self.name}
-        if self._state.error is not None:
-            status["problem"] = _write_problem(self._state.error)
+    def status(self) -> dict[str, Any]:
+        """Return the status. The caller holds the lock."""
+        status = self.core.status() | {"name": self.name}
+        if self.state.error is not None:
+            status["problem"] = _write_problem(self.state.error)
+        status["problem"] = status["problem"] or self._problem()
         return status
 
     # ---- the state ----
 
     def _save(self, effects: list[do.AgentEffect], sync: bool, defer: bool) -> Exception | None:
         """Write a tick's facts, and sync if frames or deliveries need that. Return the error of a repairable write."""
-        past = self._state.past
+        past = self.state.past
         try:
             for effect in effects:
                 if isinstance(effect, do.Save):
-                    self._state.save(effect.facts)
+                    self.state.save(effect.facts)
                 elif sync or not isinstance(effect, (do.Receipt, do.Report, do.SendLive)):
                     sync = True
                     break  # a Save comes first
-            if (sync and not defer) or self._state.past != past or self._state.boot_is_unsynced:
-                self._state.sync()
+            if (sync and not defer) or self.state.past != past or self.state.boot_is_unsynced:
+                self.state.sync()
         except Exception as error:  # an application's store may raise anything
-            if self._state.repairable:
+            if self.state.repairable:
                 return error
             self._fail(error)
             raise AgentClosed(f"the state cannot be kept: {error}; close the agent and open it again") from error
         return None
 
-    def _require_saved(self) -> None:
-        if self._state.error is not None:
-            raise StateWriteError(_write_problem(self._state.error)) from self._state.error
+    def require_saved(self) -> None:
+        """Raise StateWriteError while the state cannot be written."""
+        if self.state.error is not None:
+            raise StateWriteError(_write_problem(self.state.error)) from self.state.error
 
     def _go_offline(self, error: Exception) -> None:
         _log.error("%s: %s", self.name, _write_problem(error))
         self._repair_at = clock.now() + REPAIR_INTERVAL
-        self._core.unsaved = True
-        self._core.network_changed()
-        self._perform([*self._core.flush(), do.Disconnect()])
+        self.core.unsaved = True
+        self.core.network_changed()
+        self._perform([*self.core.flush(), do.Disconnect()])
         self._wake()
 
     def _repair(self) -> None:
         """After a failed write, try to rewrite the state and reconnect."""
-        if self._state.error is None:
+        if self.state.error is None:
             return
-        if not self._state.repair():
+        if not self.state.repair():
             self._repair_at = clock.now() + REPAIR_INTERVAL
             return
         _log.info("%s: the state can be written again", self.name)
         self._repair_at = NEVER
-        self._core.unsaved = False
-        self._core.network_changed()
-        self._perform(self._core.flush())
+        self.core.unsaved = False
+        self.core.network_changed()
+        self._perform(self.core.flush())
         self._wake()
 
     # ---- the thread ----
@@ -352,18 +384,19 @@ class Driver:
             self._woken = True
             self._link.wake()
 
-    def _notify(self, stream: bool = True) -> None:
-        self._changed.notify_all()
+    def notify(self, stream: bool = True) -> None:
+        """Wake the watchers and all waiting threads; readers only if the `stream` may have changed."""
+        self.changed.notify_all()
         if stream:
-            self._stream_changed.notify_all()
+            self.stream_changed.notify_all()
         for watcher in self.watchers:
             watcher()
 
     def _fail(self, error: Exception) -> None:
-        self._failure = self._failure or error
+        self.failure = self.failure or error
         self._todo.take(len(self._todo))
         self._wake()
-        self._notify()
+        self.notify()
 
     def _run(self) -> None:
         try:
@@ -377,8 +410,8 @@ class Driver:
             with self._mutex:
                 self._woken = True  # the link is about to close and cannot be woken
                 self._running = False
-                self._changed.notify_all()
-                self._stream_changed.notify_all()
+                self.changed.notify_all()
+                self.stream_changed.notify_all()
             if self._callback is not None:
                 self._callback.stop()
             self._link.close()
@@ -393,7 +426,7 @@ class Driver:
             events, frames, lost = self._link.read()
             now = clock.now()
             waiting = len(todo)
-            if keep_running := not self._stopped:
+            if keep_running := not self.stopped:
                 self._run_core(now, events, frames, lost)
             todo.syncing, todo.sync_due = todo.sync_due, False
             ready = len(todo)
@@ -403,8 +436,8 @@ class Driver:
                 self._send()
             self._plan_sleep(now)
             self._observe(now)
-            is_offline = self._is_offline
-            self._notify(stream=not frames or lost is not None or not _QUIET.issuperset(map(type, frames)))
+            is_offline = self.is_offline
+            self.notify(stream=not frames or lost is not None or not _QUIET.issuperset(map(type, frames)))
         if todo.syncing:
             self._sync_and_send(ready)
         if is_offline:
@@ -412,43 +445,44 @@ class Driver:
         if changes != todo.changes_done:
             with self._mutex:
                 todo.changes_done = changes
-                self._notify()
+                self.notify()
         return keep_running
 
     def _run_core(self, now: int, events: list[do.ConnectionEvent], frames: list[DownFrame], lost: str | None) -> None:
-        self._core.begin(now)
+        self.core.begin(now)
         if now >= self._repair_at:
             self._repair()
         for event in events:
-            self._core.connection_changed(event)
+            self.core.connection_changed(event)
             self._linger.connection_changed(event)
         if not self._todo.is_changing_connection:  # otherwise the input belongs to an abandoned connection
             for frame in frames:
-                self._core.receive(frame)
+                self.core.receive(frame)
             if lost is not None:
-                self._core.link_lost(lost)
-        self._core.expire()
-        self._perform(self._core.flush())
+                self.core.link_lost(lost)
+        self.core.expire()
+        self._perform(self.core.flush())
 
     def _sync_and_send(self, count: int) -> None:
         """Sync the messages whose sync was deferred, and then send the first `count` effects of `_todo` at least."""
         with contextlib.nullcontext() if self._syncs_unlocked else self._mutex:
-            is_synced = self._state.try_sync()
+            is_synced = self.state.try_sync()
         with self._mutex:
-            if not is_synced and not self._stopped:
+            if not is_synced and not self.stopped:
                 self._perform([], sync=True)  # raises the same error again, and handles it
             self._todo.syncing = False
             self._send(count if self._todo.needs_thread else None)
             self._plan_sleep(clock.now())
-            self._notify(stream=not is_synced)
+            self.notify(stream=not is_synced)
 
     @property
-    def _is_offline(self) -> bool:
-        return self._core.phase in (Phase.OFF, Phase.ENDED)
+    def is_offline(self) -> bool:
+        """Whether the agent is suspended or has ended."""
+        return self.core.phase in (Phase.OFF, Phase.ENDED)
 
     def _next_wakeup(self) -> int:
-        core, link = self._core.next_wakeup(), self._link.next_wakeup()
-        repair_at = NEVER if self._repair_at == NEVER or self._is_offline else self._repair_at
+        core, link = self.core.next_wakeup(), self._link.next_wakeup()
+        repair_at = NEVER if self._repair_at == NEVER or self.is_offline else self._repair_at
         return min(core or NEVER, link or NEVER, self._todo.held_until or NEVER, repair_at)
 
     def _plan_sleep(self, now: int) -> None:
@@ -457,59 +491,73 @@ class Driver:
         An earlier end is kept. Every message starts a timeout, and would otherwise have to wake the thread for it. A
         suspended agent has no timers, and its thread sleeps until the application calls.
         """
-        is_kept = self._sleep_until > now and not self._is_offline
+        is_kept = self._sleep_until > now and not self.is_offline
         self._sleep_until = min(self._next_wakeup(), self._sleep_until if is_kept else NEVER)
 
     def _observe(self, now: int) -> None:
         """Pass the result of the thread's tick to those that follow the agent's progress."""
         self._linger.observe(now)
+        self._problem()  # logs a new one
         if self._callback is not None:
-            self._callback.offer(self._status())
+            self._callback.offer(self.status())
 
     # ---- stopping ----
 
-    def _stop(self) -> None:
+    def wait_for_outbox(self, started: int, timeout: float | None) -> None:
+        """Wait, with the lock, for queued messages: until `timeout` seconds after `started`, or as `Linger` decides."""
+        while not self.stopped and (
+            self.core.session.outbox or self._todo.live or self._link.queue.live_until is not None
+        ):
+            now = clock.now()
+            self._linger.observe(now)
+            end = self._linger.deadline(started) if timeout is None else started + timeout * SECOND
+            if now >= end or self.is_offline or self.state.error is not None:
+                break
+            self.changed.wait(POLL_S)
+
+    def stop(self) -> None:
         """Detach, release the state and end the threads. Raises StateWriteError if detaching cannot be saved."""
         with contextlib.ExitStack() as ending, self._mutex:
             ending.callback(self._join)
-            if self._closed:
+            if self.closed:
                 return
             with self._resources:
                 try:
-                    if self._failure is None:
+                    if self.failure is None:
                         self._detach()
                 finally:
-                    self._closed = True
+                    self.closed = True
                     self._wake()
-                    self._log_unsent()
+                    self.log_unsent()
                     if self._ephemeral:
                         self._discard_outbox()
 
     def _detach(self) -> None:
         """Detach from the station. Raise StateWriteError only for a new failure; an earlier one is already logged."""
-        had_failed = self._state.error is not None
-        self._tick(AgentCore.detach)
-        if self._state.error is not None and self._state.repair():
-            self._core.unsaved = False
-            self._core.begin(clock.now())  # lets the journal count the last tick
+        had_failed = self.state.error is not None
+        self.tick(AgentCore.detach)
+        if self.state.error is not None and self.state.repair():
+            self.core.unsaved = False
+            self.core.begin(clock.now())  # lets the journal count the last tick
         if not had_failed:
-            self._require_saved()
+            self.require_saved()
 
-    def _log_unsent(self) -> None:
-        count = len(self._core.session.outbox)
+    def log_unsent(self) -> None:
+        """Log the messages that no station has confirmed."""
+        count = len(self.core.session.outbox)
         if count and self._ephemeral:
             _log.error("%s: %d unconfirmed message(s) discarded, because the agent keeps no state", self.name, count)
         elif count:
             _log.warning("%s: %d message(s) stay queued until the agent is opened again", self.name, count)
 
     def _discard_outbox(self) -> None:
-        outbox = self._core.session.outbox
+        outbox = self.core.session.outbox
         for number in outbox.entries:
             self._settle(do.Receipt(number, "unknown" if number <= outbox.highest_sent else "dropped", reason="closed"))
 
     def _join(self) -> None:
         with self._mutex:  # waiting releases the lock even if the caller holds it, as a signal handler may
-            self._changed.wait_for(lambda: not self._running)
+            self.changed.wait_for(lambda: not self._running)
         self._thread.join()
         if self._callback is not None:
             self._callback.join()

@@ -35,7 +35,7 @@ class _Acknowledgeable:
             raise TypeError(f"pass the fields of {type(self).__name__} as keywords")
 
     def ack(self) -> None:
-        """Acknowledge this event and all earlier events that the same reader (thread or task) received.
+        """Acknowledge this event and all earlier events that the same reader received.
 
         Acknowledged events are not delivered again. The events of other readers stay unacknowledged. Any thread may
         call this; in asyncio code use `AsyncAgent.ack`.

@@ -1,25 +1,16 @@
 """Identify the code that receives an event, and find out how it ended.
 
-A thread is not a precise enough identity. Python does not record whether a thread ended with an exception, and a pool
-thread outlives its jobs. A synchronous reader is therefore identified by the stack frame of its entry point: the main
-program, a thread's target, a pool's job or one call of `on_status`.
+The application states that with a block, `with agent.reader():`. Without one, a reader of `AsyncAgent` is its task, and
+any other is guessed from the stack (`stack_walk.py`).
 """
 
 from __future__ import annotations
 
+import contextlib
 import enum
-import opcode
-import signal
-import sys
-from types import FrameType
-from typing import Final, NamedTuple, Protocol
-
-_LAUNCHERS: Final = frozenset(
-    ("threading", "concurrent.futures.thread", "multiprocessing.pool", "roamcast.mh_agent.status_callback")
-)
-"""Modules that call entry points."""
-_RESUMABLE: Final = 0x20 | 0x80 | 0x200
-"""CO_GENERATOR, CO_COROUTINE and CO_ASYNC_GENERATOR of `inspect`, which is slow to import."""
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Protocol
 
 
 class Outcome(enum.Enum):
@@ -37,39 +28,45 @@ class Reader(Protocol):
         """Return whether the reader has ended, and how. Callable from any thread."""
 
 
-class CallReader(NamedTuple):
-    """A synchronous reader."""
+class Block:
+    """A reader that is a `with` block, inside the block `outer` if there is one."""
 
-    entry_point: FrameType
+    __slots__ = ("outer", "state")
+
+    def __init__(self, outer: Block | None, state: Outcome = Outcome.RUNNING) -> None:
+        self.outer = outer
+        self.state = state
 
     def outcome(self) -> Outcome:
-        """Return whether the entry point is running, has returned, or has raised."""
-        frame = self.entry_point
+        """Return whether the block is running, has ended normally, or was left by an exception."""
+        return self.state
+
+
+class Blocks:
+    """The blocks of one agent. A block extends to the tasks and the calls of `asyncio.to_thread` that start in it."""
+
+    def __init__(self) -> None:
+        self._innermost: ContextVar[Block | None] = ContextVar("reader", default=None)
+
+    def current(self) -> Block | None:
+        """Return the innermost running block of the caller. A task can outlive the block that started it."""
+        block = self._innermost.get()
+        while block is not None and block.state is not Outcome.RUNNING:
+            block = block.outer
+        return block
+
+    @contextlib.contextmanager
+    def enter(self, on_end: Callable[[Block], object] | None = None) -> Iterator[None]:
+        """Run a new block, record how it ends, and then pass it to `on_end`."""
+        block = Block(self.current())
+        token = self._innermost.set(block)
+        outcome = Outcome.FAILED
         try:
-            frame.clear()  # refused while the frame is executing
-        except RuntimeError:
-            return Outcome.RUNNING
-        last_instruction = opcode.opname[frame.f_code.co_code[frame.f_lasti]]
-        return Outcome.RETURNED if last_instruction.startswith("RETURN_") else Outcome.FAILED
-
-
-def current_reader() -> Reader:
-    """Return the reader that the calling code belongs to."""
-    entry_point = sys._getframe()
-    frame = entry_point.f_back
-    while frame is not None and frame.f_globals.get("__name__") not in _LAUNCHERS:
-        if not frame.f_code.co_flags & _RESUMABLE:  # `clear` would close a suspended generator
-            entry_point = frame
-        frame = frame.f_back
-    return CallReader(entry_point)
-
-
-def in_signal_handler() -> bool:
-    """Return whether the caller runs in a signal handler, which may have interrupted the handling of an event."""
-    handlers = (signal.getsignal(number) for number in signal.valid_signals())
-    functions = (getattr(handler, "func", handler) for handler in handlers)  # unwraps functools.partial
-    codes = {getattr(function, "__code__", None) for function in functions}
-    frame: FrameType | None = sys._getframe()
-    while frame is not None and frame.f_code not in codes:
-        frame = frame.f_back
-    return frame is not None
+            yield
+            outcome = Outcome.RETURNED
+        finally:
+            block.state = outcome
+            with contextlib.suppress(ValueError):  # a generator can be closed in another context
+                self._innermost.reset(token)
+            if on_end is not None:
+                on_end(block)

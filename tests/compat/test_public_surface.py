@@ -14,10 +14,14 @@ from tests.compat.driver import PROGRAMS
 from tests.compat.releases import RECORDED_AT, RELEASES, V0_1, Release
 from tests.compat.surface import breaking_changes, json_traits
 
+INTERNAL_BASES = ("subclass of Sender", "subclass of Driver")
+"""Release 0.2.0 split `Agent` into these classes, but never exported them. Their members are checked as the agent's."""
+
 
 def test_python_names_and_signatures(release: Release) -> None:
     recorded = release.load("python")
     names = [name for name in recorded if "." not in name.partition(":")[2]]
+    recorded["mh_agent:Agent"] = [trait for trait in recorded["mh_agent:Agent"] if trait not in INTERNAL_BASES]
     assert breaking_changes(recorded, python_surface.describe(names)) == []
 
 

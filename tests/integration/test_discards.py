@@ -180,7 +180,7 @@ def test_a_backup_is_restored(start, tmp_path):
     kept = store(ada, "bob", "kept")
     station_command("backup", station.directory, tmp_path / "backup")
     lost = [store(ada, "bob", f"lost {number}") for number in range(3)]
-    until(lambda: not ada._core._session.outbox.unreplicated, "a PONG has confirmed the receipts")
+    until(lambda: not ada._driver.core._session.outbox.unreplicated, "a PONG has confirmed the receipts")
     station.kill()
     shutil.rmtree(station.directory)
     station_command("restore", tmp_path / "backup", station.directory)

@@ -171,3 +171,17 @@ def parked_bodies(saved_state):
         return [event.body for event in iter(Parking(image, EffectBuffer(image)).take, None)]
 
     return read
+
+
+@pytest.fixture
+def loaded(make_agent, station):
+    """Make an agent for which the messages 1 to 6 wait."""
+
+    def make(**options):
+        agent = make_agent(**options)
+        station.welcome()
+        station.deliver(0, *(b"%d" % n for n in range(1, 7)))
+        assert agent.wait_for(lambda: agent.status["in_hand"] == 6, 10)
+        return agent
+
+    return make

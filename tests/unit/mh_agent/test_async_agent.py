@@ -87,7 +87,7 @@ async def test_the_loop_runs_while_the_disk_is_busy(loaded, monkeypatch):
 async def test_a_cancelled_receive_loses_and_reorders_nothing(loaded, saved_state):
     async def cancel_after_the_event_was_taken(left):
         call = asyncio.create_task(agent.receive())
-        with agent.agent._mutex:  # the call starts, but cannot finish yet
+        with agent.agent._driver.lock:  # the call starts, but cannot finish yet
             await asyncio.wait([call], timeout=0)
         while agent.agent.status["in_hand"] != left:  # keeps the loop from seeing the result
             pass

@@ -209,7 +209,7 @@ def test_batches_with_asyncio_and_a_cancelled_call(credential, station, saved_st
             assert await agent.receive_many(3, 0) == []
             load(agent.agent, station, 4)
             call = asyncio.create_task(agent.receive_many(3))
-            with agent.agent._mutex:  # the call starts, but cannot finish yet
+            with agent.agent._driver.lock:  # the call starts, but cannot finish yet
                 await asyncio.wait([call], timeout=0)
             while agent.agent.status["in_hand"] != 1:  # keeps the loop from seeing the result
                 pass

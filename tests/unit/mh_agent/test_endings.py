@@ -55,7 +55,7 @@ def test_a_failed_final_write_still_releases_the_state(make_agent, station, cred
     with monkeypatch.context() as patch, pytest.raises(AgentClosed, match="No space"):
         patch.setattr(os, "fsync", no_room)
         agent.close()
-    assert not agent._thread.is_alive()
+    assert not agent._driver._thread.is_alive()
     make_agent()
 
 

@@ -66,7 +66,7 @@ def test_acknowledged_messages_are_recorded_in_order_with_their_position(make_ag
     (segment,) = segments(journal)
     assert (segment.status, segment.header.writer, segment.header.group) == ("unsigned", "journal", "demo")
     assert (segment.header.id, segment.header.note) == ("ada", "")
-    assert segment.header.incarnation & 0xFFFFFFFF == int(agent._core.status()["incarnation"], 16)
+    assert segment.header.incarnation & 0xFFFFFFFF == int(agent._driver.core.status()["incarnation"], 16)
 
 
 def test_taking_the_next_and_closing_count_as_acknowledging(make_agent, station, journal):

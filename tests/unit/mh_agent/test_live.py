@@ -173,7 +173,7 @@ def test_a_burst_leaves_in_order_with_a_durable_message_in_it(
 
 def test_a_burst_reaches_the_application(attached: Agent, station: Any) -> None:
     bodies = [b"%d" % i for i in range(900)]  # more than the thread reads at once
-    with attached._mutex:
+    with attached._driver.lock:
         station.send(*(live(body, left=60 * SECOND) for body in bodies))
     assert [attached.receive(10).body for _ in bodies] == bodies
 
@@ -185,7 +185,7 @@ def test_messages_that_wait_for_a_deferred_sync_are_bounded_and_age(
     agent = make_agent(sync="deferred")
     station.welcome()
     assert agent.wait_for(lambda: agent.status["state"] == "open", 10)
-    with agent._mutex:  # its thread waits for that
+    with agent._driver.lock:  # its thread waits for that
         agent.broadcast(b"durable")
         late, kept, surplus = (agent.broadcast(b"x", deadline=deadline) for deadline in (0.05, 60, 60))
         assert (late.state, kept.state, surplus.reason) == ("sent", "sent", "congested")
@@ -201,15 +201,15 @@ def test_a_congested_link(attached: Agent, station: Any) -> None:
     end = time.monotonic() + FLOOD_S
     while not any(receipt.state == "dropped" for receipt in receipts):
         assert time.monotonic() < end, "the link takes everything"
-        assert attached.wait_for(lambda: not attached._todo, 10)
+        assert attached.wait_for(lambda: not attached._driver._todo, 10)
         receipts.append(attached.broadcast(BODY, deadline=1))
     assert {receipt.reason for receipt in receipts if receipt.state == "dropped"} == {"congested"}
     durable = 20
     for i in range(durable):
         attached.broadcast(b"%d" % i + BODY)
         receipts.append(attached.broadcast(b"between", deadline=1))
-    assert attached.wait_for(lambda: not attached._todo, 10)
-    waiting = [decode_up(data) for data in attached._link.queue.frames.copy()]
+    assert attached.wait_for(lambda: not attached._driver._todo, 10)
+    waiting = [decode_up(data) for data in attached._driver._link.queue.frames.copy()]
     assert sum(not isinstance(frame, Ping) for frame in waiting) <= durable  # a flood of over a second starts a probe
     bodies = [station.expect(Data, FLOOD_S).body for _ in range(durable)]
     assert bodies == [b"%d" % i + BODY for i in range(durable)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import signal
 import subprocess
 import sys
@@ -18,20 +19,6 @@ from roamcast.mh_agent.state_file import StateFile, encode
 from roamcast.mh_agent.state_log import StateLog
 from roamcast.middleware.mobile_host import parking
 from roamcast.middleware.mobile_host.state import Parked
-
-
-@pytest.fixture
-def loaded(make_agent, station):
-    """Make an agent for which the messages 1 to 6 wait."""
-
-    def make(**options):
-        agent = make_agent(**options)
-        station.welcome()
-        station.deliver(0, *(b"%d" % n for n in range(1, 7)))
-        assert agent.wait_for(lambda: agent.status["in_hand"] == 6, 10)
-        return agent
-
-    return make
 
 
 @contextlib.contextmanager
@@ -149,12 +136,12 @@ def test_close_does_not_acknowledge_for_a_busy_thread(loaded, saved_state):
 
 
 def test_close_lets_a_handler_finish(loaded, saved_state, monkeypatch):
-    monkeypatch.setattr("roamcast.mh_agent.agent.HANDLER_GRACE_S", 10)
+    monkeypatch.setattr("roamcast.mh_agent.runtime.HANDLER_GRACE_S", 10)
     agent = loaded()
     closer = threading.Thread(target=agent.close)
     for _ in agent:
         closer.start()
-        assert agent.wait_for(lambda: agent._closing, 10)
+        assert agent.wait_for(lambda: agent._runtime.receiver.closing, 10)
     closer.join()
     assert saved_state().cursor == 1
 
@@ -237,9 +224,22 @@ def test_drain_names_a_missing_acknowledgement(loaded, caplog):
     assert "drain timed out: events were received and not acknowledged" in caplog.text
 
 
-def test_close_in_a_signal_handler_does_not_acknowledge(loaded, saved_state):
+class Closer:
+    def __init__(self, agent):
+        self.agent = agent
+
+    def __call__(self, *_):
+        self.agent.close()
+
+
+@pytest.mark.parametrize(
+    "handler_of",
+    [lambda agent: lambda *_: agent.close(), Closer, lambda agent: functools.partial(Closer(agent), 1)],
+    ids=["function", "object", "partial"],
+)
+def test_close_in_a_signal_handler_does_not_acknowledge(loaded, saved_state, handler_of):
     agent = loaded()
-    previous = signal.signal(signal.SIGUSR1, lambda *_: agent.close())
+    previous = signal.signal(signal.SIGUSR1, handler_of(agent))
     try:
         for _ in agent:
             signal.raise_signal(signal.SIGUSR1)
@@ -286,3 +286,31 @@ def test_a_failed_consumer_of_a_delegating_generator_acknowledges_nothing(creden
             if event.body == b"2":
                 raise ValueError("handler")
     assert saved_state().cursor == 1
+
+
+def test_a_failed_job_keeps_the_locals_of_its_traceback(loaded):
+    agent = loaded()
+
+    def fail():
+        event = agent.receive(10)
+        raise ValueError(event)
+
+    with ThreadPoolExecutor(1) as pool:
+        traceback = pool.submit(fail).exception().__traceback__
+    assert agent.receive(10).body == b"1"
+    assert traceback.tb_next.tb_frame.f_locals["event"].body == b"1"
+
+
+def test_the_event_of_a_failed_job_in_the_pool_of_anyio_comes_again(loaded):
+    anyio = pytest.importorskip("anyio")
+    agent = loaded()
+
+    def fail():
+        raise ValueError(agent.receive(10))
+
+    async def main():
+        with pytest.raises(ValueError):
+            await anyio.to_thread.run_sync(fail)
+        return await anyio.to_thread.run_sync(agent.receive, 10)
+
+    assert anyio.run(main).body == b"1"

@@ -36,7 +36,7 @@ def crash(credential):
 
     def kill(agent):
         state = credential.with_suffix(".state")
-        with agent._lock:
+        with agent._driver.lock:
             content = state.read_bytes()
             agent.close(0)
         assert content.startswith(MAGIC)

@@ -47,7 +47,7 @@ def behind_a_sync(agent, store, send):
             first = pool.submit(agent.send, "bob", b"first")
             store.gate.await_caller()
             calls = [pool.submit(send, body) for body in BODIES]
-            until(lambda: len(agent._group_commit._waiting) == len(calls), "the senders are waiting")
+            until(lambda: len(agent._runtime.sender._group_commit._waiting) == len(calls), "the senders are waiting")
             assert not any(call.done() for call in (first, *calls))
             yield calls
         finally:
@@ -112,9 +112,9 @@ def test_an_interrupted_commit_leaves_no_call_waiting(attach, store):
 
 def test_an_interrupt_of_the_main_thread_leaves_the_message_of_another_thread_unsent(attach, store):
     agent = attach(state=store)
-    with ThreadPoolExecutor(1) as pool, agent._mutex:
+    with ThreadPoolExecutor(1) as pool, agent._driver.lock:
         other = pool.submit(agent.send, "bob", b"other")
-        until(lambda: agent._group_commit._waiting, "the senders are waiting")
+        until(lambda: agent._runtime.sender._group_commit._waiting, "the senders are waiting")
         fail_the_sync_after_the_next(store, KeyboardInterrupt())
         with pytest.raises(KeyboardInterrupt):
             agent.send("bob", b"main")
@@ -138,7 +138,7 @@ def test_a_broken_socket_stops_the_agent_but_not_the_call_that_saved_its_message
         raise OSError("broken")
 
     agent = attach(state=store)
-    monkeypatch.setattr(agent._link.queue, "push", fail)
+    monkeypatch.setattr(agent._driver._link.queue, "push", fail)
     assert agent.send("bob", b"saved").number == 1 and store.bodies() == [b"saved"]
     with pytest.raises(AgentClosed, match="broken"):
         agent.send("bob", b"next")
@@ -156,7 +156,7 @@ def test_a_signal_handler_may_send_while_the_caller_uses_the_socket(
 
     def handler(*_):
         agent.send("bob", b"second", deadline)
-        assert not waits or agent.wait_for(lambda: not agent._todo, 10)
+        assert not waits or agent.wait_for(lambda: not agent._driver._todo, 10)
 
     agent = attach()
     send = zmq.Socket.send
@@ -247,7 +247,7 @@ def test_deferred_calls_return_during_a_sync_and_their_frames_wait(attach, stati
     agent.broadcast(b"live", deadline=60)
     for body in BODIES:
         agent.send("bob", body)
-    assert (len(saved_state().outbox), len(agent._todo)) == (9, 10)
+    assert (len(saved_state().outbox), len(agent._driver._todo)) == (9, 10)
     fsync_gate.open()
     assert [station.expect(Data | LiveData).body for _ in range(10)] == [b"first", b"live", *BODIES]
     assert fsync_gate.crossings == 2
@@ -274,7 +274,7 @@ def test_the_file_stays_open_during_a_deferred_sync(attach, fsync_gate, saved_st
             if action == "close"
             else pool.submit(agent.broadcast_many, [bytes(250_000)] * 5)
         )
-        until(lambda: agent._ticking, "the call has begun")
+        until(lambda: agent._driver._ticking, "the call has begun")
         with pytest.raises(TimeoutError):
             call.result(0.1)
         assert fsync_gate.crossings == 1
@@ -329,7 +329,7 @@ def test_messages_behind_an_unconfirmed_one_leave_together(attach, station, monk
         monkeypatch.setattr(pending, "HOLD", SECOND // 5)
     for body in BODIES:
         agent.send("bob", body)
-    assert cause == "time" or len(agent._todo) == len(BODIES)
+    assert cause == "time" or len(agent._driver._todo) == len(BODIES)
     if cause == "confirmation":
         station.send(Uack(first.epoch, 1, 1, 1))
     elif cause == "flush":

@@ -1,0 +1,129 @@
+"""Give events to readers, and acknowledge those that they have finished."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable
+from typing import Any, Final
+
+from roamcast.mh_agent.acknowledgements import RETURNED_READERS, Acknowledgements, Request
+from roamcast.mh_agent.driver import Driver
+from roamcast.mh_agent.errors import AgentClosed
+from roamcast.mh_agent.events import Event, Live, event_of
+from roamcast.mh_agent.readers import Block, Outcome
+from roamcast.middleware.mobile_host import effects as do
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.errors import AgentEnded
+
+_NOBODY: Final = Block(None, Outcome.FAILED)
+"""The reader of a call that has outlived its block. Its events may reach nobody, so they are delivered again."""
+
+
+class Receiver:
+    """The receiving half of an agent. With `auto`, a reader's next request acknowledges its earlier events."""
+
+    def __init__(self, driver: Driver, acks: Acknowledgements, auto: bool) -> None:
+        self.closing = False
+        """Set once the agent is being closed, which ends the delivery of events."""
+        self.end_code = ""
+        """The reason why the membership has ended, once a reader has been told."""
+        self._driver = driver
+        self._acks = acks
+        self._auto = auto
+
+    def poll(self, request: Request, limit: int) -> list[Event]:
+        """Return up to `limit` events without waiting. The caller holds the lock. Raises AgentClosed, AgentEnded."""
+        events, end = self._driver.tick(lambda _: self._take(request, limit))
+        if self._driver.state.error is not None and self._driver.state.has_new_marks and events:
+            self.put_back(events)  # after a crash they would not count as redelivered
+            events, end = [], None
+        if not events and self.closing:
+            raise AgentClosed("the agent is closed")
+        if not events and end is not None:
+            self.end_code = end.code
+            raise AgentEnded(f"{end.code}: {end.text}")
+        return events
+
+    def _take(self, request: Request, limit: int) -> tuple[list[Event], do.Ended | None]:
+        """Deliver up to `limit` events. Also return the end of the stream, if that follows them."""
+        if type(request.reader) is Block and request.reader.state is not Outcome.RUNNING:
+            request = Request(_NOBODY, request.exception, request.deliveries)
+        self._finish_previous(request)
+        events: list[Event] = []
+        if self.closing or (self._driver.state.error is not None and self._driver.state.has_new_marks):
+            return events, None
+        core, acks = self._driver.core, self._acks
+        acknowledge = self._acknowledge_through
+        durable: Event | None = None
+        while len(events) < limit and (repeated := acks.next_abandoned() or core.parking.take()) is not None:
+            content, redelivered = repeated if isinstance(repeated, tuple) else (repeated, True)
+            acks.deliver(content, request, redelivered)
+            events.append(durable := event_of(content, acknowledge))
+            durable.redelivered = redelivered
+        for _ in range(limit - len(events)):
+            delivery = core.take()
+            if delivery is None or isinstance(delivery, do.Ended):
+                return events, delivery
+            if isinstance(delivery, do.LiveDelivered):
+                events.append(event_of(delivery, functools.partial(self._acknowledge_live, request, durable)))
+            else:
+                redelivered = core.redelivery.check(delivery)
+                acks.deliver(delivery, request, redelivered)
+                events.append(durable := event_of(delivery, acknowledge))
+                durable.redelivered = redelivered
+        return events, None
+
+    def put_back(self, events: list[Event]) -> None:
+        """Deliver `events` again, except live ones, which might miss their deadlines."""
+        with self._driver.lock:
+            for event in events:
+                if not isinstance(event, Live):
+                    self._acks.put_back(event._token)
+            self._driver.notify()
+
+    def finish_previous(self, request: Request) -> None:
+        """Acknowledge what `request` shows to be finished, as a `receive` does."""
+        self._driver.tick(lambda _: self._finish_previous(request))
+
+    def end_block(self, block: Block, deliveries: int) -> None:
+        """Acknowledge, in auto mode, what a block received among the first `deliveries`; or offer it again."""
+        driver = self._driver
+        with contextlib.suppress(AgentClosed), driver.lock:
+            if not self._acks.holds(block):
+                return
+            if block.state is Outcome.FAILED:
+                driver.notify()
+            elif self._auto:
+                self._acks.finish_before(Request(block, None, deliveries))
+                driver.tick(self._advance)
+
+    def _finish_previous(self, request: Request) -> None:
+        if self._acks.collect(request.reader if self._auto else RETURNED_READERS):
+            self._driver.notify()
+        if self._auto:
+            self._acks.finish_before(request)
+            self._advance(self._driver.core)
+
+    def _acknowledge_through(self, token: int) -> None:
+        self._acknowledge(self._acks.finish_through, token)
+
+    def _acknowledge_live(self, request: Request, before: Event | None, _token: int) -> None:
+        """Acknowledge the events that the reader received before a live one; `before` is the last of the same batch.
+
+        The live event's token is that of an earlier event, perhaps another reader's.
+        """
+        if before is None:
+            self._acknowledge(self._acks.finish_before, request)
+        else:
+            before.ack()
+
+    def _acknowledge(self, finish: Callable[[Any], None], through: int | Request) -> None:
+        with self._driver.lock:
+            finish(through)
+            self._driver.tick(self._advance)
+            self._driver.require_saved()
+
+    def _advance(self, core: AgentCore) -> None:
+        if (token := self._acks.advance(core.parking)) is not None:
+            core.ack(token)

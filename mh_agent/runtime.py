@@ -1,0 +1,114 @@
+"""`Runtime`: one open agent, as its front ends `Agent` and `AsyncAgent` use it.
+
+It puts the parts together, and closes them in order. The front ends validate arguments, identify the reader, and wait.
+"""
+
+from __future__ import annotations
+
+import atexit
+import functools
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+from roamcast.mh_agent import clock
+from roamcast.mh_agent.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.driver import POLL_S, Driver
+from roamcast.mh_agent.life_cycle import LifeCycle
+from roamcast.mh_agent.readers import Blocks
+from roamcast.mh_agent.receiving import Receiver
+from roamcast.mh_agent.sending import Sender
+from roamcast.mh_agent.state_log import StateStore
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.identity.credential import Credential
+
+HANDLER_GRACE_S: Final = 1.0
+"""The time that `close` waits for other readers to finish their events."""
+INTERRUPTED_CLOSE_S: Final = 1.0
+"""The time that `close` waits for queued messages after Ctrl-C."""
+_open_runtimes: set[Runtime] = set()
+
+
+class Runtime:
+    """The parts of one agent. Creating it opens the state; `start` must follow."""
+
+    def __init__(
+        self,
+        credential: Credential,
+        state: Path | StateStore | None,
+        settings: AgentSettings,
+        journal: Path | None,
+        *,
+        auto: bool,
+        deferred: bool,
+    ) -> None:
+        self.blocks = Blocks()
+        self._acks = Acknowledgements(credential.name)
+        self.driver = Driver(credential, state, settings, journal, deferred, self._acks.problem)
+        self.sender = Sender(self.driver)
+        self.receiver = Receiver(self.driver, self._acks, auto)
+        self.life_cycle = LifeCycle(self.driver, self.receiver)
+
+    def start(self, on_status: Callable[[dict[str, Any]], object] | None) -> None:
+        """Begin to attach. From here on, `on_status` may be called."""
+        self.driver.start(None if on_status is None else functools.partial(self._call_as_reader, on_status))
+        _open_runtimes.add(self)
+
+    def _call_as_reader(self, on_status: Callable[[dict[str, Any]], object], status: dict[str, Any]) -> None:
+        with self.blocks.enter():
+            on_status(status)
+
+    @property
+    def deliveries(self) -> int:
+        """The number of durable events that readers have been given; see `Request`."""
+        return self._acks.deliveries
+
+    @property
+    def ended_well(self) -> bool:
+        """Whether the stream of events ends normally."""
+        return self.driver.failure is None and self.receiver.end_code in ("", "left")
+
+    def begin_close(self, request: Request, acknowledge: bool) -> bool:
+        """End the delivery of events. Return whether the caller has finished its own."""
+        with self.driver.lock:
+            finished = acknowledge and not (self.receiver.closing or self._acks.is_unwinding(request))
+            self.receiver.closing = True
+            self.driver.notify()
+            return finished
+
+    def finish_close(self, request: Request, acknowledge: bool, timeout: float | None) -> None:
+        """Wait for other readers and for queued messages, then stop. `acknowledge` is the result of `begin_close`."""
+        driver = self.driver
+        started = clock.now()
+        try:
+            with driver.lock:
+                grace_s = HANDLER_GRACE_S if timeout is None else min(timeout, HANDLER_GRACE_S)
+                while not driver.stopped:
+                    busy = self._acks.others_are_busy(request.reader)
+                    if acknowledge:
+                        self.receiver.finish_previous(request)
+                    if not busy or clock.now() >= started + grace_s * SECOND:
+                        break
+                    driver.changed.wait(POLL_S)
+                driver.wait_for_outbox(started, _shortened(timeout, request.exception))
+        finally:
+            _open_runtimes.discard(self)
+            driver.stop()
+
+
+def _shortened(timeout: float | None, exception: BaseException | None) -> float | None:
+    return INTERRUPTED_CLOSE_S if timeout is None and isinstance(exception, KeyboardInterrupt) else timeout
+
+
+@atexit.register
+def _flush_at_exit() -> None:
+    """Wait for the queued messages of agents that were not closed. The agents stay open for other exit handlers."""
+    started = clock.now()
+    for runtime in list(_open_runtimes):
+        driver = runtime.driver
+        if not driver.is_inherited and not driver.closed:
+            with driver.lock:
+                driver.wait_for_outbox(started, _shortened(None, getattr(sys, "last_value", None)))
+                driver.log_unsent()
