@@ -62,6 +62,7 @@ nav:
       - performance.md
   - Applications:
       - applications/messaging.md
+      - applications/recipes.md
       - applications/topics.md
       - applications/live.md
       - applications/mobile.md

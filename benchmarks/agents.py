@@ -5,11 +5,10 @@ from __future__ import annotations
 import itertools
 import threading
 import time
-from typing import Any
 
 from benchmarks.child import Json, serve
 from benchmarks.light_host import STAMP
-from roamcast.mh_agent import Agent, Message
+from roamcast.mh_agent import Agent, Message, Status
 
 ATTACH_S_MAX = 20.0
 POLL_S = 0.05
@@ -27,7 +26,7 @@ class Member(threading.Thread):
         """(send time from the body, receive time), in monotonic nanoseconds."""
         self.agent = Agent(file, on_status=self._note)
 
-    def _note(self, status: dict[str, Any]) -> None:
+    def _note(self, status: Status) -> None:
         with self._reached:
             self._where = (status["station"] if status["state"] == "open" else None, time.monotonic())
             self._reached.notify_all()

@@ -8,9 +8,19 @@ from typing import TYPE_CHECKING, Any
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.drain import AsyncDrain, Drain
 from roamcast.mh_agent.errors import AgentClosed, StateWriteError
-from roamcast.mh_agent.events import Discontinuity, Event, Live, Message, Presence, StateLost, Subscription
-from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.events import (
+    Discontinuity,
+    Event,
+    Live,
+    Message,
+    Presence,
+    StateLost,
+    Subscription,
+    SubscriptionState,
+)
+from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.mh_agent.state_log import StateStore
+from roamcast.mh_agent.status import AgentState, Status
 from roamcast.middleware.errors import Error, LocalProtocolError
 from roamcast.middleware.mobile_host.errors import (
     AgentEnded,
@@ -34,6 +44,7 @@ __all__ = [
     "AgentClosed",
     "AgentEnded",
     "AgentSettings",
+    "AgentState",
     "AsyncAgent",
     "AsyncDrain",
     "BadAddressee",
@@ -52,11 +63,14 @@ __all__ = [
     "OutboxFull",
     "Presence",
     "Receipt",
+    "ReceiptState",
     "StateError",
     "StateLost",
     "StateStore",
     "StateWriteError",
+    "Status",
     "Subscription",
+    "SubscriptionState",
     "add_secret_key",
     "generate_keys",
 ]

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Self, cast
+from typing import Self, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Request
@@ -32,10 +32,12 @@ from roamcast.mh_agent.options import (
     check_sync,
     locate_state,
     settings_with,
+    topic_kind,
 )
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.mh_agent.runtime import Runtime
 from roamcast.mh_agent.stack_walk import guess_reader, in_signal_handler
+from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -86,7 +88,7 @@ class Agent:
         *,
         state: State = BESIDE,
         acknowledge: Acknowledge = "auto",
-        on_status: Callable[[dict[str, Any]], object] | None = None,
+        on_status: Callable[[Status], object] | None = None,
         settings: AgentSettings | None = None,
         journal: str | os.PathLike[str] | None = None,
         ping_idle: float | None = None,
@@ -174,6 +176,32 @@ class Agent:
             ValueError: `deadline` is out of range, or was combined with `retain`.
         """
         return self._submit(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline)
+
+    def publish(
+        self,
+        topic: str,
+        body: Body,
+        *,
+        retain: bool = False,
+        deadline: float | None = None,
+        headers: Headers | None = None,
+    ) -> Receipt:
+        """Send a message to the subscribers of a topic. This is `broadcast` with a `topic`.
+
+        Args:
+            topic: The topic's name.
+            body: As for `broadcast`.
+            retain: As for `broadcast`.
+            deadline: Seconds. Makes this a live message, as for `broadcast`.
+            headers: As for `broadcast`.
+
+        Returns:
+            A receipt, which the agent updates as it learns the outcome.
+
+        Raises:
+            Error: As for `broadcast`.
+        """
+        return self._submit(payload_of(body, headers), topic, topic_kind(retain), deadline)
 
     def broadcast_many(
         self, bodies: Iterable[Body], topic: str | None = None, *, headers: Headers | None = None
@@ -492,7 +520,7 @@ class Agent:
         return self._runtime.ended_well
 
     @property
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         """A snapshot of the connection and the queues. Reading it raises `AgentClosed` after `close`.
 
         | Key | Value |

@@ -43,11 +43,13 @@ from roamcast.mh_agent.options import (
     check_limit,
     check_sync,
     settings_with,
+    topic_kind,
 )
 from roamcast.mh_agent.readers import Block, Outcome, Reader
-from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.mh_agent.runtime import INTERRUPTED_CLOSE_S, Runtime
 from roamcast.mh_agent.stack_walk import guess_reader
+from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
@@ -92,7 +94,7 @@ class AsyncAgent:
         *,
         state: State = BESIDE,
         acknowledge: Acknowledge = "auto",
-        on_status: Callable[[dict[str, Any]], object] | None = None,
+        on_status: Callable[[Status], object] | None = None,
         settings: AgentSettings | None = None,
         journal: str | os.PathLike[str] | None = None,
         ping_idle: float | None = None,
@@ -114,7 +116,8 @@ class AsyncAgent:
             secret_key=secret_key,
         )
         self._agent: Agent | None = None
-        self._snapshot: dict[str, Any] = {}
+        self._snapshot: Status
+        """The status after the last call or change, from the moment at which the agent is open."""
         self._deliveries = 0
         """Deliveries that have reached the event loop; the worker may be one ahead."""
         self._receivers = 0
@@ -170,10 +173,10 @@ class AsyncAgent:
         return self.agent.name
 
     @property
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         """A snapshot of the connection and the queues, like `Agent.status`. It reflects every returned call."""
         self._runtime.driver.require_open()
-        return dict(self._snapshot)
+        return self._snapshot.copy()
 
     @property
     def ended_well(self) -> bool:
@@ -196,6 +199,18 @@ class AsyncAgent:
     ) -> Receipt:
         """Send a message to every host or to a topic, like `Agent.broadcast`. A cancelled call may still send it."""
         return await self._send(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline)
+
+    async def publish(
+        self,
+        topic: str,
+        body: Body,
+        *,
+        retain: bool = False,
+        deadline: float | None = None,
+        headers: Headers | None = None,
+    ) -> Receipt:
+        """Send a message to the subscribers of `topic`, like `Agent.publish`. A cancelled call may still send it."""
+        return await self._send(payload_of(body, headers), topic, topic_kind(retain), deadline)
 
     async def broadcast_many(
         self, bodies: Iterable[Body], topic: str | None = None, *, headers: Headers | None = None
@@ -247,7 +262,7 @@ class AsyncAgent:
         """Return the receipts of all durable messages that are not `stored`, like `Agent.receipts`."""
         return await self._call(self.agent.receipts)
 
-    async def wait(self, receipt: Receipt, timeout: float | None = None) -> str:
+    async def wait(self, receipt: Receipt, timeout: float | None = None) -> ReceiptState:
         """Wait until a receipt is no longer pending. Unlike `Receipt.wait`, this does not block the event loop.
 
         Args:
@@ -527,7 +542,7 @@ class AsyncAgent:
         with contextlib.suppress(RuntimeError):  # the loop was closed with the agent still open
             self._loop.call_soon_threadsafe(self._announce)
 
-    def _call_back(self, on_status: Callable[[dict[str, Any]], object], status: dict[str, Any]) -> None:
+    def _call_back(self, on_status: Callable[[Status], object], status: Status) -> None:
         self._opened.result()  # the callback may use the name that `async with` binds
         result = on_status(status)
         if inspect.isawaitable(result):

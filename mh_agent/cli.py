@@ -244,7 +244,7 @@ def _send(options: argparse.Namespace) -> int:
         agent.wait_for(lambda: receipt.state != "sent" and not (addressee and receipt.state == "stored"), refusal_s)
         status = agent.status
         agent.close(timeout=0)  # --timeout has been spent already
-    outcome = receipt.state
+    outcome: str = receipt.state
     if receipt.reason == "not-attached":
         outcome = receipt.reason
     elif outcome == "pending" and status["state"] == "ended":

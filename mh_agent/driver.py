@@ -25,15 +25,16 @@ import threading
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar, cast
 
 import cbor2
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.errors import AgentClosed, StateWriteError
-from roamcast.mh_agent.receipt import Receipts
+from roamcast.mh_agent.receipt import Receipts, ReceiptState
 from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog, StateStore
+from roamcast.mh_agent.status import Status
 from roamcast.mh_agent.status_callback import StatusCallback
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.attachment import Phase
@@ -112,7 +113,7 @@ class Driver:
             undo.callback(self._link.close)
             self._undo_opening = undo.pop_all()
 
-    def start(self, on_status: Callable[[dict[str, Any]], object] | None) -> None:
+    def start(self, on_status: Callable[[Status], object] | None) -> None:
         """Begin to attach, and start the threads. If this fails, everything is released."""
         with self._undo_opening as undo:
             self.tick(AgentCore.start)
@@ -296,7 +297,7 @@ class Driver:
             if effect.state != "renumbered":
                 receipt.id = effect.id or receipt.id
                 receipt.reason = effect.reason
-                receipt.state = effect.state
+                receipt.state = cast(ReceiptState, effect.state)
             else:
                 self.receipts.renumber(receipt, effect.became)
                 receipt.key = self.key_of(effect.became)
@@ -321,9 +322,9 @@ class Driver:
         """Whether the host's membership has ended."""
         return self.core.phase is Phase.ENDED
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Status:
         """Return the status. The caller holds the lock."""
-        status = self.core.status() | {"name": self.name}
+        status = cast(Status, self.core.status() | {"name": self.name})
         if self.state.error is not None:
             status["problem"] = _write_problem(self.state.error)
         status["problem"] = status["problem"] or self._problem()

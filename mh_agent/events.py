@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Literal
 
 from roamcast.mh_agent.errors import AgentClosed as AgentClosed  # import path of release 0.1.0
 from roamcast.mh_agent.receipt import Receipt as Receipt  # import path of release 0.1.0
@@ -18,7 +19,13 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind
 from roamcast.transport.wire.properties import MessageKey, decode_properties
 
 _MAIL = Kind.MAIL  # a direct message, not station mail
-_SUBSCRIPTION_STATES = {Kind.SUB: "subscribed", Kind.UNSUB: "unsubscribed", Kind.NOSUB: "refused"}
+SubscriptionState = Literal["subscribed", "unsubscribed", "refused", "ended"]
+"""The values of `Subscription.state`."""
+_SUBSCRIPTION_STATES: dict[Kind, SubscriptionState] = {
+    Kind.SUB: "subscribed",
+    Kind.UNSUB: "unsubscribed",
+    Kind.NOSUB: "refused",
+}
 
 
 def _no_agent(_token: int) -> None:
@@ -99,6 +106,27 @@ class Message(_WithBody):
     in_reply_to: MessageKey | None = None
     redelivered: bool = field(default=False, compare=False, kw_only=True)
 
+    if TYPE_CHECKING:  # the generated constructor, whose `body` may also be text
+
+        def __init__(
+            self,
+            _acknowledge: Callable[[int], None] = ...,
+            _token: int = ...,
+            sender: str = ...,
+            body: bytes | str = ...,
+            own: bool = ...,
+            mail: bool = ...,
+            id: MessageId = ...,
+            topic: str | None = ...,
+            retained: bool = ...,
+            stamp: tuple[int, int] = ...,
+            key: MessageKey = ...,
+            headers: dict[str, str] = ...,
+            in_reply_to: MessageKey | None = ...,
+            *,
+            redelivered: bool = ...,
+        ) -> None: ...
+
 
 @dataclass(slots=True)
 class Subscription(_Acknowledgeable):
@@ -121,7 +149,7 @@ class Subscription(_Acknowledgeable):
     """
 
     topic: str = ""
-    state: str = "subscribed"
+    state: SubscriptionState = "subscribed"
     reason: str = ""
     redelivered: bool = field(default=False, compare=False, kw_only=True)
 
@@ -180,6 +208,23 @@ class Live(_WithBody):
     headers: dict[str, str] = field(default_factory=dict)
     in_reply_to: MessageKey | None = None
     redelivered: bool = field(default=False, compare=False, kw_only=True)
+
+    if TYPE_CHECKING:  # as in `Message`
+
+        def __init__(
+            self,
+            _acknowledge: Callable[[int], None] = ...,
+            _token: int = ...,
+            sender: str = ...,
+            body: bytes | str = ...,
+            mail: bool = ...,
+            topic: str | None = ...,
+            id: tuple[int, int] = ...,
+            headers: dict[str, str] = ...,
+            in_reply_to: MessageKey | None = ...,
+            *,
+            redelivered: bool = ...,
+        ) -> None: ...
 
 
 @dataclass(slots=True)

@@ -89,3 +89,8 @@ def locate_state(state: State, credential: Path | None) -> Path | StateStore | N
 def broadcast_kind(topic: str | None, retain: bool = False) -> Kind:
     """Return the kind of a message for every host or for a topic."""
     return Kind.RETAINED if retain else Kind.BROADCAST if topic is None else Kind.TOPIC
+
+
+def topic_kind(retain: bool) -> Kind:
+    """Return the kind of a message that must have a topic. Without one it is refused, and not sent to every host."""
+    return Kind.RETAINED if retain else Kind.TOPIC

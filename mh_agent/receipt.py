@@ -5,10 +5,13 @@ from __future__ import annotations
 import functools
 import weakref
 from collections.abc import Callable
+from typing import Literal
 
 from roamcast.middleware.model.rows import MessageId
 from roamcast.transport.wire.properties import MessageKey
 
+ReceiptState = Literal["pending", "stored", "refused", "lost", "unknown", "sent", "dropped"]
+"""The values of `Receipt.state`."""
 WaitFunction = Callable[[Callable[[], bool], float | None], object]
 
 
@@ -48,12 +51,12 @@ class Receipt:
         self,
         wait: WaitFunction = _no_wait,
         number: int = 0,
-        state: str = "pending",
+        state: ReceiptState = "pending",
         reason: str = "",
         key: MessageKey | None = None,
     ) -> None:
         self.number = number
-        self.state = state
+        self.state: ReceiptState = state
         self.reason = reason
         self.id: MessageId | None = None
         self.key = key
@@ -62,7 +65,7 @@ class Receipt:
     def __repr__(self) -> str:
         return f"Receipt(number={self.number}, state={self.state!r}, reason={self.reason!r}, id={self.id})"
 
-    def wait(self, timeout: float | None = None) -> str:
+    def wait(self, timeout: float | None = None) -> ReceiptState:
         """Wait until the state is no longer `pending`, the agent is closed, or its membership ends.
 
         Args:

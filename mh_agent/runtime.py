@@ -10,7 +10,7 @@ import functools
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Acknowledgements, Request
@@ -20,6 +20,7 @@ from roamcast.mh_agent.readers import Blocks
 from roamcast.mh_agent.receiving import Receiver
 from roamcast.mh_agent.sending import Sender
 from roamcast.mh_agent.state_log import StateStore
+from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
@@ -51,12 +52,12 @@ class Runtime:
         self.receiver = Receiver(self.driver, self._acks, auto)
         self.life_cycle = LifeCycle(self.driver, self.receiver)
 
-    def start(self, on_status: Callable[[dict[str, Any]], object] | None) -> None:
+    def start(self, on_status: Callable[[Status], object] | None) -> None:
         """Begin to attach. From here on, `on_status` may be called."""
         self.driver.start(None if on_status is None else functools.partial(self._call_as_reader, on_status))
         _open_runtimes.add(self)
 
-    def _call_as_reader(self, on_status: Callable[[dict[str, Any]], object], status: dict[str, Any]) -> None:
+    def _call_as_reader(self, on_status: Callable[[Status], object], status: Status) -> None:
         with self.blocks.enter():
             on_status(status)
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import cast
 
 from roamcast.mh_agent.content import checked_key
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
 from roamcast.mh_agent.group_commit import GroupCommit, Submission
-from roamcast.mh_agent.receipt import Receipt
+from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.outcomes import Numbered
@@ -44,7 +45,7 @@ class Sender:
         (incarnation32, number), state, reason = self._driver.core.session.outcomes.find(message)
         key = self._driver.name, incarnation32, number
         if (receipt := self._driver.receipts.get(number)) is None or receipt.key != key:
-            receipt = Receipt(self.wait_for_station, number, state, reason, key)
+            receipt = Receipt(self.wait_for_station, number, cast(ReceiptState, state), reason, key)
             if state in ("pending", "stored"):
                 self._driver.receipts.add(receipt)
         return receipt
@@ -55,7 +56,7 @@ class Sender:
         def send(core: AgentCore) -> Receipt:
             has_room = self._driver.has_room_for_live(payload)
             live = core.send_live(payload, deadline_of(deadline_s), to, kind, has_room, since)
-            receipt = Receipt(self.wait_for_station, live.number, live.state, live.reason)
+            receipt = Receipt(self.wait_for_station, live.number, cast(ReceiptState, live.state), live.reason)
             self._driver.receipts.add(receipt)
             return receipt
 

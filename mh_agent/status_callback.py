@@ -8,6 +8,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
+from roamcast.mh_agent.status import Status
+
 REPORTED_KEYS: Final = ("state", "station", "waiting", "problem", "epoch", "incarnation")
 BACKLOG_MAX: Final = 1_000
 """Changes that wait for a slow callback; beyond this the oldest are skipped."""
@@ -19,18 +21,18 @@ _log = logging.getLogger("roamcast.mh_agent.agent")
 class StatusCallback:
     """A thread that calls `callback` with each changed status, one at a time and in order."""
 
-    def __init__(self, name: str, callback: Callable[[dict[str, Any]], object]) -> None:
+    def __init__(self, name: str, callback: Callable[[Status], object]) -> None:
         self._name = name
         self._callback = callback
         self._last: list[Any] = []
-        self._backlog: deque[dict[str, Any] | None] = deque(maxlen=BACKLOG_MAX)
+        self._backlog: deque[Status | None] = deque(maxlen=BACKLOG_MAX)
         self._wakeup = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"roamcast {name} on_status", daemon=True)
         self._thread.start()
 
-    def offer(self, status: dict[str, Any]) -> None:
+    def offer(self, status: Status) -> None:
         """Queue a call if `status` differs from the last one."""
-        values = [status[key] for key in REPORTED_KEYS]
+        values = [status.get(key) for key in REPORTED_KEYS]
         if values != self._last:
             self._last = values
             self._backlog.append(status)

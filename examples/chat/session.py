@@ -6,13 +6,13 @@ import queue
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from examples.chat.client import ChatClient, Update
 from examples.chat.group import change_permissions
 from examples.chat.terminal import Terminal
 from examples.support import interrupts
-from roamcast.mh_agent import Agent, Error
+from roamcast.mh_agent import Agent, Error, Status
 
 POLL_S: Final = 0.05
 SETTLED_S: Final = 0.3
@@ -43,7 +43,7 @@ class Session:
         self.room = ""
         self._closing = False
         self._activity_at = 0.0
-        self._states: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
+        self._states: queue.SimpleQueue[Status] = queue.SimpleQueue()
         self._shown_state = ""
         self._commands: dict[str, Callable[[str], None]] = {
             "join": self._join,
@@ -98,7 +98,7 @@ class Session:
         elif update.kind in ("unsubscribed", "refused") and update.room == self.room:
             self.room = next(iter(self.client.rooms), "")
 
-    def _show_state(self, status: dict[str, Any]) -> None:
+    def _show_state(self, status: Status) -> None:
         state = f"you are attached at {status['station']}" if status["state"] == "open" else status["problem"]
         if state and state != self._shown_state:
             self._shown_state = state

@@ -56,6 +56,7 @@ from roamcast.mh_agent import (
     OutboxFull,
     Presence,
     Receipt,
+    Status,
     Subscription,
 )
 
@@ -160,7 +161,7 @@ class Host(threading.Thread):
         self._log.write("end", self.host)
         self._reply(self._close_command)
 
-    def _on_status(self, status: Json) -> None:
+    def _on_status(self, status: Status) -> None:
         """Log a change of the agent's status. Runs in a thread of the agent."""
         if status["state"] == "open":
             self._log.write("attached", self.host, station=status["station"], epoch=status["epoch"])

@@ -9,14 +9,14 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from examples.positions.streets import LOOKOUT
 from examples.positions.vehicle import TOPIC, Roaming, Scan, Vehicle, decode
-from roamcast.mh_agent import Agent, Discontinuity, Error, Live, Message
+from roamcast.mh_agent import Agent, Discontinuity, Error, Live, Message, Status
 
 POLL_S: Final = 0.1
 TAPE: Final = 600
@@ -51,7 +51,7 @@ class Board(threading.Thread):
         self._closing = threading.Event()
         self._mutex = threading.Lock()
         self._seen = {vehicle.name: Seen() for vehicle in vehicles}
-        self._status: dict[str, Any] = {"state": "off", "station": None, "waiting": None}
+        self._status: Mapping[str, Any] = {"state": "off", "station": None, "waiting": None}
         self._expired = 0
         self._counts = {"live": 0, "durable": 0, "skipped": 0, "checked": 0, "violations": 0}
         self._gaps: set[str] = set()
@@ -85,7 +85,7 @@ class Board(threading.Thread):
         with self._mutex:
             self._write("", text)
 
-    def _on_status(self, status: dict[str, Any]) -> None:
+    def _on_status(self, status: Status) -> None:
         self._status = status
 
     # ---- receiving ----
@@ -174,7 +174,7 @@ class Board(threading.Thread):
         return {**fields, "age": age_ms, "seen_at": seen.at, **_place(vehicle.status)}
 
 
-def _place(status: dict[str, Any]) -> dict[str, Any]:
+def _place(status: Mapping[str, Any]) -> dict[str, Any]:
     """Return the page's view of an agent's status."""
     waiting = status["waiting"]
     state = "waits" if waiting else status["state"]

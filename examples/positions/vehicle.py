@@ -13,12 +13,12 @@ import json
 import math
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
 from examples.positions.streets import Drive, Place
-from roamcast.mh_agent import Agent, Error, Message, OutboxFull
+from roamcast.mh_agent import Agent, Error, Message, OutboxFull, Status
 
 TOPIC: Final = "positions"
 
@@ -69,7 +69,7 @@ class Vehicle(threading.Thread):
 
     def __init__(self, credential: Path, drive: Drive, scan: Scan, start_time: float, rate: float) -> None:
         super().__init__(name=credential.stem, daemon=True)
-        self.status: dict[str, Any] = {"state": "off", "station": None, "waiting": None}
+        self.status: Mapping[str, Any] = {"state": "off", "station": None, "waiting": None}
         """The agent's latest status."""
         self.dropped = 0
         """The number of positions that the agent could not send, for example while it was not attached."""
@@ -112,7 +112,7 @@ class Vehicle(threading.Thread):
         """Ask the thread to end. `join` waits for that."""
         self._closing.set()
 
-    def _on_status(self, status: dict[str, Any]) -> None:
+    def _on_status(self, status: Status) -> None:
         self.status = status
 
     def _receive_until(self, agent: Agent, end: float) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, KeyFileError, OutboxFull
+from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, KeyFileError, OutboxFull, Status
 from roamcast.mh_agent.cli import main
 from roamcast.middleware.model.host_frames import Hello
 
@@ -93,3 +93,9 @@ def test_ping_idle_on_the_command_line(credential, station, command):
             assert station.expect(Hello).ping_s == 30
         finally:
             process.kill()
+
+
+def test_the_type_of_the_status_has_its_keys(make_agent, tmp_path):
+    status = make_agent(journal=tmp_path / "journal").status
+    assert status.keys() == Status.__annotations__.keys()
+    assert status["live"].keys() == Status.__annotations__["live"].__annotations__.keys()

@@ -287,3 +287,12 @@ def test_an_invalid_topic_name_exits_3(credential, capsys):
     assert "1 to 96 bytes" in capsys.readouterr().err
     with Agent(credential) as agent:
         assert agent.status["outbox"] == 0
+
+
+def test_publish_takes_the_topic_first_and_never_sends_to_every_host(make_agent, saved_state):
+    agent = make_agent()
+    agent.publish("weather", "dry")
+    agent.publish("weather", "wet", retain=True)
+    with pytest.raises(BadAddressee):
+        agent.publish(None, "secret")
+    assert list(saved_state().outbox.values()) == [("weather", b"dry", Kind.TOPIC), ("weather", b"wet", Kind.RETAINED)]

@@ -1,0 +1,41 @@
+"""Check the Python blocks of the application guide with `mypy --strict`: `python -m docs.check_types`."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+BLOCK = re.compile(r"^```python\n(.*?)^```", re.DOTALL | re.MULTILINE)
+MISTAKES = """
+from roamcast.mh_agent import Agent, Live, Message, Subscription
+
+Message(sender="ada", body="hello").body.decode()
+Live(sender="ada", body="hello").body.decode()
+agent = Agent("ada.toml")
+agent.send("bob", "hello").wait() == "storde"  # type: ignore[comparison-overlap]
+agent.status["stat"]  # type: ignore[typeddict-item]
+agent.status["state"] == "opened"  # type: ignore[comparison-overlap]
+Subscription().state == "subscribe"  # type: ignore[comparison-overlap]
+"""
+"""Mistakes that the types must reveal. mypy reports an `ignore` that is not needed."""
+
+
+def main() -> int:
+    """Write each block to a file whose name and line numbers are those of its page, and return mypy's exit code."""
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        (folder / "mistakes.py").write_text(MISTAKES)
+        for page in sorted((ROOT / "docs/applications").glob("*.md")):
+            text = page.read_text()
+            for number, block in enumerate(BLOCK.finditer(text), 1):
+                padding = "\n" * text.count("\n", 0, block.start(1))
+                (folder / f"{page.stem.replace('-', '_')}_{number}.py").write_text(padding + block[1])
+        return subprocess.call([sys.executable, "-m", "mypy", *sorted(map(str, folder.iterdir()))], cwd=ROOT)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
