@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.drain import AsyncDrain, Drain
-from roamcast.mh_agent.errors import AgentClosed, StateWriteError
+from roamcast.mh_agent.errors import AgentClosed, NotOpen, StateWriteError
 from roamcast.mh_agent.events import (
     Discontinuity,
     Event,
@@ -60,6 +60,7 @@ __all__ = [
     "Message",
     "MessageKey",
     "MessageTooLarge",
+    "NotOpen",
     "OutboxFull",
     "Presence",
     "Receipt",

@@ -70,6 +70,7 @@ class Agent:
             the end of the process, but not a loss of power.
         secret_key: The secret key from `generate_keys`, for a credential that was issued for its public key. The key
             can then stay in a keystore: the agent writes it nowhere, and the credential need not be private.
+        suspended: Open the state without using the network, until `resume` or `drain`.
 
     Attributes:
         name (str): The host's name.
@@ -94,6 +95,7 @@ class Agent:
         ping_idle: float | None = None,
         sync: Sync = "always",
         secret_key: SecretKey | None = None,
+        suspended: bool = False,
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
@@ -106,7 +108,7 @@ class Agent:
         self.name = credential.name
         self._runtime = Runtime(credential, locate_state(state, path), settings, folder, auto=auto, deferred=deferred)
         self._driver = self._runtime.driver
-        self._runtime.start(on_status)
+        self._runtime.start(on_status, suspended)
 
     def __enter__(self) -> Self:
         return self

@@ -29,7 +29,7 @@ from roamcast.mh_agent.content import Body, Headers, key_to_answer, payload_of, 
 from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.driver import POLL_S
-from roamcast.mh_agent.errors import AgentClosed
+from roamcast.mh_agent.errors import AgentClosed, NotOpen
 from roamcast.mh_agent.events import Event, Message
 from roamcast.mh_agent.group_commit import Submission
 from roamcast.mh_agent.life_cycle import LEAVE_UNCONFIRMED, Draining
@@ -50,6 +50,7 @@ from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.mh_agent.runtime import INTERRUPTED_CLOSE_S, Runtime
 from roamcast.mh_agent.stack_walk import guess_reader
 from roamcast.mh_agent.status import Status
+from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
@@ -73,19 +74,15 @@ class TaskReader(NamedTuple):
         return Outcome.FAILED if failed else Outcome.RETURNED
 
 
-class NotOpen(AgentClosed, AttributeError):
-    """An AsyncAgent was used before it was opened. An AttributeError too, so that `hasattr` works on properties."""
-
-
 class AsyncAgent:
     """The asyncio counterpart of `Agent`, with the same arguments.
 
-    Open it with `async with AsyncAgent(...) as agent`, and read events with `async for event in agent`. Calls take
+    Open it with `async with AsyncAgent(...) as agent` or with `open`, and read events with `async for`. Calls take
     effect in the order in which they start, and each task is one reader unless it uses `reader`.
     Disk writes run outside the event loop.
 
     A plain `on_status` function runs in a thread of the agent; a coroutine function runs in the event loop. Errors of
-    the credential or the state are raised on entering the `async with` block.
+    the credential or the state are raised on opening.
     """
 
     def __init__(
@@ -100,6 +97,7 @@ class AsyncAgent:
         ping_idle: float | None = None,
         sync: Sync = "always",
         secret_key: SecretKey | None = None,
+        suspended: bool = False,
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
@@ -114,8 +112,10 @@ class AsyncAgent:
             journal=journal,
             sync=sync,
             secret_key=secret_key,
+            suspended=suspended,
         )
         self._agent: Agent | None = None
+        self._opening = False
         self._snapshot: Status
         """The status after the last call or change, from the moment at which the agent is open."""
         self._deliveries = 0
@@ -128,6 +128,23 @@ class AsyncAgent:
         self._callbacks: set[asyncio.Future[object]] = set()
 
     async def __aenter__(self) -> Self:
+        return await self.open()
+
+    async def open(self) -> Self:
+        """Open the agent in the running event loop, for a program that cannot use `async with`. Call `close` later.
+
+        Opening an agent that is open does nothing.
+
+        Returns:
+            The agent itself.
+
+        Raises:
+            Error: As `Agent` does, and `LocalProtocolError` if another call is still opening this agent.
+        """
+        if self._opening:
+            raise LocalProtocolError("this agent is being opened by another call; await that one")
+        if self._agent is not None and not (self._runtime.receiver.closing or self._runtime.driver.is_inherited):
+            return self
         self._loop = asyncio.get_running_loop()
         self._changed = asyncio.Event()
         self._polling = asyncio.Lock()
@@ -136,6 +153,7 @@ class AsyncAgent:
         self._worker = ThreadPoolExecutor(1, "roamcast async")
         self._opened: Future[None] = Future()
         opening = self._worker.submit(self._open)
+        self._opening = True
         try:
             await asyncio.wrap_future(opening)
         except BaseException:
@@ -143,6 +161,7 @@ class AsyncAgent:
             self._worker.shutdown(wait=False)
             raise
         finally:
+            self._opening = False
             self._loop.call_soon(self._opened.set_result, None)
         return self
 
@@ -160,7 +179,7 @@ class AsyncAgent:
     def agent(self) -> Agent:
         """The underlying Agent, for use from other threads."""
         if self._agent is None:
-            raise NotOpen("the agent is not open yet; use `async with AsyncAgent(...) as agent`")
+            raise NotOpen("the agent is not open yet; use `async with AsyncAgent(...) as agent`, or await its open()")
         return self._agent
 
     @property

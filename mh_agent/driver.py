@@ -113,10 +113,11 @@ class Driver:
             undo.callback(self._link.close)
             self._undo_opening = undo.pop_all()
 
-    def start(self, on_status: Callable[[Status], object] | None) -> None:
-        """Begin to attach, and start the threads. If this fails, everything is released."""
+    def start(self, on_status: Callable[[Status], object] | None, suspended: bool) -> None:
+        """Begin to attach unless `suspended`, and start the threads. If this fails, everything is released."""
         with self._undo_opening as undo:
-            self.tick(AgentCore.start)
+            self.tick(AgentCore.suspend if suspended else AgentCore.start)
+            self._wake()  # for the first status
             self.require_saved()
             if on_status is not None:
                 self._callback = StatusCallback(self.name, on_status)

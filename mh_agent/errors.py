@@ -13,3 +13,7 @@ class StateWriteError(StateError, AgentClosed):
 
     It is also an `AgentClosed`, which programs written for release 0.1.0 catch in this situation.
     """
+
+
+class NotOpen(AgentClosed, AttributeError):
+    """An `AsyncAgent` was used before it was opened. An AttributeError too, so that `hasattr` works on properties."""

@@ -52,9 +52,9 @@ class Runtime:
         self.receiver = Receiver(self.driver, self._acks, auto)
         self.life_cycle = LifeCycle(self.driver, self.receiver)
 
-    def start(self, on_status: Callable[[Status], object] | None) -> None:
-        """Begin to attach. From here on, `on_status` may be called."""
-        self.driver.start(None if on_status is None else functools.partial(self._call_as_reader, on_status))
+    def start(self, on_status: Callable[[Status], object] | None, suspended: bool) -> None:
+        """Begin to attach, unless `suspended`. From here on, `on_status` may be called."""
+        self.driver.start(None if on_status is None else functools.partial(self._call_as_reader, on_status), suspended)
         _open_runtimes.add(self)
 
     def _call_as_reader(self, on_status: Callable[[Status], object], status: Status) -> None:
