@@ -30,12 +30,12 @@ from typing import Final, TypeVar, cast
 import cbor2
 
 from roamcast.mh_agent import clock
+from roamcast.mh_agent.callbacks import ReceiptCallbacks, StatusCallback
 from roamcast.mh_agent.errors import AgentClosed, StateWriteError
-from roamcast.mh_agent.receipt import Receipts, ReceiptState
+from roamcast.mh_agent.receipt import Receipt, ReceiptCallback, Receipts, ReceiptState
 from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status import Status
-from roamcast.mh_agent.status_callback import StatusCallback
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
@@ -103,6 +103,7 @@ class Driver:
         self._sleep_until = NEVER
         self._repair_at = NEVER
         self._callback: StatusCallback | None = None
+        self._receipt_callbacks: ReceiptCallbacks | None = None
         with contextlib.ExitStack() as undo:
             self._resources = undo.enter_context(contextlib.ExitStack())
             self.state = self._open_state(state)
@@ -299,9 +300,20 @@ class Driver:
                 receipt.id = effect.id or receipt.id
                 receipt.reason = effect.reason
                 receipt.state = cast(ReceiptState, effect.state)
+                if self._receipt_callbacks is not None:
+                    self._receipt_callbacks.done(receipt)
             else:
                 self.receipts.renumber(receipt, effect.became)
                 receipt.key = self.key_of(effect.became)
+
+    def watch(self, receipt: Receipt, callback: ReceiptCallback) -> bool:
+        """Register a receipt's callback. Return False instead if the receipt has nothing to wait for."""
+        with self.lock:
+            if receipt.state != "pending" or self.stopped or self.has_ended:
+                return False
+            self._receipt_callbacks = self._receipt_callbacks or ReceiptCallbacks(self.name)
+            self._receipt_callbacks.watch(receipt, callback)
+            return True
 
     def key_of(self, number: int) -> MessageKey:
         """Return the key of this incarnation's message `number`, as its receivers see it."""
@@ -414,6 +426,9 @@ class Driver:
                 self._running = False
                 self.changed.notify_all()
                 self.stream_changed.notify_all()
+                if self._receipt_callbacks is not None:
+                    self._receipt_callbacks.give_up()
+                    self._receipt_callbacks.stop()
             if self._callback is not None:
                 self._callback.stop()
             self._link.close()
@@ -502,6 +517,8 @@ class Driver:
         self._problem()  # logs a new one
         if self._callback is not None:
             self._callback.offer(self.status())
+        if self._receipt_callbacks is not None and self.has_ended:
+            self._receipt_callbacks.give_up()
 
     # ---- stopping ----
 
@@ -561,8 +578,9 @@ class Driver:
         with self._mutex:  # waiting releases the lock even if the caller holds it, as a signal handler may
             self.changed.wait_for(lambda: not self._running)
         self._thread.join()
-        if self._callback is not None:
-            self._callback.join()
+        for thread in (self._callback, self._receipt_callbacks):
+            if thread is not None:
+                thread.join()
 
 
 def finite(timeout: float | None) -> float | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import weakref
 from collections.abc import Callable
 from typing import Literal
@@ -13,6 +14,9 @@ from roamcast.transport.wire.properties import MessageKey
 ReceiptState = Literal["pending", "stored", "refused", "lost", "unknown", "sent", "dropped"]
 """The values of `Receipt.state`."""
 WaitFunction = Callable[[Callable[[], bool], float | None], object]
+ReceiptCallback = Callable[["Receipt"], object]
+WatchFunction = Callable[["Receipt", ReceiptCallback], bool]
+"""Registers a callback. It returns False instead if the call is due already."""
 
 
 def _no_wait(_condition: Callable[[], bool], _timeout: float | None) -> None:
@@ -54,6 +58,7 @@ class Receipt:
         state: ReceiptState = "pending",
         reason: str = "",
         key: MessageKey | None = None,
+        watch: WatchFunction | None = None,
     ) -> None:
         self.number = number
         self.state: ReceiptState = state
@@ -61,6 +66,7 @@ class Receipt:
         self.id: MessageId | None = None
         self.key = key
         self._wait = wait
+        self._watch = watch
 
     def __repr__(self) -> str:
         return f"Receipt(number={self.number}, state={self.state!r}, reason={self.reason!r}, id={self.id})"
@@ -76,6 +82,24 @@ class Receipt:
         """
         self._wait(lambda: self.state != "pending", timeout)
         return self.state
+
+    def add_done_callback(self, callback: ReceiptCallback) -> None:
+        """Call `callback` with this receipt, once, at the moment at which `wait` would return.
+
+        The call is made at once if that moment has passed. Otherwise it runs in a thread of the agent, in the order of
+        the outcomes; it may block and use the agent, and its exceptions are logged. The caller need not keep the
+        receipt.
+
+        Args:
+            callback: A plain function. The state is still `pending` if the agent was closed first.
+
+        Raises:
+            TypeError: `callback` is not callable, or is a coroutine function; in asyncio, use `AsyncAgent.wait`.
+        """
+        if not callable(callback) or inspect.iscoroutinefunction(callback):
+            raise TypeError("a receipt's callback must be a plain function; in asyncio, await agent.wait(receipt)")
+        if self._watch is None or not self._watch(self, callback):
+            callback(self)
 
 
 class Receipts:

@@ -45,7 +45,7 @@ class Sender:
         (incarnation32, number), state, reason = self._driver.core.session.outcomes.find(message)
         key = self._driver.name, incarnation32, number
         if (receipt := self._driver.receipts.get(number)) is None or receipt.key != key:
-            receipt = Receipt(self.wait_for_station, number, cast(ReceiptState, state), reason, key)
+            receipt = Receipt(self.wait_for_station, number, cast(ReceiptState, state), reason, key, self._driver.watch)
             if state in ("pending", "stored"):
                 self._driver.receipts.add(receipt)
         return receipt
@@ -85,7 +85,7 @@ class Sender:
             one.outcome = [self._new_receipt(number) for number in numbers]
 
     def _new_receipt(self, number: int) -> Receipt:
-        receipt = Receipt(self.wait_for_station, number, "pending", "", self._driver.key_of(number))
+        receipt = Receipt(self.wait_for_station, number, "pending", "", self._driver.key_of(number), self._driver.watch)
         self._driver.receipts.add(receipt)
         return receipt
 
