@@ -29,6 +29,7 @@ from roamcast.mh_agent.options import (
     check_acknowledge,
     check_limit,
     check_no_secret,
+    check_real_threads,
     check_sync,
     locate_state,
     settings_with,
@@ -79,6 +80,7 @@ class Agent:
         KeyFileError: The credential is missing, invalid, or accessible to other users.
         StateError: The state is damaged, or in use by another agent.
         OSError: The state file or the journal folder cannot be opened.
+        LocalProtocolError: gevent or eventlet has replaced the threads of this process.
         TypeError: An argument has the wrong type.
         ValueError: `acknowledge`, `ping_idle` or `sync` is invalid.
     """
@@ -99,6 +101,7 @@ class Agent:
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
+        check_real_threads()
         settings = settings_with(settings, ping_idle)
         credential, path = load_credential(file, secret_key)
         check_no_secret("state", state, credential.keys.secret)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import queue
+import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -38,3 +40,16 @@ def test_an_async_agent_is_opened_and_closed_by_calls(credential):
         await agent.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("module", "question", "patched"),
+    [("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")],
+)
+def test_green_threads_are_refused_with_a_remedy(make_agent, monkeypatch, module, question, patched):
+    replaced = {"socket"}
+    monkeypatch.setitem(sys.modules, module, SimpleNamespace(**{question: replaced.__contains__}))
+    make_agent().close()
+    replaced.add(patched)
+    with pytest.raises(LocalProtocolError, match=rf"{module.partition('.')[0]}.*thread=False"):
+        make_agent()
