@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.mobile_host.errors import StateError
-from roamcast.transport.durable_files import open_private, sync_file, sync_folder, try_lock
+from roamcast.transport.durable_files import OwnLock, open_private, sync_file, sync_folder, try_lock
 from roamcast.transport.wire.cbor import encode as encode  # released name
 
 MAGIC: Final = b"roamcast agent state 1\n"
@@ -42,6 +42,7 @@ class StateFile:
         except BaseException:
             os.close(self._lock)
             raise
+        self._own_lock = OwnLock(self._lock)
 
     def load(self) -> bytes:
         """Return all that was appended."""
@@ -96,6 +97,7 @@ class StateFile:
         try:
             self._close_file()
         finally:
+            self._own_lock.release()
             os.close(self._lock)
 
     def _descriptor(self) -> int:

@@ -178,6 +178,7 @@ class Station:
             StationRetired: The group has ended this station's membership.
             InvariantError: An internal check failed. This is a bug in Roamcast.
         """
+        self._lock.keep_from_children()
         datadir.check_not_rolled_back(self._path)
         with ExitStack() as stack:
             stack.callback(self._mailbox.close, "this station has stopped")

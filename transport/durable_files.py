@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import importlib
 import os
 from pathlib import Path
 from types import ModuleType
 from typing import Final
+
+from roamcast.transport.forks import Uninherited
 
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 
@@ -41,6 +44,20 @@ def try_lock(descriptor: int) -> bool:
     except (BlockingIOError, PermissionError):
         return False
     return True
+
+
+class OwnLock:
+    """Ties the lock that `try_lock` has taken on `descriptor` to this process. Forked children do not hold it."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._uninherited = Uninherited(descriptor)
+
+    def release(self) -> None:
+        """Unlock before the descriptor is closed: a new child may still have its copy. Does nothing in a child."""
+        if self._uninherited.cancel() and _fcntl is not None:
+            with contextlib.suppress(OSError):
+                _fcntl.flock(self._descriptor, _fcntl.LOCK_UN)
 
 
 def sync_file(descriptor: int) -> None:

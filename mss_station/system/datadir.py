@@ -23,7 +23,7 @@ from typing import Final, Self
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
 from roamcast.mss_station.system.files import STATION_FILE, replace_file
-from roamcast.transport.durable_files import sync_file, try_lock
+from roamcast.transport.durable_files import OwnLock, sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
 ROLLBACK_MARKER: Final = "went-back"
@@ -192,7 +192,13 @@ class DirectoryLock:
             holder = os.pread(self._file, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(self._file)
             raise DirectoryInUse(f"{directory} is in use by process {holder}; stop that process first")
+        self._own_lock: OwnLock | None = None
         self._write_holder()
+
+    def keep_from_children(self) -> None:
+        """Tie the lock to this process. Until then a forked child shares it, so that the child can run the station."""
+        if self._file >= 0 and self._own_lock is None:
+            self._own_lock = OwnLock(self._file)
 
     def _write_holder(self) -> None:
         # Overwriting a fixed width needs no new block on a full disk. The id is only used in an error message.
@@ -204,6 +210,8 @@ class DirectoryLock:
     def release(self) -> None:
         """Release the lock. Further calls do nothing."""
         if self._file >= 0:
+            if self._own_lock is not None:
+                self._own_lock.release()
             os.close(self._file)
             self._file = -1
 

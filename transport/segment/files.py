@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.middleware.errors import Error
-from roamcast.transport.durable_files import open_private, sync_file, try_lock
+from roamcast.transport.durable_files import OwnLock, open_private, sync_file, try_lock
 from roamcast.transport.segment.format import MAGIC, TRAILER, SegmentHeader, chained, scan
 from roamcast.transport.segment.rows import Event, pack
 from roamcast.transport.segment.writer import SegmentEncoder
@@ -97,6 +97,7 @@ class SegmentFolder:
         except BaseException:
             os.close(self._lock)
             raise
+        self._own_lock = OwnLock(self._lock)
 
     def _resume(self) -> tuple[int, bytes, str]:
         """Inspect the last segment. Return `seq`, `prev` and `note` for the next header."""
@@ -151,6 +152,7 @@ class SegmentFolder:
             self.problem = f"{error.strerror}"
         finally:
             self._leave_segment()
+            self._own_lock.release()
             os.close(self._lock)
 
     def _is_over(self, encoder: SegmentEncoder, wall: int) -> bool:

@@ -10,6 +10,8 @@ from typing import Final
 
 import zmq
 
+from roamcast.transport.forks import Uninherited
+
 UP: Final = "up"
 UNREACHABLE: Final = "unreachable"
 NO_HANDSHAKE: Final = "no handshake: the address accepts connections but does not answer"
@@ -63,6 +65,7 @@ class LinkMonitor(Monitor):
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched, _EVENTS)
         self._last = 0
+        self._uninherited: Uninherited | None = None
         self.reason = UNREACHABLE
         """The reason to report if the caller stops waiting for the connection now."""
 
@@ -78,8 +81,21 @@ class LinkMonitor(Monitor):
                 self.reason = UNREACHABLE
             else:
                 self.reason = _failure_reason(event, value)
+            if event in (zmq.EVENT_CONNECTED, zmq.EVENT_DISCONNECTED, zmq.EVENT_CLOSED):
+                self._keep_from_children(value if event == zmq.EVENT_CONNECTED else None)
             self._last = event
         return changes
+
+    def close(self) -> None:
+        """Stop monitoring; see `Monitor.close`."""
+        self._keep_from_children(None)
+        super().close()
+
+    def _keep_from_children(self, descriptor: int | None) -> None:
+        """Name the current TCP connection. A forked child would keep it open after this process has ended."""
+        if self._uninherited is not None:
+            self._uninherited.cancel()
+        self._uninherited = None if descriptor is None else Uninherited(descriptor)
 
 
 def _failure_reason(event: int, value: int) -> str:

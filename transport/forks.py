@@ -1,0 +1,52 @@
+"""Keep descriptors from forked children.
+
+A lock or a connection lasts until its last copy is closed, and `fork` copies every descriptor. In a child, the
+registered ones are pointed at the null device. They stay open there, because their owners may still close them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+_registered: set[Uninherited] = set()
+
+
+class Uninherited:
+    """The registration of one open descriptor, until `cancel`."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._file = _file_of(descriptor)
+        _registered.add(self)
+
+    def cancel(self) -> bool:
+        """End the registration. Return whether it was in force, which it never is in a child."""
+        was_registered = self in _registered
+        _registered.discard(self)
+        return was_registered
+
+    def drop(self) -> None:
+        """Replace the descriptor, unless its number has been given to another file since."""
+        if self._file is not None and _file_of(self._descriptor) == self._file:
+            null = os.open(os.devnull, os.O_RDWR)
+            os.dup2(null, self._descriptor, inheritable=False)
+            os.close(null)
+
+
+def _file_of(descriptor: int) -> tuple[int, int] | None:
+    try:
+        status = os.fstat(descriptor)
+    except (OSError, OverflowError):
+        return None
+    return status.st_dev, status.st_ino
+
+
+def _drop_all() -> None:
+    while _registered:
+        with contextlib.suppress(OSError):
+            _registered.pop().drop()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_drop_all)
