@@ -442,7 +442,8 @@ class Agent:
     def drain(self, timeout: float = 30.0) -> Drain:
         """Attach, yield all waiting events, send all queued messages, and suspend. Use it after a push notification.
 
-        Leaving the loop early leaves the agent attached.
+        The drain ends with the events that were waiting once it had attached and sent the queued messages, however many
+        arrive later. `suspend` ends it at once. After `resume`, or if the loop is left early, the agent stays attached.
 
         Args:
             timeout: Seconds after which the iteration ends and the agent suspends, even if it has not finished.
@@ -455,12 +456,14 @@ class Agent:
     def _drain(self, timeout: float) -> Generator[Event, None, bool]:
         life_cycle = self._runtime.life_cycle
         drain = life_cycle.begin_drain(timeout)
-        while life_cycle.continues(drain):
-            if (event := self.receive(POLL_S)) is not None:
+        while (step := life_cycle.next_step(drain, self._request())) != "end":
+            if step == "wait":
+                self.wait_for(lambda: False, POLL_S)
+            elif (event := self.receive(POLL_S)) is not None:
                 yield event
             else:
-                life_cycle.probe()
-        return life_cycle.end_drain(drain, self._request())
+                life_cycle.probe(drain)
+        return life_cycle.end_drain(drain)
 
     def _request(self) -> Request:
         return Request(self._runtime.blocks.current() or guess_reader(), sys.exception(), self._runtime.deliveries)
@@ -469,6 +472,8 @@ class Agent:
 
     def move(self, station: str) -> None:
         """Move to another station. This returns at once; if the station is unreachable, the agent tries the others.
+
+        A suspended agent resumes.
 
         Args:
             station: One of `status["stations"]`.

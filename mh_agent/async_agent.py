@@ -346,11 +346,14 @@ class AsyncAgent:
         async def step(request: Request) -> Event | bool:
             nonlocal drain
             drain = drain or await self._call(life_cycle.begin_drain, timeout)
-            while await self._call(life_cycle.continues, drain):
-                if (event := await self._receive_one(request, POLL_S)) is not None:
+            while (action := await self._call(life_cycle.next_step, drain, request)) != "end":
+                if action == "wait":
+                    await self.wait_for(lambda: False, POLL_S)
+                elif (event := await self._receive_one(request, POLL_S)) is not None:
                     return event
-                await self._call(life_cycle.probe)
-            return await self._call(life_cycle.end_drain, drain, request)
+                else:
+                    await self._call(life_cycle.probe, drain)
+            return await self._call(life_cycle.end_drain, drain)
 
         return AsyncDrain(lambda: step(self._request()))
 

@@ -12,7 +12,7 @@ class Drain(Generator[Event, None, None]):
     """The iterator that `Agent.drain` returns.
 
     Attributes:
-        complete: True once everything was received and sent; False until then, and after a timeout.
+        complete: True once the backlog was received and everything sent; False after a timeout or `suspend`.
     """
 
     def __init__(self, events: Generator[Event, None, bool]) -> None:
@@ -35,7 +35,7 @@ class AsyncDrain(AsyncIterator[Event]):
     """The asynchronous iterator that `AsyncAgent.drain` returns.
 
     Attributes:
-        complete: True once everything was received and sent; False until then, and after a timeout.
+        complete: True once the backlog was received and everything sent; False after a timeout or `suspend`.
     """
 
     def __init__(self, step: Callable[[], Awaitable[Event | bool]]) -> None:

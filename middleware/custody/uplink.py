@@ -181,7 +181,9 @@ class Uplink:
         ping_max = -(-station.settings.ping_idle_max // SECOND)
         proof = self.sessions.evidence.proof(record)
         risen = record.stable if record.stable != before else ()
-        return Pong(sent, safe, passed, reading, record.pages_sent, proof, ping_max, risen)
+        return Pong(
+            sent, safe, passed, reading, record.pages_sent, proof, ping_max, risen, self.downlink.backlog_end(record)
+        )
 
     def _passed(self, record: Record) -> tuple[tuple[int, int], ...]:
         return () if record.spool else vector_pairs(self.station, passed_vector(self.station, record))

@@ -144,6 +144,12 @@ class Downlink:
         """Return the last position sent to the host in its session."""
         return self.position if record.channel in self._front else record.sent
 
+    def backlog_end(self, record: Record) -> int:
+        """Return the position that covers everything that is now pending for the host."""
+        last = self.station.table.last_position
+        is_up_to_date = self._served_to == last and (record.channel in self._front or record.channel in self._beside)
+        return self.sent_to(record) if is_up_to_date else last
+
     def records_of(self, host: int) -> Sequence[Record]:
         """Return the attached records of the host number `host`."""
         return self._by_host.get(host, ())

@@ -6,8 +6,9 @@ of a session saves the exact marks. After a crash, the messages that had reached
 
 Marks are written but not synced, except for a session's first record, which names the current boot of the operating
 system. If a later boot finds that record, further marks may have been lost with the power. The agent is then in *doubt*
-about all messages, as is a new incarnation that replaces an older one. The doubt ends when two PONGs in a row show that
-the station has sent its whole backlog, or after more messages than a station sends without an ACK.
+about all messages, as is a new incarnation that replaces an older one. The doubt ends with the backlog: at the
+position that a PONG names, or with an older station after two PONGs in a row without messages. It also ends after more
+messages than a station sends without an ACK.
 
 With a resume token, the station's `Grant.past` covers everything that was given, and replaces the doubt. It also
 replaces the marks of unacknowledged messages at another station, which may know a resent message under another id.
@@ -18,6 +19,7 @@ as redelivered.
 
 from __future__ import annotations
 
+from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Delivered, Notice, SubscriptionEnded
 from roamcast.middleware.mobile_host.session import ITEM_OVERHEAD, Session
@@ -66,6 +68,7 @@ class Redelivery:
         self._bytes = 0
         """The entries that this session has received in doubt, and their size."""
         self._quiet_pongs = 0
+        self._backlog = BacklogMark(session)
 
     def check(self, delivery: Delivered | Notice) -> bool:
         """Record that `delivery` is being given. Return whether it may have been given before."""
@@ -92,6 +95,7 @@ class Redelivery:
             return
         self._window = frame.window_entries
         self._entries = self._bytes = self._quiet_pongs = 0
+        self._backlog = BacklogMark(self._session)
         self._inherited = self._unacknowledged(self._inherited)
         self.doubt |= joined
         if frame.grant is not None:
@@ -115,9 +119,11 @@ class Redelivery:
             )
         else:
             self._quiet_pongs = self._quiet_pongs + 1 if self._window_is_open() else 0
-        if self._quiet_pongs >= 2 or self._entries > self._window * self._settings.window_excess:
+        self._backlog.update()
+        has_arrived = self._quiet_pongs >= 2 if self._backlog.end is None else self._backlog.is_received
+        if has_arrived or self._entries > self._window * self._settings.window_excess:
             self._end_doubt(self._inbox.newest_buffered())
-        elif self._quiet_pongs and not self._session.liveness.awaits_pong:
+        elif self._quiet_pongs == 1 and not self._session.liveness.awaits_pong:
             self._session.ping()
 
     def session_closed(self) -> None:

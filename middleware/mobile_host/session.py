@@ -109,6 +109,10 @@ class Session:
         self.opened_at = 0
         self.idle_pongs = 0
         """Consecutive PONGs that arrived while nothing was unacknowledged."""
+        self.pongs = 0
+        """The number of PONGs in this session."""
+        self.backlog_end: int | None = None
+        """The `end` of the session's last PONG."""
         self.live_sent = 0
         self.live_dropped = 0
         self.options: LinkOptions | None = None
@@ -158,7 +162,8 @@ class Session:
         """
         self.is_open = True
         self.opened_at = self.now
-        self.idle_pongs = 0
+        self.idle_pongs = self.pongs = 0
+        self.backlog_end = None
         self._epoch = frame.epoch
         self._rejected.clear()
         self._live_uplink = LiveUplink(self.now)
@@ -270,6 +275,8 @@ class Session:
                     return "frame lost"
                 self.inbox.pages.repeat_report()
                 self.idle_pongs = 0 if self.inbox.unacknowledged else self.idle_pongs + 1
+                self.pongs += 1
+                self.backlog_end = frame.end
             case Fragment():
                 self.liveness.fragment_passed(self.now, uplink=False, continues=frame.offset > 0)
                 self._live_uplink.download_advanced(self.now)

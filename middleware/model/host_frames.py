@@ -357,6 +357,9 @@ class Pong:
     """The longest interval between pings that the group allows, in seconds; 0 for no limit."""
     stable: Vector = ()
     """The entries that every station has stored, which no loss of a station can undo. Empty if it has not changed."""
+    end: int | None = None
+    """The position that covers everything that the station now has for the host; `sent` if it has sent all of that.
+    None if not reported."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -210,6 +210,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "welcome-proof": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, absent=(39, 40), proof=PROOF, absent_from=7),
     "uack-proof": hf.Uack(9, 41, 3, 70_000, PROOF),
     "pong-proof": hf.Pong(123_456, 37, (), 86_400_000_000, 0, PROOF, 30, ACKED),
+    "pong-end": hf.Pong(123_456, 37, end=124_000),
     "pong-pages": hf.Pong(123_456, 37, (), 86_400_000_000, 3),
     "retained-page": hf.RetainedPage(3, ((HOST_ID[0], replace(VALUE, topic="pos.anna")),), False),
     "retained-page-last": hf.RetainedPage(4, (), True),

@@ -275,7 +275,9 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
     ),
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),
-    Layout(11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL, NATURAL, _PROOF, _PING_S, VECTOR)),
+    Layout(
+        11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL, NATURAL, _PROOF, _PING_S, VECTOR, optional(POSITION))
+    ),
     Layout(12, frames.Wait, _TEXT, SLOT, NATURAL, added=(NATURAL,)),
     Layout(13, frames.Reset, NATURAL),
     Layout(14, frames.Stale, NATURAL),

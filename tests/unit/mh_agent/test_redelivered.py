@@ -208,3 +208,16 @@ def test_no_event_is_given_before_its_mark_is_saved(make_agent, station, saved_s
         assert agent.receive(0) is None and agent.receive(0) is None
     event = agent.receive(10)
     assert (event.body, event.redelivered, saved_state().given.marks) == (b"1", False, ((2, 1),))
+
+
+def test_the_doubt_lasts_until_the_position_that_the_station_names(make_agent, station):
+    agent = make_agent()
+    station.welcome(at=JOINED_AT)
+    for _ in range(2):  # the station pauses, for example to fetch a body
+        station.expect(Ping)
+        station.send(Pong(JOINED_AT, end=1))
+    station.send(Msg(JOINED_AT, 0, ()))
+    station.deliver(0, b"1")
+    station.deliver(1, b"2")
+    assert isinstance(agent.receive(10), StateLost)
+    assert flags(agent, 2) == [True, False]
