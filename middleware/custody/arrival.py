@@ -16,6 +16,7 @@ from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Hello, Replaced, Reset, Stale
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage
+from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.rows import SpoolItem, Vector, covers, entry, merged
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
@@ -113,7 +114,9 @@ class Arrival:
         station = self.station
         host, incarnation = attempt.host_id
         epoch = attempt.hello.epoch
-        station.send_to_host(attempt.channel, Reset(epoch))
+        is_told = features_of(attempt.hello.version).reset_number
+        last_number = station.registry.delivered.get(attempt.host_id, 0) if is_told else 0
+        station.send_to_host(attempt.channel, Reset(epoch, last_number))
         name = station.name_of(host)
         station.notice("warning", "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
 

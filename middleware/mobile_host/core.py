@@ -374,9 +374,9 @@ class AgentCore:
             case Stale(highest):
                 if attachment.phase is Phase.ATTACHING and highest >= attachment.epoch:
                     attachment.stale_epoch(highest)
-            case Reset(epoch):
+            case Reset(epoch, last_number):
                 if epoch == attachment.epoch:
-                    self._lose_state("unknown to the stations")
+                    self._lose_state("unknown to the stations", last_number)
             case Replaced(epoch):
                 self._replaced(epoch)
             case Refused(code, text):
@@ -420,7 +420,7 @@ class AgentCore:
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
         elif self._session.outbox.is_rolled_back(frame.last_number):
-            self._lose_state("the agent's state was rolled back")
+            self._lose_state("the agent's state was rolled back", frame.last_number)
         else:
             attachment.welcomed(frame.stations)
             joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
@@ -498,9 +498,9 @@ class AgentCore:
             self._attachment.problem = f"refused: {code}: {text}"
             self._attachment.pause(self._attachment.problem)
 
-    def _lose_state(self, reason: str) -> None:
+    def _lose_state(self, reason: str, last_number: int) -> None:
         self._close(reason)
-        self._identity.restart(reason)
+        self._identity.restart(reason, last_number)
 
     def _finish(self, code: str, text: str) -> None:
         self._stop(Phase.ENDED, code)

@@ -25,10 +25,13 @@ class Identity:
         self._attachment = attachment
         self._rng = rng
 
-    def restart(self, reason: str) -> None:
-        """Continue as a new incarnation on a new connection. If that happens twice in a row, pause first."""
+    def restart(self, reason: str, last_number: int = 0) -> None:
+        """Continue as a new incarnation on a new connection. If that happens twice in a row, pause first.
+
+        The stations have the old incarnation's messages up to `last_number`.
+        """
         self._effects.report("state-lost", reason=reason)
-        self.new_incarnation(lost=True)
+        self.new_incarnation(lost=True, last_number=last_number)
         self._session.inbox.notify(StateLost(0))
         if self.renewed:
             self._attachment.pause(reason)
@@ -36,15 +39,15 @@ class Identity:
             self.renewed = True
             self._attachment.start_round(self._attachment.station)
 
-    def new_incarnation(self, lost: bool) -> None:
+    def new_incarnation(self, lost: bool, last_number: int = 0) -> None:
         """Draw a new incarnation and renumber the unsent messages. `lost` means that there was an earlier one."""
         incarnation = 0
         while incarnation == 0:
             incarnation = self._rng.getrandbits(64)
         outbox = self._session.outbox
-        unknown, moved = outbox.renumber()
+        unknown, moved = outbox.renumber(last_number)
         self._attachment.last = self._enrolled_at
         self._session.renew(incarnation)
-        self._session.outcomes.renew(incarnation, unknown, moved)
+        self._session.outcomes.renew(incarnation, unknown, moved, last_number)
         queued = (Queued(n, entry.to, entry.body, False, entry.kind) for n, entry in outbox.entries.items())
         self._effects.save(NewIncarnation(incarnation, self._enrolled_at, lost), *queued)

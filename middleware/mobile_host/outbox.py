@@ -45,6 +45,8 @@ class Outbox:
         """The highest number assigned in this incarnation."""
         self.highest_sent = image.highest_sent
         """Messages up to this number may have been sent."""
+        self._inherited = image.highest
+        """Messages up to this number come from the state, of which another copy may have run."""
         self.last_change = image.last_change
         """No message after this number is a SUB or UNSUB."""
         self.message_bytes_max = settings.message_bytes_max
@@ -153,9 +155,14 @@ class Outbox:
         for number in leading(self.unreplicated, upto):
             del self.unreplicated[number]
 
-    def renumber(self) -> tuple[list[int], list[tuple[int, int]]]:
-        """Start a new incarnation. Return the removed numbers of unknown outcome, and (old, new) of the others."""
-        unknown = self.stored(self.highest_sent)
+    def renumber(self, last_number: int) -> tuple[list[int], list[tuple[int, int]]]:
+        """Start a new incarnation. Return the removed numbers of unknown outcome, and (old, new) of the others.
+
+        The stations have the numbers up to `last_number`. If the state was restored from a backup, those may be the
+        very messages that it holds as unsent. The messages that this process has queued are certainly others.
+        """
+        unknown = self.stored(max(self.highest_sent, min(last_number, self._inherited)))
+        self._inherited = 0
         self.unreplicated = {}
         moved = [(old, new) for new, old in enumerate(self.entries, start=1)]
         self.entries = dict(enumerate(self.entries.values(), start=1))

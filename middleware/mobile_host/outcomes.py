@@ -50,13 +50,14 @@ class Outcomes:
     def _is_lost(self, message: Numbered) -> bool:
         return any(lost.incarnation32 == message[0] and lost.first <= message[1] <= lost.last for lost in self._lost)
 
-    def renew(self, incarnation: int, unknown: list[int], moved: list[tuple[int, int]]) -> None:
-        """Start a new incarnation. The other arguments are the result of `Outbox.renumber`."""
+    def renew(self, incarnation: int, unknown: list[int], moved: list[tuple[int, int]], last_number: int) -> None:
+        """Start a new incarnation, with the result and the argument of `Outbox.renumber`."""
         renewed = incarnation & 0xFFFFFFFF
         for number in unknown:
             self.fail(Receipt(number, "unknown"))
         for old, new in moved:
-            self._save(Failed(self.incarnation32, old, "renumbered", became=(renewed, new)))
+            if old > last_number:  # otherwise the old key is also that of a message from another copy of the state
+                self._save(Failed(self.incarnation32, old, "renumbered", became=(renewed, new)))
             self._effects.emit(Receipt(old, "renumbered", became=new))
         self.incarnation32 = renewed
 

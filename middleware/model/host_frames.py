@@ -419,6 +419,8 @@ class Reset:
     """The station's answer to a HELLO that names an unknown session. The agent must start a new incarnation."""
 
     epoch: int
+    last_number: int = 0
+    """As in `Welcome`, for the incarnation that ends. Its messages up to this number must not be sent again."""
 
 
 @dataclass(frozen=True, slots=True)

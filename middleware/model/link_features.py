@@ -40,6 +40,8 @@ class LinkFeatures:
     """A station's `proof` of its state."""
     loss_ranges: bool = False
     """`Welcome.absent_from`."""
+    reset_number: bool = False
+    """`Reset.last_number`."""
     long_pong: bool = False
     """The fields of PONG after `pages`."""
 
@@ -62,5 +64,6 @@ def features_of(version: tuple[int, int]) -> LinkFeatures:
         wildcards=version >= VERSION_1_6,
         proofs=version >= VERSION_1_7,
         loss_ranges=version >= VERSION_1_7,
+        reset_number=version >= VERSION_1_7,
         long_pong=version >= VERSION_1_7,
     )

@@ -182,6 +182,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "pong-safe": hf.Pong(123_456, 37, ((0, 12), (3, 70_000))),
     "wait": hf.Wait("the station that holds your custody is down", 4, 1_795_000_000_000_000),
     "reset": hf.Reset(9),
+    "reset-number": hf.Reset(9, 37),
     "stale": hf.Stale(10),
     "replaced": hf.Replaced(0),
     "refused": hf.Refused("too-large", "body of 300000 bytes, at most 262144 allowed"),

@@ -279,7 +279,7 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
         11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL, NATURAL, _PROOF, _PING_S, VECTOR, optional(POSITION))
     ),
     Layout(12, frames.Wait, _TEXT, SLOT, NATURAL, added=(NATURAL,)),
-    Layout(13, frames.Reset, NATURAL),
+    Layout(13, frames.Reset, NATURAL, added=(NATURAL,)),
     Layout(14, frames.Stale, NATURAL),
     Layout(15, frames.Replaced, NATURAL),
     Layout(16, frames.Refused, sentence(limits.CODE_BYTES_MAX), _TEXT),

@@ -97,7 +97,8 @@ def complete_vector(rule: str) -> list[Any]:
     """Return the plain form of a rule's golden vector, with all optional elements."""
     fields = ("properties", "proof", "lossy", "stored", "entries-acked")
     newest = (f"-{field}" for field in fields if f"? {field}" in RULES[rule])
-    name = rule + next(newest, "-token" if "?" in RULES[rule] else "")
+    named = {"pong": "pong-end", "reset": "reset-number"}
+    name = named.get(rule) or rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain
 

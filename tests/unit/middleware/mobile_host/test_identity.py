@@ -95,9 +95,9 @@ def test_a_stored_number_that_was_never_sent_means_a_rollback(rig):
     rig.crash()
     rig.submit(b"2")
     rig.receive(rig.welcome(last_number=2))
-    assert rig.receipts == [(1, "renumbered"), (2, "renumbered")]
+    assert rig.receipts == [(1, "unknown"), (2, "renumbered")]  # another copy of the state may have sent the first
     rig.attach()
-    assert [frame.body for frame in rig.sent(Data)] == [b"1", b"2"]
+    assert [frame.body for frame in rig.sent(Data)] == [b"2"]
 
 
 def test_replacement_by_another_process_is_an_alarm_and_a_long_pause(rig):
