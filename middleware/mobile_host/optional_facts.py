@@ -12,6 +12,7 @@ drops it when it compacts the state, so each must have a safe meaning when it is
     Received     the Token that covers its messages (the same Save)
     Stable       nothing; if it is lost, some messages are remembered for longer
     Present      the Acked, LateAck or Token that covers its events (the same Save)
+    Marking      nothing; it is saved with the Given that records any doubt
 """
 
 from __future__ import annotations
@@ -83,8 +84,13 @@ class Present:
     values: tuple[PresenceValue, ...]
 
 
-OptionalFact = Proof | Lost | LastChange | Received | Stable | Present
-OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable, Present)
+@dataclass(frozen=True, slots=True)
+class Marking:
+    """Every run since this fact has saved which messages it gave; see redelivery.py. Release 0.1.0 saves neither."""
+
+
+OptionalFact = Proof | Lost | LastChange | Received | Stable | Present | Marking
+OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable, Present, Marking)
 """Append only. An unknown index is skipped."""
 
 
@@ -132,6 +138,8 @@ def pack(fact: OptionalFact) -> list[Any]:
             values = [incarnation32, first, last]
         case LastChange(number):
             values = [number]
+        case Marking():
+            values = []
     return [SESSION, OPTIONAL_FACTS.index(type(fact)), [[SESSION, value] for value in values], []]
 
 

@@ -10,6 +10,8 @@ about all messages, as is a new incarnation that replaces an older one. The doub
 position that a PONG names, or with an older station after two PONGs in a row without messages. It also ends after more
 messages than a station sends without an ACK.
 
+Release 0.1.0 saves no marks, so a state that has had a session and has neither marks nor `Marking` starts in doubt too.
+
 With a resume token, the station's `Grant.past` covers everything that was given, and replaces the doubt. It also
 replaces the marks of unacknowledged messages at another station, which may know a resent message under another id.
 
@@ -22,6 +24,7 @@ from __future__ import annotations
 from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Delivered, Notice, SubscriptionEnded
+from roamcast.middleware.mobile_host.optional_facts import Marking
 from roamcast.middleware.mobile_host.session import ITEM_OVERHEAD, Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Given
@@ -62,6 +65,9 @@ class Redelivery:
         self._fresh_sub: tuple[int, int] | None = None
         """The place of the last SUB, if it was given for the first time."""
         self.doubt = stored.doubt or stored.boot == UNKNOWN_BOOT or stored.boot not in ("", boot)
+        self._is_marking = image.is_marking
+        if boot and image.last_epoch and not (image.is_marking or self._is_stored):
+            self.doubt = True
         self._has_orphans = False
         self._window = 0
         self._entries = 0
@@ -98,6 +104,9 @@ class Redelivery:
         self._backlog = BacklogMark(self._session)
         self._inherited = self._unacknowledged(self._inherited)
         self.doubt |= joined
+        if not self._is_marking:
+            self._is_marking = True
+            self._effects.save(Marking())
         if frame.grant is not None:
             for slot in [slot for slot, n in self._inherited.items() if n > entry(frame.grant.past, slot)]:
                 self._has_orphans = True

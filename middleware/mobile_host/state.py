@@ -38,6 +38,7 @@ from roamcast.middleware.mobile_host import optional_facts
 from roamcast.middleware.mobile_host.optional_facts import (
     LastChange,
     Lost,
+    Marking,
     OptionalFact,
     Presences,
     Present,
@@ -420,6 +421,8 @@ class AgentImage:
     """See `LastChange`."""
     unstable: Unstable = field(default_factory=dict)
     presences: Presences = field(default_factory=dict)
+    is_marking: bool = False
+    """See `Marking`."""
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -456,6 +459,8 @@ class AgentImage:
                 self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
             case LastChange(number):
                 self.last_change = number
+            case Marking():
+                self.is_marking = True
             case Failed():
                 add_failure(self.failed, fact)
             case Unfinished():
@@ -532,6 +537,7 @@ class AgentImage:
             (self.given, self.given != Given()),
             (self.unfinished, self.unfinished.number),
             (Proof(self.proof), self.proof),
+            (Marking(), self.is_marking),
             (LastChange(self.last_change), self.last_change != self.highest),
             (optional_facts.received(self.unstable), self.unstable),
             (Present(tuple((*host, *order) for host, order in self.presences.items())), self.presences),
@@ -563,6 +569,7 @@ class AgentImage:
         self.last_change = checkpoint.highest
         self.unstable = {}
         self.presences = {}
+        self.is_marking = False
         self.unfinished = Unfinished()
         self.token = Token((), ())
         self.timestamps = {}

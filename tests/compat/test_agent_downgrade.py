@@ -24,6 +24,7 @@ EXAMPLES = (
     facts.Received((("ada", 7, 1, 99, 1, 5),)),
     facts.Stable((0, 4)),
     facts.Present((("ada", 7, 3, True),)),
+    facts.Marking(),
 )
 RELEASED_APPLICATION = """
 import sys
@@ -55,3 +56,24 @@ def test_a_released_agent_continues_from_a_state_with_every_optional_fact(releas
         assert ada.send("bob", "second").wait(TIMEOUT_S) == "stored"
         output = python(RELEASED_APPLICATION, str(group.credential("bob")), str(state), code=released_code)
     assert output.split() == ["second", "third"]
+
+
+KILLED_APPLICATION = """
+import os, sys
+from roamcast.mh_agent import Agent
+agent = Agent(sys.argv[1], acknowledge="manual")
+print(agent.receive(120).body.decode(), flush=True)
+os._exit(0)
+"""
+
+
+def test_an_event_that_a_released_agent_has_given_is_redelivered_after_the_upgrade(released_code):
+    with LocalGroup(1) as group:
+        ada = group.agent("ada")
+        group.agent("bob").close()
+        assert ada.send("bob", "first").wait(TIMEOUT_S) == "stored"
+        assert python(KILLED_APPLICATION, str(group.credential("bob")), code=released_code).split() == ["first"]
+        with group.agent("bob") as bob:
+            assert [(event.text, event.redelivered) for event in bob.drain(TIMEOUT_S)] == [("first", True)]
+        assert ada.send("bob", "second").wait(TIMEOUT_S) == "stored"
+        assert not group.agent("bob").receive(TIMEOUT_S).redelivered
