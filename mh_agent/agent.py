@@ -508,6 +508,19 @@ class Agent:
         """
         self._driver.tick(AgentCore.network_changed)
 
+    def rejoin(self) -> None:
+        """Continue after another device or program with this host's credential has replaced this agent.
+
+        The host becomes a new incarnation, which replaces the other one in turn; so let a person decide. It gets a
+        `StateLost` event and must subscribe again. Messages that were never sent are `pending` again, under new keys.
+        This does nothing if the agent was not replaced.
+
+        Raises:
+            AgentEnded: The membership has ended for another reason.
+            AgentClosed: The agent is closed.
+        """
+        self._runtime.life_cycle.rejoin()
+
     def leave(self, timeout: float = 30.0) -> None:
         """End the host's membership permanently. Iteration over the agent then ends.
 

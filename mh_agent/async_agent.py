@@ -373,6 +373,10 @@ class AsyncAgent:
         """Reconnect now, like `Agent.network_changed`."""
         await self._call(self.agent.network_changed)
 
+    async def rejoin(self) -> None:
+        """Continue after another user of this host's credential has replaced this agent, like `Agent.rejoin`."""
+        await self._call(self.agent.rejoin)
+
     async def leave(self, timeout: float = 30.0) -> None:
         """End the host's membership permanently, like `Agent.leave`."""
         await self._call(self._runtime.life_cycle.begin_leave)

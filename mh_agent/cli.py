@@ -159,7 +159,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         top.error("--retain requires --topic, and cannot be combined with --deadline")
     if options.command == "send" and options.deadline is not None and not 0 < options.deadline <= DEADLINE_S_MAX:
         top.error(f"--deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
-    logging.basicConfig(level=logging.INFO if options.verbose else logging.ERROR, format="mh-agent: %(message)s")
+    handler = logging.StreamHandler()
+    if not options.verbose:  # `listen` reports a takeover as an event
+        handler.addFilter(
+            lambda one: one.levelno >= logging.ERROR or (options.command == "send" and hasattr(one, "took_over"))
+        )
+    level = logging.INFO if options.verbose else logging.WARNING
+    logging.basicConfig(level=level, format="mh-agent: %(message)s", handlers=[handler])
     try:
         return {"listen": _listen, "send": _send, "keygen": _keygen, "add-key": _add_key}[options.command](options)
     except (Error, OSError) as error:
@@ -247,7 +253,7 @@ def _send(options: argparse.Namespace) -> int:
     outcome: str = receipt.state
     if receipt.reason == "not-attached":
         outcome = receipt.reason
-    elif outcome == "pending" and status["state"] == "ended":
+    elif outcome in ("pending", "unknown") and status["state"] == "ended":
         outcome = NEVER_SENT
     if outcome in ("stored", "sent"):
         return EXIT_OK

@@ -56,6 +56,10 @@ SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so a ti
 POLL_S: Final = 0.05
 NEVER: Final = 1 << 62
 REPAIR_INTERVAL: Final = SECOND
+TOOK_OVER: Final = (
+    "this host had another state, which is now replaced; a device that still uses that one has ended, "
+    "so give each device and program a host of its own"
+)
 _QUIET: Final = frozenset({Uack, Fragment})
 """The frames that give readers nothing new."""
 _log = logging.getLogger("roamcast.mh_agent.agent")
@@ -156,6 +160,7 @@ class Driver:
             ephemeral=self._ephemeral,
             boot=boot,
             version=VERSION_1_7,
+            key=credential.keys.public,
         )
 
     # ---- ticks ----
@@ -321,6 +326,9 @@ class Driver:
 
     def _report(self, report: do.Report) -> None:
         level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
+        if report.event == "took-over" and not self._ephemeral:
+            _log.warning("%s: %s", self.name, TOOK_OVER, extra={"took_over": True})
+            return
         fields = "".join(f" {name}={value}" for name, value in report.fields.items())
         _log.log(level, "%s: %s%s", self.name, report.event, printable(fields))
 
@@ -566,7 +574,7 @@ class Driver:
         count = len(self.core.session.outbox)
         if count and self._ephemeral:
             _log.error("%s: %d unconfirmed message(s) discarded, because the agent keeps no state", self.name, count)
-        elif count:
+        elif count and not self.core.session.outcomes.exclusion:
             _log.warning("%s: %d message(s) stay queued until the agent is opened again", self.name, count)
 
     def _discard_outbox(self) -> None:

@@ -73,6 +73,12 @@ class LifeCycle:
         self._driver.tick(AgentCore.leave)
         self.resume()
 
+    def rejoin(self) -> None:
+        """Continue as a new incarnation, if another has replaced this one."""
+        with self._driver.lock:
+            self._driver.tick(AgentCore.rejoin)
+            self._receiver.end_code = ""
+
     def begin_drain(self, timeout: float) -> Draining:
         """Attach for a drain of at most `timeout` seconds."""
         with self._driver.lock:

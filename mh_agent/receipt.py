@@ -34,7 +34,7 @@ class Receipt:
 
             - `pending`: queued, and not confirmed by a station yet.
             - `stored`: durable at a station. `lost` or `refused` may follow.
-            - `refused`: the station does not allow it; see `reason`.
+            - `refused`: the station does not allow it, or the host's membership ended before it was sent; see `reason`.
             - `lost`: the only station that had it is lost or was restored. Some recipients may have it already.
             - `unknown`: it was in transit when the station or this host's state was lost. It may have arrived.
               `Agent.receipt` also reports this for a message of which the state has no record.

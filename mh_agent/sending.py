@@ -46,7 +46,9 @@ class Sender:
         key = self._driver.name, incarnation32, number
         if (receipt := self._driver.receipts.get(number)) is None or receipt.key != key:
             receipt = Receipt(self.wait_for_station, number, cast(ReceiptState, state), reason, key, self._driver.watch)
-            if state in ("pending", "stored"):
+            if state == "stored" or (
+                key == self._driver.key_of(number) and number in self._driver.core.session.outbox.entries
+            ):
                 self._driver.receipts.add(receipt)
         return receipt
 

@@ -17,6 +17,7 @@ The core reports these events:
     attached, session-ended, attempt-failed, paused, state-lost, ended
     bad-frame            an invalid frame ended the session (not repeated for the same reason)
     replaced             another process has attached with this identity
+    took-over            this new state replaces an older one of the same host
     stations             the list of stations has changed
     live-refused         a station refused or dropped a live message
     idle-ping-shortened  a NAT seems to drop idle connections
@@ -36,6 +37,7 @@ from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.identity import Identity
+from roamcast.middleware.mobile_host.optional_facts import Excluded
 from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.redelivery import Redelivery
 from roamcast.middleware.mobile_host.session import Session, SessionFrame
@@ -83,6 +85,7 @@ class AgentCore:
         ephemeral: whether stations may remove the host 60 s after its connection ends.
         boot: the boot of the operating system, for a driver that uses `redelivery` and the session's `outcomes`.
         version: the version of the host link to offer. From 1.2 on, the driver must reassemble fragments.
+        key: the host's public key. With it, a permanent end of the membership is saved, and settles the receipts.
     """
 
     def __init__(
@@ -97,7 +100,9 @@ class AgentCore:
         ephemeral: bool = False,
         boot: str = "",
         version: tuple[int, int] = PROTOCOL_VERSION,
+        key: str = "",
     ) -> None:
+        self._key = key
         self._settings = settings
         self._answers_later_runs = bool(boot)
         self._now = 0
@@ -119,6 +124,9 @@ class AgentCore:
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
             self._identity.new_incarnation(lost=False)
+        if image.excluded is not None and image.excluded.key == key:
+            self._set_end(image.excluded.code, image.excluded.text)
+            self._session.outcomes.set_exclusion(f"{image.excluded.code}: {image.excluded.text}")
 
     # ---- the tick ----
 
@@ -212,6 +220,15 @@ class AgentCore:
         if self._attachment.phase is Phase.OPEN:
             self._session.send_leave()
 
+    def rejoin(self) -> None:
+        """After being replaced, continue as a new incarnation. Raises AgentEnded after any other end."""
+        if self._end is None or self._end.code != "replaced":
+            self._check_member()
+            return
+        self._end = self._attachment.problem = None
+        self._session.outcomes.set_exclusion("")
+        self._identity.restart("the application rejoins")
+
     def probe(self) -> None:
         """Send a PING, unless one is outstanding, to find out whether the stream is `drained`."""
         if self._attachment.phase is Phase.OPEN and not self._session.liveness.awaits_pong:
@@ -279,8 +296,11 @@ class AgentCore:
         self._session.outbox.withdraw(first)
 
     def _check_member(self) -> None:
-        if self._end is not None or self._leaving:
-            raise AgentEnded(self._end.text if self._end is not None else "the host is leaving")
+        if self._end is not None:
+            remedy = "; call rejoin() to continue in its place" if self._end.code == "replaced" else ""
+            raise AgentEnded(self._end.text + remedy)
+        if self._leaving:
+            raise AgentEnded("the host is leaving")
 
     def take(self) -> Delivery | None:
         """Deliver the next event, or return None if there is none. After the end, every call returns Ended."""
@@ -390,7 +410,7 @@ class AgentCore:
                 self.link_lost("no session")
             case Left():
                 if self._leaving:
-                    self._finish("left", "the host has left")
+                    self._exclude("left", "the host has left")
             case Wait():
                 attachment.problem = None  # an earlier attempt's failure is not what the host waits for
                 self._session.liveness.wait(frame, self._now)
@@ -425,6 +445,8 @@ class AgentCore:
             attachment.welcomed(frame.stations)
             joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
             self._session.open(frame, attachment.station, self._leaving, lost=joined and not self._identity.renewed)
+            if joined and self._key and not self._identity.renewed:
+                self._effects.report("took-over")
             self._identity.renewed = False
             self.redelivery.session_opened(frame, attachment.station, joined)
             self._effects.report("attached", station=attachment.station, epoch=attachment.epoch, gap=frame.gap)
@@ -482,7 +504,7 @@ class AgentCore:
 
     def _replaced(self, epoch: int) -> None:
         if epoch == 0:
-            self._finish("replaced", "a newer incarnation of this host has joined")
+            self._exclude("replaced", "a newer incarnation of this host has joined")
         elif epoch == self._attachment.epoch:
             self._close("replaced")
             self._effects.report("replaced", station=self._attachment.station)
@@ -490,7 +512,9 @@ class AgentCore:
 
     def _refused(self, code: str, text: str) -> None:
         if code == "gone" and self._leaving:
-            self._finish("left", "the host has left")
+            self._exclude("left", "the host has left")
+        elif code == "gone" or (code == "revoked" and self._session.is_open):  # before WELCOME, it may be too new
+            self._exclude(code, text)
         elif code in FINAL_CODES:
             self._finish(code, text)
         else:
@@ -504,6 +528,17 @@ class AgentCore:
 
     def _finish(self, code: str, text: str) -> None:
         self._stop(Phase.ENDED, code)
+        self._set_end(code, text)
+
+    def _exclude(self, code: str, text: str) -> None:
+        """Finish for good: no later run of this incarnation can attach either."""
+        self._finish(code, text)
+        if self._key:
+            self._effects.save(Excluded("gone" if code == "left" else code, text, self._key))
+            self._session.outcomes.set_exclusion(f"{code}: {text}")
+
+    def _set_end(self, code: str, text: str) -> None:
         self._end = Ended(code, text)
+        self._attachment.phase = Phase.ENDED
         self._attachment.problem = f"{code}: {text}"
         self._effects.report("ended", code=code, text=text)

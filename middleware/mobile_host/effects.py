@@ -73,6 +73,7 @@ class Receipt:
     state: str
     """One of
 
+    - pending: `AgentCore.rejoin` has queued it again.
     - stored: durable at a station.
     - refused: unknown recipient or topic, or no permission. May follow `stored`.
     - lost: the only station that had it is permanently lost. Follows `stored`.

@@ -12,6 +12,7 @@ drops it when it compacts the state, so each must have a safe meaning when it is
     Received     the Token that covers its messages (the same Save)
     Stable       nothing; if it is lost, some messages are remembered for longer
     Present      the Acked, LateAck or Token that covers its events (the same Save)
+    Excluded     nothing; if it is lost, a station reports the end again
     Marking      nothing; it is saved with the Given that records any doubt
 """
 
@@ -89,8 +90,17 @@ class Marking:
     """Every run since this fact has saved which messages it gave; see redelivery.py. Release 0.1.0 saves neither."""
 
 
-OptionalFact = Proof | Lost | LastChange | Received | Stable | Present | Marking
-OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable, Present, Marking)
+@dataclass(frozen=True, slots=True)
+class Excluded:
+    """The stations will never accept this incarnation again. A run with another public `key` must ask them anew."""
+
+    code: str
+    text: str
+    key: str
+
+
+OptionalFact = Proof | Lost | LastChange | Received | Stable | Present | Marking | Excluded
+OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable, Present, Marking, Excluded)
 """Append only. An unknown index is skipped."""
 
 
@@ -138,6 +148,8 @@ def pack(fact: OptionalFact) -> list[Any]:
             values = [incarnation32, first, last]
         case LastChange(number):
             values = [number]
+        case Excluded(code, text, key):
+            values = [code, text, key]
         case Marking():
             values = []
     return [SESSION, OPTIONAL_FACTS.index(type(fact)), [[SESSION, value] for value in values], []]

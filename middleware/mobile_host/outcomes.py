@@ -22,6 +22,8 @@ class Outcomes:
 
     def __init__(self, image: AgentImage, outbox: Outbox, effects: EffectBuffer) -> None:
         self.incarnation32 = image.incarnation & 0xFFFFFFFF
+        self.exclusion = ""
+        """The reason why the stations will never take the outbox; empty if they may."""
         self._failed = dict(image.failed)
         self._lost = image.lost_ranges
         self._outbox = outbox
@@ -42,6 +44,17 @@ class Outcomes:
         for number in numbers:
             self._outbox.unreplicated.pop(number, None)
             self._effects.emit(Receipt(number, "lost"))
+
+    def set_exclusion(self, reason: str) -> None:
+        """Set `exclusion`, and emit the receipts of the outbox. Its messages stay there for a new incarnation."""
+        self.exclusion = reason
+        for number in self._outbox.entries:
+            self._effects.emit(Receipt(number, self._queued_state(number), reason=reason))
+
+    def _queued_state(self, number: int) -> str:
+        if not self.exclusion:
+            return "pending"
+        return "unknown" if number <= self._outbox.highest_sent else "refused"
 
     def _is_stored(self, number: int) -> bool:
         message = self.incarnation32, number
@@ -73,7 +86,7 @@ class Outcomes:
         if incarnation32 != self.incarnation32 or not 0 < number <= self._outbox.highest:
             return message, "unknown", ""
         if number in self._outbox.entries:
-            return message, "pending", ""
+            return message, self._queued_state(number), self.exclusion
         may_be_forgotten = len(self._failed) >= FAILED_MAX and all(
             each == incarnation32 and failed > number for each, failed in self._failed
         )

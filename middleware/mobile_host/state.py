@@ -36,6 +36,7 @@ from typing import Any, Final
 
 from roamcast.middleware.mobile_host import optional_facts
 from roamcast.middleware.mobile_host.optional_facts import (
+    Excluded,
     LastChange,
     Lost,
     Marking,
@@ -423,6 +424,7 @@ class AgentImage:
     presences: Presences = field(default_factory=dict)
     is_marking: bool = False
     """See `Marking`."""
+    excluded: Excluded | None = None
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -459,6 +461,8 @@ class AgentImage:
                 self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
             case LastChange(number):
                 self.last_change = number
+            case Excluded():
+                self.excluded = fact
             case Marking():
                 self.is_marking = True
             case Failed():
@@ -495,6 +499,7 @@ class AgentImage:
                 self.parked.pop(key, None)
             case NewIncarnation(incarnation, last, lost):
                 self.incarnation = incarnation
+                self.excluded = None
                 self.last = last
                 self.last_epoch = self.cursor = self.highest = self.highest_sent = self.last_change = 0
                 self.lost = self.lost or lost
@@ -544,6 +549,8 @@ class AgentImage:
         ]
         used = [fact for fact, content in optional if content]
         used += [*self.failed.values(), *self.lost_ranges]
+        if self.excluded is not None:
+            used.append(self.excluded)
         return (head, *queued, *late, *parked, acked, Stations(self.stations), *used)
 
     def _restore(self, checkpoint: Checkpoint) -> None:
@@ -570,6 +577,7 @@ class AgentImage:
         self.unstable = {}
         self.presences = {}
         self.is_marking = False
+        self.excluded = None
         self.unfinished = Unfinished()
         self.token = Token((), ())
         self.timestamps = {}

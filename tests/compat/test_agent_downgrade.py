@@ -25,6 +25,7 @@ EXAMPLES = (
     facts.Stable((0, 4)),
     facts.Present((("ada", 7, 3, True),)),
     facts.Marking(),
+    facts.Excluded("replaced", "a newer incarnation of this host has joined", "key"),
 )
 RELEASED_APPLICATION = """
 import sys

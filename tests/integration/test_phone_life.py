@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from roamcast.mh_agent import Agent, Message, StateLost
+from roamcast.mh_agent import Agent, AgentEnded, Message, StateLost
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.waiting import TIMEOUT_S
 
@@ -78,3 +82,27 @@ def test_a_restored_state_sends_nothing_twice_and_confuses_no_keys(group):
         ]
         assert order_b.key != order_a.key
         assert [phone.receipt(key).state for key in (payment, order_a.key)] == ["unknown", "unknown"]
+
+
+def test_a_replaced_device_remembers_that_and_can_rejoin_with_its_messages(group, tmp_path):
+    office, credential = enrol(group, "copied")
+    with Agent(credential, suspended=True) as phone:
+        key = phone.send(office.name, "queued").key
+    command = [Path(sys.executable).with_name("mh-agent"), "send", shutil.copy(credential, tmp_path)]
+    done = subprocess.run([*command, "--to", office.name, "test"], capture_output=True, text=True, check=True)
+    assert "had another state, which is now replaced" in done.stderr
+    with Agent(credential) as phone:
+        assert phone.receipt(key).wait(TIMEOUT_S) == "refused"
+    with Agent(credential, suspended=True) as phone:
+        (receipt,) = phone.receipts()
+        assert (receipt.key, receipt.state) == (key, "refused") and receipt.reason.startswith("replaced")
+        with pytest.raises(AgentEnded, match="rejoin"):
+            phone.send(office.name, "not accepted")
+        with pytest.raises(AgentEnded, match="replaced"):
+            phone.receive(0)
+        phone.rejoin()
+        assert receipt.wait(TIMEOUT_S) == "stored" and phone.ended_well
+        assert isinstance(phone.receive(TIMEOUT_S), StateLost)
+    with Agent(credential) as phone:
+        phone.send(office.name, "next run")
+        assert [one.text for one in messages_until(office, "next run")] == ["test", "queued", "next run"]
