@@ -79,6 +79,7 @@ class Agent:
     Raises:
         KeyFileError: The credential is missing, invalid, or accessible to other users.
         StateError: The state is damaged, or in use by another agent.
+        StateWriteError: The state cannot be written.
         OSError: The state file or the journal folder cannot be opened.
         LocalProtocolError: gevent or eventlet has replaced the threads of this process.
         TypeError: An argument has the wrong type.

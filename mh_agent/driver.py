@@ -31,9 +31,9 @@ import cbor2
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.callbacks import ReceiptCallbacks, StatusCallback
-from roamcast.mh_agent.errors import AgentClosed, StateWriteError
+from roamcast.mh_agent.errors import AgentClosed, StateOpenError, StateWriteError
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback, Receipts, ReceiptState
-from roamcast.mh_agent.state_file import StateFile
+from roamcast.mh_agent.state_file import NoRoom, StateFile
 from roamcast.mh_agent.state_log import StateLog, StateStore
 from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host import effects as do
@@ -59,6 +59,10 @@ REPAIR_INTERVAL: Final = SECOND
 TOOK_OVER: Final = (
     "this host had another state, which is now replaced; a device that still uses that one has ended, "
     "so give each device and program a host of its own"
+)
+NO_ROOM: Final = (
+    "the message was not sent: no space is left on the volume of the agent's state; free some, or wait with flush() "
+    "until the queued messages have left"
 )
 _QUIET: Final = frozenset({Uack, Fragment})
 """The frames that give readers nothing new."""
@@ -133,9 +137,13 @@ class Driver:
 
     def _open_state(self, state: Path | StateStore | None) -> StateLog:
         if isinstance(state, Path):
-            log = StateLog(
-                StateFile(state, self._deferred), encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}"
-            )
+            try:
+                file = StateFile(state, self._deferred)
+                log = StateLog(file, encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}")
+            except OSError as error:
+                if type(error) not in (OSError, NoRoom):  # such as a missing folder
+                    raise
+                raise StateOpenError(error.errno, _write_problem(error)) from error
         else:
             log = StateLog(state, encode, cbor2.loads, zlib.crc32)
         if log.truncated_bytes:
@@ -197,11 +205,11 @@ class Driver:
         if self.stopped:
             raise AgentClosed(str(self.failure or "the agent is closed")) from self.failure
 
-    def tick(self, call: Callable[[AgentCore], T], submits: bool = False) -> T:
+    def tick(self, call: Callable[[AgentCore], T], submits: bool = False, size: int = 0) -> T:
         """Run one call of the application and save what it changed.
 
         If the call `submits` messages, they are synced, or written if syncing is deferred. If that fails they are
-        withdrawn, and StateWriteError is raised.
+        withdrawn, and StateWriteError is raised. `size` is that of their payloads.
         """
         with self.lock:
             if self.closed or self.failure is not None:  # tested here, because calls are slow
@@ -213,6 +221,8 @@ class Driver:
                 if submits:
                     self._repair()
                     self.require_saved()
+                    if self.state.is_short and not self.state.has_room(size):
+                        raise StateWriteError(NO_ROOM)
                 has_unconfirmed = submits and bool(self.core.session.outbox)
                 result = call(self.core)
                 if effects := self.core.flush():
@@ -486,6 +496,8 @@ class Driver:
             if lost is not None:
                 self.core.link_lost(lost)
         self.core.expire()
+        if self.state.is_short and not self.core.session.outbox:
+            self.core.save_lazy_facts()  # which frees the space of the confirmed messages
         self._perform(self.core.flush())
 
     def _sync_and_send(self, count: int) -> None:

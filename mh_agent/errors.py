@@ -17,3 +17,7 @@ class StateWriteError(StateError, AgentClosed):
 
 class NotOpen(AgentClosed, AttributeError):
     """An `AsyncAgent` was used before it was opened. An AttributeError too, so that `hasattr` works on properties."""
+
+
+class StateOpenError(StateWriteError, OSError):
+    """The state could not be written at the start. An OSError too, which earlier releases raise in this situation."""

@@ -76,7 +76,7 @@ class Sender:
                     one.outcome = error
 
         try:
-            self._driver.tick(queue, submits=True)
+            self._driver.tick(queue, submits=True, size=sum([sum(map(len, one.payloads)) for one in group]))
         except AgentClosed as error:
             for one in group:
                 if one.outcome is None:

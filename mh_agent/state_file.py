@@ -1,11 +1,15 @@
 """The default `StateStore`: one append-only file.
 
 `replace` writes a new file, syncs it and renames it over the old one. A lock file keeps other processes out.
+
+The lock file also holds the *reserve*: space for the agent's bookkeeping on a volume that has filled up. Without it the
+agent could not attach, and so could not send the messages that take the space.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from pathlib import Path
 from typing import Final
@@ -15,7 +19,13 @@ from roamcast.transport.durable_files import OwnLock, open_private, sync_file, s
 from roamcast.transport.wire.cbor import encode as encode  # released name
 
 MAGIC: Final = b"roamcast agent state 1\n"
+RESERVE_BYTES: Final = 128 << 10
+_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
 _APPEND: Final = os.O_RDWR | os.O_CREAT | os.O_APPEND
+
+
+class NoRoom(OSError):
+    """The volume is full, and the file is exactly as it was before the call."""
 
 
 class StateFile:
@@ -52,10 +62,42 @@ class StateFile:
         return content[len(MAGIC) :]
 
     def append(self, data: bytes) -> None:
-        """Write `data`; `sync` makes it durable. A failure may leave a torn record, so call `replace` next."""
+        """Write `data`; `sync` makes it durable. Any failure but NoRoom may leave a torn record: `replace` next."""
         self._last_append = 0
-        _write_all(self._file or self._descriptor(), data)
+        file, rest = self._file or self._descriptor(), data
+        try:
+            while rest:
+                rest = rest[os.write(file, rest) :]
+        except OSError as error:
+            if error.errno not in _NO_ROOM:
+                raise
+            self.cut(len(data) - len(rest))
+            raise NoRoom(*error.args) from error
         self._last_append = 0 if self._deferred else len(data)
+
+    def cut(self, count: int) -> None:
+        """Remove the last `count` bytes."""
+        file = self._descriptor()
+        os.ftruncate(file, os.fstat(file).st_size - count)
+
+    def reserve(self, spare: int = 0) -> bool:
+        """Fill the reserve as far as possible. Return whether it is full, with room for `spare` bytes beside it."""
+        try:
+            _write_all(
+                self._lock, os.urandom(max(0, RESERVE_BYTES + spare - self._reserved))
+            )  # zeros may be compressed
+        except OSError as error:
+            return error.errno not in _NO_ROOM
+        finally:
+            if self._reserved > RESERVE_BYTES:
+                os.ftruncate(self._lock, RESERVE_BYTES)
+        return True
+
+    def spend_reserve(self) -> bool:
+        """Free half of the reserve for appends; `replace` may yet need the rest. Return False if there is none."""
+        reserved = self._reserved
+        os.ftruncate(self._lock, reserved // 2)
+        return reserved > 0
 
     def sync(self) -> None:
         """Make everything durable. On failure, remove the last append, because its caller will report it as unsaved."""
@@ -66,21 +108,22 @@ class StateFile:
         except OSError:
             if self._last_append:
                 with contextlib.suppress(OSError):
-                    os.ftruncate(file, os.fstat(file).st_size - self._last_append)
+                    self.cut(self._last_append)
             raise
         finally:
             self._last_append = 0
 
     def replace(self, data: bytes) -> None:
-        """Replace the whole content with `data`, durably and atomically."""
+        """Replace the whole content with `data`, durably and atomically. This may use up the reserve."""
         draft = Path(f"{self.path}.new")
         try:
-            file = open_private(draft, _APPEND | os.O_TRUNC)
             try:
-                _write_all(file, MAGIC + data)
-                sync_file(file)
-            finally:
-                os.close(file)
+                _write_draft(draft, data)
+            except NoRoom:
+                if len(data) > self._reserved:
+                    raise
+                os.ftruncate(self._lock, 0)
+                _write_draft(draft, data)
             self._close_file()  # Windows cannot rename or replace an open file
             os.replace(draft, self.path)
         except BaseException:
@@ -100,6 +143,10 @@ class StateFile:
             self._own_lock.release()
             os.close(self._lock)
 
+    @property
+    def _reserved(self) -> int:
+        return os.fstat(self._lock).st_size
+
     def _descriptor(self) -> int:
         if self._file is None:
             self._file = open_private(self.path, _APPEND)
@@ -114,6 +161,20 @@ class StateFile:
         if self._renamed:
             sync_folder(self.path.parent)
             self._renamed = False
+
+
+def _write_draft(path: Path, data: bytes) -> None:
+    try:
+        file = open_private(path, _APPEND | os.O_TRUNC)
+        try:
+            _write_all(file, MAGIC + data)
+            sync_file(file)
+        finally:
+            os.close(file)
+    except OSError as error:
+        if error.errno in _NO_ROOM:
+            raise NoRoom(*error.args) from error
+        raise
 
 
 def _write_all(file: int, data: bytes) -> None:

@@ -11,6 +11,9 @@ it exceeds 1 MiB or twice the size of the last snapshot, whichever is larger.
 
 After a failed append or sync the store's content is unknown, and a second sync may succeed without writing anything.
 The log therefore keeps the current state in memory, and `repair` replaces the store's content with it.
+
+A state file on a full volume is the exception: its content is known, and there may be no room for a second copy. The
+log then goes on appending, in the file's reserve, and takes no new message until the reserve is whole again.
 """
 
 from __future__ import annotations
@@ -21,8 +24,19 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 from typing import Any, Final, Protocol, cast
 
+from roamcast.mh_agent.state_file import NoRoom, StateFile
 from roamcast.middleware.mobile_host.errors import StateError
-from roamcast.middleware.mobile_host.state import Acked, AgentImage, Fact, Given, Queued, Unparked, from_plain, to_plain
+from roamcast.middleware.mobile_host.state import (
+    Acked,
+    AgentImage,
+    Fact,
+    Given,
+    Queued,
+    Stamped,
+    Unparked,
+    from_plain,
+    to_plain,
+)
 from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.rows import Vector
 
@@ -86,6 +100,11 @@ class StateLog:
     ) -> None:
         self._name = name
         self._store = store
+        self._file = store if isinstance(store, StateFile) else None
+        self.is_short = False
+        """Whether the volume was full, and has not had room for a new message since."""
+        self._missed: list[Fact] | None = None
+        """While `error` is set and the file's content is known, the facts that it lacks."""
         self._replace = getattr(store, "replace", None)
         self._sync = getattr(store, "sync", None)
         self._close = getattr(store, "close", None)
@@ -143,7 +162,7 @@ class StateLog:
         if self._store is None:
             return
         current = self._current
-        given = current.given
+        given, had_outbox = current.given, bool(current.outbox)
         for fact in facts:
             current.apply(fact)
             if type(fact) is Unparked:
@@ -151,18 +170,34 @@ class StateLog:
             elif type(fact) is Queued and has_properties(fact.body):
                 self._has_headers = True
         if self.error is not None:
+            if self._missed is not None:
+                self._missed += facts
             return
         self.has_new_marks = False
         try:
             record = self._record(facts) if current.given is given else self._record_with_marks(facts, given)
             self._store.append(record)
+        except NoRoom as error:
+            self.error, self._missed, self.is_short = error, list(facts), True
+            if any(type(fact) is Queued for fact in facts) or not self.repair():  # the caller may withdraw messages
+                raise
+            return
         except Exception as error:
             self.error = error
             raise
         self._size += len(record)
         self._appended += 1
-        if self._size > self._compact_at:
+        if self._size > self._compact_at or (self.is_short and had_outbox and not current.outbox):
             self._try_compact()
+
+    def has_room(self, size: int) -> bool:
+        """Return whether new messages of `size` bytes leave the reserve alone. Ask this while `is_short`."""
+        if self._file is not None and not self._file.reserve(size):
+            self._try_compact()
+            if not self._file.reserve(size):
+                return False
+        self.is_short = False
+        return True
 
     def sync(self) -> None:
         """Make everything saved durable. Does nothing while `error` is set."""
@@ -194,16 +229,46 @@ class StateLog:
             self._current.timestamps.pop(number, None)
         self._current.highest = first - 1
         self._current.highest_sent = min(self._current.highest_sent, first - 1)
+        if self._missed is not None:  # the tick of a submission stamps only its own messages
+            self._missed = [fact for fact in self._missed if not isinstance(fact, Queued | Stamped)]
 
     def repair(self) -> bool:
         """Try to rewrite the store after a failed write. Return whether it holds the current state."""
         if self.error is not None and self.repairable:
             try:
-                self._compact()
-                self.error = None
-            except Exception as error:
+                self._catch_up()
+                self.error = self._missed = None
+            except NoRoom as error:
                 self.error = error
+            except Exception as error:
+                self.error, self._missed = error, None
         return self.error is None
+
+    def _catch_up(self) -> None:
+        """Rewrite the store or, without room for that, append the facts that it lacks."""
+        try:
+            self._compact()
+        except NoRoom:
+            if self._file is None or self._missed is None:
+                raise
+            with self._syncing:
+                if self._failed_sync is not None:
+                    raise
+                self._append_from_reserve(self._file, self._record(tuple(self._missed)))
+                self._file.sync()
+                self._synced = self._appended
+            self._has_marks |= any(type(fact) is Given for fact in self._missed)
+
+    def _append_from_reserve(self, file: StateFile, record: bytes) -> None:
+        while True:
+            try:
+                file.append(record)
+            except NoRoom:
+                if not file.spend_reserve():
+                    raise
+            else:
+                self._size += len(record)
+                return
 
     def close(self) -> None:
         """Sync and close the store."""
@@ -321,7 +386,15 @@ class StateLog:
             self._current.apply(fact)
         self._has_marks = image.given != Given()
         self._has_headers = any(has_properties(payload) for _, payload, _ in image.outbox.values())
-        self._compact()
+        try:
+            self._compact()
+        except NoRoom:
+            if self._file is None or not intact_bytes:
+                raise
+            self._file.cut(self.truncated_bytes)
+            self._size, self._compact_at = intact_bytes, intact_bytes + COMPACT_BYTES
+            self.is_short = True
+            self._appended += 1  # the last run may not have synced its end
         return image
 
     def _try_compact(self) -> None:
@@ -334,7 +407,11 @@ class StateLog:
         if self._replace is not None:
             record = self._record(self._current.snapshot())
             with self._syncing:
-                self._replace(record)
+                try:
+                    self._replace(record)
+                finally:
+                    if self._file is not None and not self._file.reserve():
+                        self.is_short = True
                 self._synced = self._appended
                 self._failed_sync = None
             self._size = len(record)

@@ -295,6 +295,10 @@ class AgentCore:
         """
         self._session.outbox.withdraw(first)
 
+    def save_lazy_facts(self) -> None:
+        """Save in this tick what could wait for the next fact, such as the confirmation of messages."""
+        self._effects.save_lazy_facts()
+
     def _check_member(self) -> None:
         if self._end is not None:
             remedy = "; call rejoin() to continue in its place" if self._end.code == "replaced" else ""

@@ -12,6 +12,7 @@ import pytest
 
 from roamcast.mh_agent import Agent, AgentEnded, Message, StateLost
 from roamcast.mss_station.testing import LocalGroup
+from tests.soak.real.small_disk import UNSHARE
 from tests.support.waiting import TIMEOUT_S
 
 
@@ -106,3 +107,36 @@ def test_a_replaced_device_remembers_that_and_can_rejoin_with_its_messages(group
     with Agent(credential) as phone:
         phone.send(office.name, "next run")
         assert [one.text for one in messages_until(office, "next run")] == ["test", "queued", "next run"]
+
+
+FULL_PHONE = """
+import contextlib, subprocess, sys
+from roamcast.mh_agent import Agent, StateWriteError
+
+credential, volume, office = sys.argv[1:]
+subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", volume], check=True)
+sent = 0
+with Agent(credential, state=f"{volume}/state", suspended=True) as phone, contextlib.suppress(StateWriteError):
+    while True:
+        phone.send(office, str(sent).ljust(10_000))
+        sent += 1
+with open(f"{volume}/photos", "wb", buffering=0) as file, contextlib.suppress(OSError):
+    while True:
+        file.write(bytes(4096))
+with Agent(credential, state=f"{volume}/state", suspended=True) as phone:
+    print(sent, *[event.text for event in phone.drain(120) if hasattr(event, "text")])
+    phone.resume()
+    assert phone.send(office, "last").wait(120) == "stored"
+"""
+
+
+def test_a_phone_with_a_full_disk_receives_and_sends_what_it_has_queued(group, tmp_path):
+    if shutil.which(UNSHARE[0]) is None or subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
+        pytest.skip("needs a mount namespace")
+    office = group.agent("full-office")
+    group.enrol(["full"])
+    assert office.send("full", "job").wait(TIMEOUT_S) == "stored"
+    command = [*UNSHARE, sys.executable, "-c", FULL_PHONE, group.credential("full"), tmp_path, office.name]
+    sent, *received = subprocess.check_output(command, text=True).split()
+    assert int(sent) > 150 and received == ["job"]
+    assert [one.text.strip() for one in messages_until(office, "last")] == [*map(str, range(int(sent))), "last"]
