@@ -60,6 +60,17 @@ class SparkEngine:
         self._is_small = False
         self._resources.callback(self._store.close)
         self._resources.callback(self._drop_all)
+        with failing("Spark failed"):
+            if (before := session.conf.get(tuning.CONSTRAINTS, None)) != "false":
+                session.conf.set(tuning.CONSTRAINTS, "false")
+                self._resources.callback(self._restore, tuning.CONSTRAINTS, before)
+
+    def _restore(self, name: str, value: str | None) -> None:
+        with suppress(Exception):  # the JVM may have died
+            if value is None:
+                self.session.conf.unset(name)
+            else:
+                self.session.conf.set(name, value)
 
     @classmethod
     def started(

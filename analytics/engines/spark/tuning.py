@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import re
 
+CONSTRAINTS = "spark.sql.constraintPropagation.enabled"
+"""Off in every session while the audit runs. Its planning time grows steeply with the columns per station, and it makes
+Spark's optimiser fail on one step."""
+
 EVERYWHERE = {
     "spark.sql.maxConcurrentOutputFileWriters": "32",  # events are split by kind without a sort
-    "spark.sql.constraintPropagation.enabled": "false",  # its planning time grows steeply with the columns per station
+    CONSTRAINTS: "false",
     "spark.sql.adaptive.maxShuffledHashJoinLocalMapThreshold": "64m",  # small partitions are joined without a sort
     "spark.sql.limit.initialNumPartitions": "1000",  # a check usually finds nothing, so it reads everything anyway
     "spark.sql.windowExec.buffer.in.memory.threshold": str(1 << 17),  # one block of the macro `scan`

@@ -21,7 +21,7 @@ from roamcast.analytics import spark as api
 from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines.interface import Engine, EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.engines.spark.tuning import SMALL_ROWS
+from roamcast.analytics.engines.spark.tuning import CONSTRAINTS, SMALL_ROWS
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.decoding import READ, Decoder
 from roamcast.analytics.ingest.folders import LogFolder
@@ -69,6 +69,7 @@ def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
     """The intermediate tables stay on the executors."""
     monkeypatch.setattr(api, "today", lambda: date(2027, 1, 20))
     session = spark.session.newSession()
+    session.conf.set(CONSTRAINTS, "true")  # as by default
     session.range(3).createOrReplaceTempView("orders")
     settings = session.sql("SET").collect()
     upload(tmp_path / "logs")
