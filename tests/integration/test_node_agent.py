@@ -113,7 +113,14 @@ def program(tmp_path_factory):
 
 
 @pytest.fixture
-def node(program):
+def start_group():
+    """Start a group that ends after the Node agents, which write their states into its directory."""
+    with ExitStack() as stack:
+        yield lambda *arguments, **options: stack.enter_context(LocalGroup(*arguments, **options))
+
+
+@pytest.fixture
+def node(program, start_group):
     with ExitStack() as stack:
 
         def start(credential, *options):
@@ -198,26 +205,24 @@ def test_the_codec_agrees_with_the_vectors(program):
     assert checked == identical and len(checked) == 21
 
 
-def test_messages_travel_both_ways_and_bad_ones_are_reported(node):
-    with LocalGroup(hosts=["js"]) as group:
-        py, js = group.agent("py"), node(group.credential("js"))
-        large = "x" * 200_000
-        js.tell(
-            "send py grüße 雪", "send nobody lost", f"send py {large * 2}", f"send {'n' * 65} a", "move mars", "dance"
-        )
-        js.tell(f"send py {large}", "broadcast to all")
-        assert read_through(py, "to all") == ["grüße 雪", large, "to all"]
-        py.send("js", large, headers={"ignored": "by host link 1.1"})
-        py.broadcast("bye")
-        assert js.bodies_through("bye") == ["to all", large, "bye"]
-        senders = [(line["sender"], line["direct"]) for line in js.printed("message")]
-        assert senders == [("js", False), ("py", True), ("py", False)]
-        [refusal] = js.printed("refused")
-        assert refusal["number"] == 2 and "nobody" in refusal["reason"]
-        causes = ["at most 262144 bytes", "1 to 64 bytes", "no station mars", "the commands are"]
-        assert all(cause in line["text"] for cause, line in zip(causes, js.printed("error"), strict=True))
-        js.reaches(stored=4)
-        js.close()
+def test_messages_travel_both_ways_and_bad_ones_are_reported(start_group, node):
+    group = start_group(hosts=["js"])
+    py, js = group.agent("py"), node(group.credential("js"))
+    large = "x" * 200_000
+    js.tell("send py grüße 雪", "send nobody lost", f"send py {large * 2}", f"send {'n' * 65} a", "move mars", "dance")
+    js.tell(f"send py {large}", "broadcast to all")
+    assert read_through(py, "to all") == ["grüße 雪", large, "to all"]
+    py.send("js", large, headers={"ignored": "by host link 1.1"})
+    py.broadcast("bye")
+    assert js.bodies_through("bye") == ["to all", large, "bye"]
+    senders = [(line["sender"], line["direct"]) for line in js.printed("message")]
+    assert senders == [("js", False), ("py", True), ("py", False)]
+    [refusal] = js.printed("refused")
+    assert refusal["number"] == 2 and "nobody" in refusal["reason"]
+    causes = ["at most 262144 bytes", "1 to 64 bytes", "no station mars", "the commands are"]
+    assert all(cause in line["text"] for cause, line in zip(causes, js.printed("error"), strict=True))
+    js.reaches(stored=4)
+    js.close()
 
 
 def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(group, node):
@@ -301,15 +306,15 @@ def test_an_old_copy_of_the_state_stops_the_agent_and_a_new_state_replaces_it(gr
     assert "revoked" in fresh.failure()
 
 
-def test_a_sender_that_is_told_to_wait_resends_without_duplicates(node):
-    with LocalGroup(hosts=["js"], settings={"sender-byte-rate": "1kB"}) as group:
-        py, js = group.agent("py"), node(group.credential("js"))
-        js.tell(f"send py {'x' * 200_000}", *texts("send py up", 0, 3))
-        js.wait(lambda: any("sender-byte-rate" in (s["problem"] or "") for s in js.printed("status")), "a WAIT")
-        group.admin.settings.set("sender-byte-rate", "0B")
-        js.reaches(stored=4, problem=None)
-        js.tell("send py up3")
-        assert read_through(py, "up3")[1:] == texts("up", 0, 4)
+def test_a_sender_that_is_told_to_wait_resends_without_duplicates(start_group, node):
+    group = start_group(hosts=["js"], settings={"sender-byte-rate": "1kB"})
+    py, js = group.agent("py"), node(group.credential("js"))
+    js.tell(f"send py {'x' * 200_000}", *texts("send py up", 0, 3))
+    js.wait(lambda: any("sender-byte-rate" in (s["problem"] or "") for s in js.printed("status")), "a WAIT")
+    group.admin.settings.set("sender-byte-rate", "0B")
+    js.reaches(stored=4, problem=None)
+    js.tell("send py up3")
+    assert read_through(py, "up3")[1:] == texts("up", 0, 4)
 
 
 def test_damaged_files_are_refused_without_showing_the_secret(group, node, tmp_path):
@@ -319,37 +324,37 @@ def test_damaged_files_are_refused_without_showing_the_secret(group, node, tmp_p
     assert "move it away" in node(credential, "--state", damaged).failure()
 
 
-def test_a_host_outlives_a_retired_and_a_lost_station(node):
-    with LocalGroup(3, hosts=["js"]) as group:
-        py, js = group.agent("py", "s3"), node(group.credential("js"), "--manual-ack")
+def test_a_host_outlives_a_retired_and_a_lost_station(start_group, node):
+    group = start_group(3, hosts=["js"])
+    py, js = group.agent("py", "s3"), node(group.credential("js"), "--manual-ack")
 
-        def retire(*arguments):
-            station_command("stations", "retire", group.station("s3").directory, *arguments)
+    def retire(*arguments):
+        station_command("stations", "retire", group.station("s3").directory, *arguments)
 
-        js.settle_at("s1")
-        py.send("js", "down0")
-        js.bodies_through("down0")
-        group.cut("js", "s3")
-        retire("s1", "--heir", "s2")
-        js.reaches(station="s2")
-        until(lambda: not group.station("s1").running, "the retired station to exit")
-        js.tell("ack", "send py up0")
-        assert read_through(py, "up0") == ["up0"]
-        py.send("js", "down1")
-        js.bodies_through("down1")
+    js.settle_at("s1")
+    py.send("js", "down0")
+    js.bodies_through("down0")
+    group.cut("js", "s3")
+    retire("s1", "--heir", "s2")
+    js.reaches(station="s2")
+    until(lambda: not group.station("s1").running, "the retired station to exit")
+    js.tell("ack", "send py up0")
+    assert read_through(py, "up0") == ["up0"]
+    py.send("js", "down1")
+    js.bodies_through("down1")
 
-        group.cut("js", "s2", silent=True)
-        js.tell("send py in transit")
-        js.expect("queued", 2)
-        group.station("s2").kill()
-        group.restore("js")
-        js.reaches(station=None)
-        js.tell("send py up1")
-        retire("s2", "--lost", "--force")
-        js.reaches(station="s3", stored=3)
-        py.send("js", "down2")
-        assert js.bodies_through("down2") == texts("down", 0, 3)
-        assert isinstance(py.receive(timeout=TIMEOUT_S), Discontinuity)
-        assert read_through(py, "up1") == ["up1"]
-        assert js.printed("unknown") == [{"type": "unknown", "numbers": [2]}]
-        assert not js.printed("lost") and len(js.printed("gap")) == 1, "one copy was in force"
+    group.cut("js", "s2", silent=True)
+    js.tell("send py in transit")
+    js.expect("queued", 2)
+    group.station("s2").kill()
+    group.restore("js")
+    js.reaches(station=None)
+    js.tell("send py up1")
+    retire("s2", "--lost", "--force")
+    js.reaches(station="s3", stored=3)
+    py.send("js", "down2")
+    assert js.bodies_through("down2") == texts("down", 0, 3)
+    assert isinstance(py.receive(timeout=TIMEOUT_S), Discontinuity)
+    assert read_through(py, "up1") == ["up1"]
+    assert js.printed("unknown") == [{"type": "unknown", "numbers": [2]}]
+    assert not js.printed("lost") and len(js.printed("gap")) == 1, "one copy was in force"
