@@ -23,7 +23,7 @@ DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call a
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 Step = Literal["receive", "wait", "end"]
-"""What a drain does next: wait briefly for an event, wait briefly without taking one, or call `end_drain`."""
+"""The next step of a drain: wait briefly for an event, wait briefly without taking one, or call `end_drain`."""
 
 
 @dataclass(slots=True, eq=False)

@@ -28,7 +28,7 @@ TABLES = "tables"
 DELIVERIES = "deliveries"
 
 IN_DRIVER = ("segments", "latencies")
-"""The tables that the driver has anyway."""
+"""The tables whose rows are already in the driver's memory."""
 
 BUCKET_ROW_GROUPS = 16
 """The number of row groups in one file of deliveries."""

@@ -1,4 +1,4 @@
-"""What a station may use on the host link, given the version in an agent's HELLO. No other code compares versions."""
+"""The features of the host link that the version in an agent's HELLO allows. No other code compares versions."""
 
 from __future__ import annotations
 

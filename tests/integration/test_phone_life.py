@@ -1,4 +1,4 @@
-"""What happens to an app on a phone, judged by what the applications at both ends see."""
+"""The life of an app on a phone, judged by what the applications at both ends see."""
 
 from __future__ import annotations
 

@@ -63,7 +63,9 @@ def _passes(seed: int, keep: bool) -> bool:
     if result.failures:
         print(f"soak: seed {seed} FAILED", *result.failures, f"The logs and stores are in {home}", sep="\n", flush=True)
         return False
-    if not keep:
+    if keep:
+        print(f"soak: seed {seed} passed; its files are in {home}", flush=True)
+    else:
         shutil.rmtree(home)
-    print(f"soak: seed {seed} passed" + f"; its files are in {home}" * keep, flush=True)
+        print(f"soak: seed {seed} passed", flush=True)
     return True
