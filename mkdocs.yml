@@ -93,6 +93,7 @@ nav:
   - Reference:
       - reference/api.md
       - reference/acknowledgement.md
+      - Lifetimes: reference/lifetimes.md
       - reference/admin-api.md
       - reference/commands.md
       - reference/settings.md

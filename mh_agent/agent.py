@@ -37,6 +37,7 @@ from roamcast.mh_agent.options import (
 )
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.mh_agent.runtime import Runtime
+from roamcast.mh_agent.sending import is_live
 from roamcast.mh_agent.stack_walk import guess_reader, in_signal_handler
 from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host.core import AgentCore
@@ -150,6 +151,7 @@ class Agent:
         deadline: float | None = None,
         *,
         headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Send a message to every host, or to the subscribers of a topic.
 
@@ -166,6 +168,8 @@ class Agent:
                 within this time of reaching the station (and within the group's `live-delta`), or never.
             headers: Up to 64 names with their values, all of them text, 8 KiB together. They count towards the limit of
                 `body`. Agents of release 0.1.0 receive only the body, and stations of that release refuse the message.
+            ttl: Seconds from this call, after which the durable message is no longer given to an application. If it
+                has not been sent by then, its receipt becomes `expired`. Agents before 0.3.0 still receive it.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -179,9 +183,9 @@ class Agent:
             AgentEnded: The host's membership has ended.
             AgentClosed: The agent is closed.
             TypeError: An argument has the wrong type.
-            ValueError: `deadline` is out of range, or was combined with `retain`.
+            ValueError: `deadline` or `ttl` is out of range, or `deadline` was combined with `retain` or `ttl`.
         """
-        return self._submit(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline)
+        return self._submit(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline, ttl)
 
     def publish(
         self,
@@ -191,6 +195,7 @@ class Agent:
         retain: bool = False,
         deadline: float | None = None,
         headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Send a message to the subscribers of a topic. This is `broadcast` with a `topic`.
 
@@ -200,6 +205,7 @@ class Agent:
             retain: As for `broadcast`.
             deadline: Seconds. Makes this a live message, as for `broadcast`.
             headers: As for `broadcast`.
+            ttl: Seconds after which it is not delivered, as for `broadcast`.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -207,10 +213,15 @@ class Agent:
         Raises:
             Error: As for `broadcast`.
         """
-        return self._submit(payload_of(body, headers), topic, topic_kind(retain), deadline)
+        return self._submit(payload_of(body, headers), topic, topic_kind(retain), deadline, ttl)
 
     def broadcast_many(
-        self, bodies: Iterable[Body], topic: str | None = None, *, headers: Headers | None = None
+        self,
+        bodies: Iterable[Body],
+        topic: str | None = None,
+        *,
+        headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> list[Receipt]:
         """Send several durable messages to every host or to a topic, with one write and one sync.
 
@@ -221,6 +232,7 @@ class Agent:
             bodies: The bodies, each as for `broadcast`. Together they must fit the outbox.
             topic: As for `broadcast`.
             headers: The headers of each message, as for `broadcast`.
+            ttl: Seconds after which it is not delivered, as for `broadcast`.
 
         Returns:
             One receipt for each body.
@@ -230,9 +242,17 @@ class Agent:
             TypeError: `bodies` is a single body, or holds something that is not a body.
             Error: As for `broadcast`.
         """
-        return self._runtime.sender.submit(payloads_of(bodies, headers), topic, broadcast_kind(topic))
+        return self._runtime.sender.submit(payloads_of(bodies, headers), topic, broadcast_kind(topic), ttl)
 
-    def send(self, host: str, body: Body, deadline: float | None = None, *, headers: Headers | None = None) -> Receipt:
+    def send(
+        self,
+        host: str,
+        body: Body,
+        deadline: float | None = None,
+        *,
+        headers: Headers | None = None,
+        ttl: float | None = None,
+    ) -> Receipt:
         """Send a direct message to one host, in the same causal order as broadcasts.
 
         Args:
@@ -240,6 +260,7 @@ class Agent:
             body: As for `broadcast`.
             deadline: Seconds. Makes this a live message, as for `broadcast`.
             headers: As for `broadcast`.
+            ttl: Seconds after which it is not delivered, as for `broadcast`.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -248,15 +269,18 @@ class Agent:
             BadAddressee: `host` is not 1 to 64 bytes long.
             Error: As for `broadcast`.
         """
-        return self._submit(payload_of(body, headers), host, Kind.MAIL, deadline)
+        return self._submit(payload_of(body, headers), host, Kind.MAIL, deadline, ttl)
 
-    def send_many(self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None) -> list[Receipt]:
+    def send_many(
+        self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None, ttl: float | None = None
+    ) -> list[Receipt]:
         """Send several durable messages to one host: all or none, with one write and one sync.
 
         Args:
             host: As for `send`.
             bodies: As for `broadcast_many`.
             headers: As for `broadcast_many`.
+            ttl: Seconds after which it is not delivered, as for `broadcast`.
 
         Returns:
             One receipt for each body.
@@ -264,7 +288,7 @@ class Agent:
         Raises:
             Error: As for `send` and `broadcast_many`.
         """
-        return self._runtime.sender.submit(payloads_of(bodies, headers), host, Kind.MAIL)
+        return self._runtime.sender.submit(payloads_of(bodies, headers), host, Kind.MAIL, ttl)
 
     def reply(
         self,
@@ -273,6 +297,7 @@ class Agent:
         deadline: float | None = None,
         *,
         headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Send a direct message to the sender of `message`, with `message.key` as its `in_reply_to`.
 
@@ -284,6 +309,7 @@ class Agent:
             body: As for `broadcast`.
             deadline: Seconds. Makes the reply a live message, as for `broadcast`.
             headers: As for `broadcast`. Those of `message` are not copied.
+            ttl: Seconds after which it is not delivered, as for `broadcast`.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -293,7 +319,7 @@ class Agent:
             Error: As for `broadcast`.
         """
         key = key_to_answer(message)
-        return self._submit(payload_of(body, headers, key), key[0], Kind.MAIL, deadline)
+        return self._submit(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl)
 
     def subscribe(self, topic: str) -> Receipt:
         """Subscribe to `topic`. The subscription lasts across moves and restarts.
@@ -364,17 +390,19 @@ class Agent:
     def receipts(self) -> list[Receipt]:
         """Return the receipts of all durable messages that are not `stored`, including those of earlier runs.
 
-        These are the pending messages, and the newest 1,000 that are `refused`, `lost` or `unknown`, in the order of
-        sending. Requests to subscribe and unsubscribe count as messages.
+        These are the pending messages, and the newest 1,000 that are `refused`, `expired`, `lost` or `unknown`, in the
+        order of sending. Requests to subscribe and unsubscribe count as messages.
 
         Raises:
             AgentClosed: The agent is closed.
         """
         return self._runtime.sender.receipts()
 
-    def _submit(self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
-        if deadline_s is None:
-            return self._runtime.sender.submit((payload,), to, kind)[0]
+    def _submit(
+        self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None, ttl_s: float | None = None
+    ) -> Receipt:
+        if not is_live(deadline_s, ttl_s):
+            return self._runtime.sender.submit((payload,), to, kind, ttl_s)[0]
         return self._runtime.sender.send_live(payload, to, kind, deadline_s, clock.now())
 
     # ---- receiving ----

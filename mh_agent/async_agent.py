@@ -48,6 +48,7 @@ from roamcast.mh_agent.options import (
 from roamcast.mh_agent.readers import Block, Outcome, Reader
 from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.mh_agent.runtime import INTERRUPTED_CLOSE_S, Runtime
+from roamcast.mh_agent.sending import is_live
 from roamcast.mh_agent.stack_walk import guess_reader
 from roamcast.mh_agent.status import Status
 from roamcast.middleware.errors import LocalProtocolError
@@ -215,9 +216,10 @@ class AsyncAgent:
         deadline: float | None = None,
         *,
         headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Send a message to every host or to a topic, like `Agent.broadcast`. A cancelled call may still send it."""
-        return await self._send(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline)
+        return await self._send(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline, ttl)
 
     async def publish(
         self,
@@ -227,25 +229,39 @@ class AsyncAgent:
         retain: bool = False,
         deadline: float | None = None,
         headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Send a message to the subscribers of `topic`, like `Agent.publish`. A cancelled call may still send it."""
-        return await self._send(payload_of(body, headers), topic, topic_kind(retain), deadline)
+        return await self._send(payload_of(body, headers), topic, topic_kind(retain), deadline, ttl)
 
     async def broadcast_many(
-        self, bodies: Iterable[Body], topic: str | None = None, *, headers: Headers | None = None
+        self,
+        bodies: Iterable[Body],
+        topic: str | None = None,
+        *,
+        headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> list[Receipt]:
         """Send all messages or none, like `Agent.broadcast_many`. A cancelled call may still send all of them."""
-        return await self._send_many(payloads_of(bodies, headers), topic, broadcast_kind(topic))
+        return await self._send_many(payloads_of(bodies, headers), topic, broadcast_kind(topic), ttl)
 
     async def send(
-        self, host: str, body: Body, deadline: float | None = None, *, headers: Headers | None = None
+        self,
+        host: str,
+        body: Body,
+        deadline: float | None = None,
+        *,
+        headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Send a direct message to one host, like `Agent.send`. A cancelled call may still send it."""
-        return await self._send(payload_of(body, headers), host, Kind.MAIL, deadline)
+        return await self._send(payload_of(body, headers), host, Kind.MAIL, deadline, ttl)
 
-    async def send_many(self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None) -> list[Receipt]:
+    async def send_many(
+        self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None, ttl: float | None = None
+    ) -> list[Receipt]:
         """Send all messages or none, like `Agent.send_many`. A cancelled call may still send all of them."""
-        return await self._send_many(payloads_of(bodies, headers), host, Kind.MAIL)
+        return await self._send_many(payloads_of(bodies, headers), host, Kind.MAIL, ttl)
 
     async def reply(
         self,
@@ -254,10 +270,11 @@ class AsyncAgent:
         deadline: float | None = None,
         *,
         headers: Headers | None = None,
+        ttl: float | None = None,
     ) -> Receipt:
         """Answer a message, like `Agent.reply`. A cancelled call may still send the reply."""
         key = key_to_answer(message)
-        return await self._send(payload_of(body, headers, key), key[0], Kind.MAIL, deadline)
+        return await self._send(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl)
 
     async def subscribe(self, topic: str) -> Receipt:
         """Subscribe to `topic`, like `Agent.subscribe`."""
@@ -401,15 +418,19 @@ class AsyncAgent:
                 return TaskReader(task)
         return guess_reader()
 
-    async def _send(self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None) -> Receipt:
-        if deadline_s is None:
-            return (await self._send_many((payload,), to, kind))[0]
+    async def _send(
+        self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None, ttl_s: float | None = None
+    ) -> Receipt:
+        if not is_live(deadline_s, ttl_s):
+            return (await self._send_many((payload,), to, kind, ttl_s))[0]
         return await self._call(self._runtime.sender.send_live, payload, to, kind, deadline_s, clock.now())
 
-    async def _send_many(self, payloads: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
+    async def _send_many(
+        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None
+    ) -> list[Receipt]:
         """Join the sends that start in this turn of the loop, or while the worker commits earlier ones."""
         self._runtime.driver.require_own_process()
-        submission = Submission(payloads, to, kind)
+        submission = self._runtime.sender.submission(payloads, to, kind, ttl_s)
         loop = asyncio.get_running_loop()
         if loop is not self._loop:  # it may run in another thread, or end before the commit
             await self._call(self._runtime.sender.commit, [submission])

@@ -16,7 +16,7 @@ from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.mh_agent.key_files import complete_credential, ensure_keys
 from roamcast.middleware.errors import Error
-from roamcast.middleware.mobile_host.settings import DEADLINE_S_MAX
+from roamcast.middleware.mobile_host.settings import DEADLINE_S_MAX, TTL_S_MAX
 from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.limits import PING_S_MAX
 from roamcast.transport.plain_text import plain
@@ -111,6 +111,7 @@ def parser() -> argparse.ArgumentParser:
     send.add_argument(
         "--deadline", type=seconds_argument, metavar="S", help="send live: deliver within S seconds or not at all"
     )
+    send.add_argument("--ttl", type=seconds_argument, metavar="S", help="do not deliver the message after S seconds")
     send.add_argument(
         "--timeout",
         type=seconds_argument,
@@ -159,6 +160,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         top.error("--retain requires --topic, and cannot be combined with --deadline")
     if options.command == "send" and options.deadline is not None and not 0 < options.deadline <= DEADLINE_S_MAX:
         top.error(f"--deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
+    if options.command == "send" and options.ttl is not None:
+        if options.deadline is not None:
+            top.error("--ttl is for a durable message, and cannot be combined with --deadline")
+        if not 0 < options.ttl <= TTL_S_MAX:
+            top.error(f"--ttl must be greater than 0 and at most {TTL_S_MAX} seconds")
     handler = logging.StreamHandler()
     if not options.verbose:  # `listen` reports a takeover as an event
         handler.addFilter(
@@ -243,9 +249,11 @@ def _send(options: argparse.Namespace) -> int:
             refusal_s = min(REFUSAL_S + (time.monotonic() - started) / 3, LIVE_REFUSAL_S_MAX)
         headers = dict(options.header)
         if options.to is None:
-            receipt = agent.broadcast(options.text, options.topic, options.retain, options.deadline, headers=headers)
+            receipt = agent.broadcast(
+                options.text, options.topic, options.retain, options.deadline, headers=headers, ttl=options.ttl
+            )
         else:
-            receipt = agent.send(options.to, options.text, options.deadline, headers=headers)
+            receipt = agent.send(options.to, options.text, options.deadline, headers=headers, ttl=options.ttl)
         receipt.wait(options.timeout)
         agent.wait_for(lambda: receipt.state != "sent" and not (addressee and receipt.state == "stored"), refusal_s)
         status = agent.status
@@ -258,4 +266,4 @@ def _send(options: argparse.Namespace) -> int:
     if outcome in ("stored", "sent"):
         return EXIT_OK
     print(f"mh-agent: {outcome}: {status['problem'] or receipt.reason or addressee}", file=sys.stderr)
-    return EXIT_FAILED if outcome in ("refused", "dropped", NEVER_SENT) else EXIT_UNCONFIRMED
+    return EXIT_FAILED if outcome in ("refused", "expired", "dropped", NEVER_SENT) else EXIT_UNCONFIRMED

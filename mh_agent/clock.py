@@ -15,6 +15,11 @@ def now() -> int:
     return time.monotonic_ns() // 1_000
 
 
+def wall() -> int:
+    """Return the device's UTC time in microseconds."""
+    return time.time_ns() // 1_000
+
+
 def boot_id() -> str | None:
     """Return the identifier of the operating system's current boot; None unless this is Linux or Android."""
     try:

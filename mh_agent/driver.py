@@ -39,6 +39,7 @@ from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.lifetimes import Instant
 from roamcast.middleware.mobile_host.redelivery import UNKNOWN_BOOT
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Queued
@@ -66,6 +67,7 @@ NO_ROOM: Final = (
 )
 _QUIET: Final = frozenset({Uack, Fragment})
 """The frames that give readers nothing new."""
+_WARNINGS: Final = ("bad-frame", "replaced", "state-lost", "ended", "deadline-capped")
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
@@ -102,6 +104,7 @@ class Driver:
         self.stream_changed = threading.Condition(self._mutex)
         """Like `changed`, but not notified of confirmations of sent messages. Readers wait for it."""
         self._pid = os.getpid()
+        self._boot = clock.boot_id() or ""
         self.closed = False
         self._woken = False
         self._ticking = False
@@ -169,7 +172,12 @@ class Driver:
             boot=boot,
             version=VERSION_1_7,
             key=credential.keys.public,
+            opened=self.instant(),
         )
+
+    def instant(self) -> Instant:
+        """Read the device's clocks."""
+        return Instant(self._boot, clock.now(), clock.wall())
 
     # ---- ticks ----
 
@@ -335,10 +343,10 @@ class Driver:
         return self.name, self.core.session.outcomes.incarnation32, number
 
     def _report(self, report: do.Report) -> None:
-        level = logging.WARNING if report.event in ("bad-frame", "replaced", "state-lost", "ended") else logging.INFO
         if report.event == "took-over" and not self._ephemeral:
             _log.warning("%s: %s", self.name, TOOK_OVER, extra={"took_over": True})
             return
+        level = logging.WARNING if report.event in _WARNINGS else logging.INFO
         fields = "".join(f" {name}={value}" for name, value in report.fields.items())
         _log.log(level, "%s: %s%s", self.name, report.event, printable(fields))
 
@@ -583,7 +591,7 @@ class Driver:
 
     def log_unsent(self) -> None:
         """Log the messages that no station has confirmed."""
-        count = len(self.core.session.outbox)
+        count = len(self.core.session.outbox.pending())
         if count and self._ephemeral:
             _log.error("%s: %d unconfirmed message(s) discarded, because the agent keeps no state", self.name, count)
         elif count and not self.core.session.outcomes.exclusion:
@@ -591,7 +599,7 @@ class Driver:
 
     def _discard_outbox(self) -> None:
         outbox = self.core.session.outbox
-        for number in outbox.entries:
+        for number in outbox.pending():
             self._settle(do.Receipt(number, "unknown" if number <= outbox.highest_sent else "dropped", reason="closed"))
 
     def _join(self) -> None:

@@ -16,6 +16,7 @@ from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
 from roamcast.middleware.model.payloads import is_bare, split
 from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind, MessageId
+from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.wire.properties import MessageKey, decode_properties
 
 _MAIL = Kind.MAIL  # a direct message, not station mail
@@ -91,6 +92,9 @@ class Message(_WithBody):
         headers: The headers that the sender passed; empty if there are none.
         in_reply_to: The `key` of the message that this one answers, if it was sent with `Agent.reply`; otherwise None.
         redelivered: Whether the application may have been given this event before, without acknowledging it.
+        time: When a station accepted the message, by that station's clock, in seconds like `time.time()`. None if the
+            station was older than release 0.3.0.
+        expires_at: When the message's `ttl` ends, by the same clock; None if it has none.
     """
 
     sender: str = ""
@@ -105,6 +109,8 @@ class Message(_WithBody):
     headers: dict[str, str] = field(default_factory=dict)
     in_reply_to: MessageKey | None = None
     redelivered: bool = field(default=False, compare=False, kw_only=True)
+    time: float | None = field(default=None, compare=False, kw_only=True)
+    expires_at: float | None = field(default=None, compare=False, kw_only=True)
 
     if TYPE_CHECKING:  # the generated constructor, whose `body` may also be text
 
@@ -125,6 +131,8 @@ class Message(_WithBody):
             in_reply_to: MessageKey | None = ...,
             *,
             redelivered: bool = ...,
+            time: float | None = ...,
+            expires_at: float | None = ...,
         ) -> None: ...
 
 
@@ -278,6 +286,7 @@ def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable
     message = Message(
         acknowledge, token, sender, body, delivery.own, kind is _MAIL, delivery.id, topic, delivery.retained, stamp, key
     )
+    message.time, message.expires_at = delivery.time / SECOND or None, delivery.expires / SECOND or None
     return message if is_bare(body) else _unpacked(message)
 
 

@@ -17,18 +17,20 @@ from collections.abc import Callable, Sequence
 
 from roamcast.mh_agent.errors import AgentClosed
 from roamcast.mh_agent.receipt import Receipt
+from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.model.rows import Kind
 
 
 class Submission:
     """The durable messages of one call, which are queued together or not at all."""
 
-    __slots__ = ("kind", "outcome", "payloads", "to")
+    __slots__ = ("kind", "lifetime", "outcome", "payloads", "to")
 
-    def __init__(self, payloads: Sequence[bytes], to: str | None, kind: Kind) -> None:
+    def __init__(self, payloads: Sequence[bytes], to: str | None, kind: Kind, lifetime: Lifetime | None = None) -> None:
         self.payloads = payloads
         self.to = to
         self.kind = kind
+        self.lifetime = lifetime
         self.outcome: list[Receipt] | Exception | None = None
         """None until the messages are saved or have failed."""
 

@@ -20,9 +20,11 @@ from typing import Any, Final
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.model.delivery_log import GAP, GIVEN, HEARD, LOST, SENT
+from roamcast.middleware.mobile_host.inbox import Entry
+from roamcast.middleware.mobile_host.lifetimes import Lifetime
+from roamcast.middleware.model.delivery_log import GAP, GIVEN, HEARD, LOST, SENT, SKIPPED
 from roamcast.middleware.model.host_frames import DownFrame, LiveMsg
-from roamcast.middleware.model.rows import Kind, MessageId
+from roamcast.middleware.model.rows import Item, Kind, MessageId
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.segment.files import SegmentFolder
 from roamcast.transport.segment.format import JOURNAL, SegmentHeader
@@ -82,6 +84,7 @@ class JournalingCore(AgentCore):
         self._folder = SegmentFolder(path, self._header)
         resources.callback(self._close_journal)
         super().__init__(**arguments)
+        self.session.inbox.on_skipped = self._record_skipped
 
     def begin(self, now: int) -> None:
         """Open a tick, and confirm the events of the previous one."""
@@ -110,10 +113,16 @@ class JournalingCore(AgentCore):
             self._due = self._now + BATCH_AGE
         return effects
 
-    def submit_many(self, bodies: Sequence[bytes], to: str | None = None, kind: Kind = Kind.BROADCAST) -> range:
+    def submit_many(
+        self,
+        bodies: Sequence[bytes],
+        to: str | None = None,
+        kind: Kind = Kind.BROADCAST,
+        lifetime: Lifetime | None = None,
+    ) -> range:
         """Queue messages and record `sent` for each."""
         inbox = self.session.inbox
-        numbers = super().submit_many(bodies, to, kind)
+        numbers = super().submit_many(bodies, to, kind, lifetime)
         for number in numbers:
             self._record(SENT, number, inbox.last_epoch, inbox.delivered_position, _addressee(to, kind))
         return numbers
@@ -159,6 +168,17 @@ class JournalingCore(AgentCore):
 
     def _record(self, event: str, *values: Any) -> None:
         self._tick_events.append((event, _wall(), values))
+
+    def _record_skipped(self, entry: Entry, item: Item) -> None:
+        """Record an expired message at its place in the stream, once it is acknowledged."""
+        if entry.retained:
+            return
+        given = (entry.last_epoch, entry.pos, item.slot, item.n, item.incarnation32, item.number)
+        for event, values in ((GIVEN, given), (SKIPPED, (item.slot, item.n))):
+            if entry.acked:
+                self._record(event, *values)
+            else:
+                self._unacknowledged.append((entry.token, event, values))
 
     def _record_live(self, live: do.LiveDelivered) -> None:
         """Record a live delivery (the event `heard`). It needs no acknowledgement, but follows earlier deliveries."""

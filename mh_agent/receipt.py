@@ -11,7 +11,7 @@ from typing import Literal
 from roamcast.middleware.model.rows import MessageId
 from roamcast.transport.wire.properties import MessageKey
 
-ReceiptState = Literal["pending", "stored", "refused", "lost", "unknown", "sent", "dropped"]
+ReceiptState = Literal["pending", "stored", "refused", "expired", "lost", "unknown", "sent", "dropped"]
 """The values of `Receipt.state`."""
 WaitFunction = Callable[[Callable[[], bool], float | None], object]
 ReceiptCallback = Callable[["Receipt"], object]
@@ -35,6 +35,8 @@ class Receipt:
             - `pending`: queued, and not confirmed by a station yet.
             - `stored`: durable at a station. `lost` or `refused` may follow.
             - `refused`: the station does not allow it, or the host's membership ended before it was sent; see `reason`.
+            - `expired`: its `ttl` ended before it could be sent, so nobody receives it. A message that expires later
+              is `stored`.
             - `lost`: the only station that had it is lost or was restored. Some recipients may have it already.
             - `unknown`: it was in transit when the station or this host's state was lost. It may have arrived.
               `Agent.receipt` also reports this for a message of which the state has no record.

@@ -15,6 +15,7 @@ from roamcast.mh_agent.readers import Block, Outcome
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
+from roamcast.middleware.model.rows import has_expired
 
 _NOBODY: Final = Block(None, Outcome.FAILED)
 """The reader of a call that has outlived its block. Its events may reach nobody, so they are delivered again."""
@@ -56,8 +57,8 @@ class Receiver:
         core, acks = self._driver.core, self._acks
         acknowledge = self._acknowledge_through
         durable: Event | None = None
-        while len(events) < limit and (repeated := acks.next_abandoned() or core.parking.take()) is not None:
-            content, redelivered = repeated if isinstance(repeated, tuple) else (repeated, True)
+        while len(events) < limit and (repeated := self._next_repeated(core)) is not None:
+            content, redelivered = repeated
             acks.deliver(content, request, redelivered)
             events.append(durable := event_of(content, acknowledge))
             durable.redelivered = redelivered
@@ -73,6 +74,17 @@ class Receiver:
                 events.append(durable := event_of(delivery, acknowledge))
                 durable.redelivered = redelivered
         return events, None
+
+    def _next_repeated(self, core: AgentCore) -> tuple[do.Delivered | do.Notice, bool] | None:
+        """Return the next event that a failed reader or an earlier run left, and whether the application has had it."""
+        while (abandoned := self._acks.next_abandoned()) is not None:
+            content = abandoned[0]
+            if not (isinstance(content, do.Delivered) and has_expired(content.expires, core.station_clock)):
+                return abandoned
+            self._acks.finish_through(content.token)
+            self._advance(core)
+        parked = core.parking.take(core.station_clock) if core.parking.undelivered else None
+        return None if parked is None else (parked, True)
 
     def put_back(self, events: list[Event]) -> None:
         """Deliver `events` again, except live ones, which might miss their deadlines."""

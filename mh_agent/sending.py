@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import cast
+from typing import TypeGuard, cast
 
 from roamcast.mh_agent.content import checked_key
 from roamcast.mh_agent.driver import Driver
@@ -12,10 +12,18 @@ from roamcast.mh_agent.group_commit import GroupCommit, Submission
 from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.mobile_host.outcomes import Numbered
-from roamcast.middleware.mobile_host.settings import deadline_of
+from roamcast.middleware.mobile_host.settings import deadline_of, ttl_of
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.wire.properties import MessageKey
+
+
+def is_live(deadline_s: float | None, ttl_s: float | None) -> TypeGuard[float]:
+    """Return whether these arguments make a message live. Raises ValueError if both are given."""
+    if deadline_s is not None and ttl_s is not None:
+        raise ValueError("pass deadline for a live message, or ttl for a durable one that expires, but not both")
+    return deadline_s is not None
 
 
 class Sender:
@@ -26,9 +34,16 @@ class Sender:
         self._submitted = 0
         self._group_commit = GroupCommit(self.commit)
 
-    def submit(self, payloads: Sequence[bytes], to: str | None, kind: Kind) -> list[Receipt]:
+    def submit(
+        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None = None
+    ) -> list[Receipt]:
         """Queue durable messages, all or none, in a commit that concurrent callers share."""
-        return self._group_commit.submit(Submission(payloads, to, kind), self._driver.lock)
+        return self._group_commit.submit(self.submission(payloads, to, kind, ttl_s), self._driver.lock)
+
+    def submission(self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None) -> Submission:
+        """Return the submission of one call. Its lifetime starts now. Raises TypeError, ValueError."""
+        lifetime = None if ttl_s is None else Lifetime(ttl_of(ttl_s), self._driver.instant())
+        return Submission(payloads, to, kind, lifetime)
 
     def receipt(self, key: MessageKey) -> Receipt:
         """Return the receipt of a message of this host. Raises TypeError, ValueError, AgentClosed."""
@@ -71,7 +86,7 @@ class Sender:
         def queue(core: AgentCore) -> None:
             for one in group:
                 try:
-                    accepted.append((one, core.submit_many(one.payloads, one.to, one.kind)))
+                    accepted.append((one, core.submit_many(one.payloads, one.to, one.kind, one.lifetime)))
                 except (LocalProtocolError, TypeError, UnicodeError) as error:
                     one.outcome = error
 

@@ -26,6 +26,7 @@ from typing import Any, Final, Protocol, cast
 
 from roamcast.mh_agent.state_file import NoRoom, StateFile
 from roamcast.middleware.mobile_host.errors import StateError
+from roamcast.middleware.mobile_host.optional_facts import Expiring
 from roamcast.middleware.mobile_host.state import (
     Acked,
     AgentImage,
@@ -227,10 +228,11 @@ class StateLog:
         for number in range(first, self._current.highest + 1):
             self._current.outbox.pop(number, None)
             self._current.timestamps.pop(number, None)
+            self._current.lifetimes.pop(number, None)
         self._current.highest = first - 1
         self._current.highest_sent = min(self._current.highest_sent, first - 1)
         if self._missed is not None:  # the tick of a submission stamps only its own messages
-            self._missed = [fact for fact in self._missed if not isinstance(fact, Queued | Stamped)]
+            self._missed = [fact for fact in self._missed if not isinstance(fact, Queued | Stamped | Expiring)]
 
     def repair(self) -> bool:
         """Try to rewrite the store after a failed write. Return whether it holds the current state."""

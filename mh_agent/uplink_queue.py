@@ -132,8 +132,10 @@ class UplinkQueue:
         if waited >= frame.deadline:
             self.drop(effect, "expired")
             return
+        if waited:
+            frame = replace(frame, deadline=frame.deadline - waited, arrival=frame.arrival and frame.arrival + waited)
         try:
-            dealer.send(encode_up(replace(frame, deadline=frame.deadline - waited) if waited else frame), zmq.NOBLOCK)
+            dealer.send(encode_up(frame), zmq.NOBLOCK)
         except zmq.Again:
             self._load.add(frame.body)
             self._live.appendleft(waiting)

@@ -112,6 +112,7 @@ class Sessions:
         record.ephemeral = hello.ephemeral
         record.stations = station.stations
         record.ping_us = hello.ping_s * SECOND
+        record.clock_offset = station.wall - station.now
         record.last_received_at = station.now
         record.channel = channel
         record.moved_to = record.legacy = record.skip_to = None
@@ -196,6 +197,8 @@ class Sessions:
             Grant(base or (0,), station.vector(), station.hlc) if record.tokens else None,
             self.evidence.proof(record),
             first_lost if len(lost) > ABSENT_MAX and record.features.loss_ranges else 0,
+            record.features.lifetimes,
+            settings.live_delta if record.features.lifetimes else 0,
         )
 
     def confirm(self, record: Record) -> None:

@@ -16,6 +16,7 @@ from roamcast.middleware.model.delivery_log import ACK
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
+    EXPIRED,
     JOINED_AT,
     Ack,
     Data,
@@ -39,7 +40,9 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.payloads import body_of, counted_size
 from roamcast.middleware.model.rows import (
+    CLOCK_MAX,
     FAMILIES_FROM,
+    MESSAGE_KINDS,
     PRESENCE,
     SUBSCRIPTION_KINDS,
     TOPIC_KINDS,
@@ -67,6 +70,7 @@ by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot
 TIMESTAMP_STEP = MS
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
+NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 
 
@@ -174,7 +178,7 @@ class Uplink:
         safe = station.registry.delivered.get(record.host_id, 0) if is_safe else 0
         sent = self.downlink.sent_to(record)
         passed = () if record.tokens and record.acked else self._passed(record)
-        reading = station.wall if record.tokens else 0
+        reading = station.wall if record.tokens or record.features.lifetimes else 0
         if not record.features.long_pong:
             return Pong(sent, safe, passed, reading, record.pages_sent)
         before, record.stable = record.stable, tuple(stable) if record.tokens else ()
@@ -302,6 +306,8 @@ class Uplink:
         if (size := counted_size(frame.body)) > (limit := station.settings.message_bytes_max):
             reason = f"message body is too large: {size} bytes; settings/message-bytes-max is {limit}"
             kind, addressee, body = Kind.REFUSED, record.host_id[0], reason.encode()
+        elif frame.lifetime and not station.is_upgraded:
+            kind, addressee, body = Kind.REFUSED, record.host_id[0], NOT_UPGRADED
         elif isinstance(frame, TopicData):
             kind, addressee, body = self._on_topic(channel, record, frame)
         else:
@@ -321,10 +327,16 @@ class Uplink:
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
             timestamp=self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0,
+            expires=self._expiry(record, frame) if frame.lifetime and kind in MESSAGE_KINDS else 0,
         )
         if record.features.early_rejection and kind in (Kind.REFUSED, Kind.NOSUB):
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(channel, Rejected(record.session_epoch, frame.number, *row.id, body.decode()))
+
+    def _expiry(self, record: Record, frame: Data | TopicData) -> int:
+        """Return the UTC time at which a message with a lifetime expires, which may be now."""
+        station = self.station
+        return min(station.wall + max(0, frame.lifetime - station.held_up(record, frame.arrival)), CLOCK_MAX)
 
     def _timestamp(self, frame: TopicData) -> int:
         """Return the agent's timestamp, or 0 if it has none or it lies too far in the future."""
@@ -337,6 +349,8 @@ class Uplink:
     def _addressed(self, record: Record, frame: Data) -> tuple[Kind, int, bytes]:
         """Return (kind, addressee, body) of the entry for a broadcast or direct message, which may be a refusal."""
         station = self.station
+        if frame.to == EXPIRED:
+            return Kind.REFUSED, record.host_id[0], f"not sent in time {EXPIRED}".encode()
         addressee = 0 if frame.to is None else station.numbers.get(frame.to, 0)
         refusal = self.quotas.forbidden(record.host_id[0], None if frame.to is None else addressee)
         if refusal is not None:

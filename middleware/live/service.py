@@ -154,6 +154,12 @@ class Live:
             if frame.tag:
                 station.send_to_host(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
             return
+        left = frame.deadline - station.held_up(record, frame.arrival)
+        if left <= 0 < frame.deadline:
+            self.counts["expired"] += 1
+            if frame.tag:
+                station.send_to_host(channel, LiveRefused("expired", DROPPED["expired"], frame.tag))
+            return
         kind, addressee, refusal = self._audience(record, frame)
         if refusal is None and self._quotas.is_on:
             refusal = self._charge(record.host_id[0], len(frame.body))
@@ -174,7 +180,7 @@ class Live:
             message.delta,
             message.past.rest,
             tuple([(slot, n) for slot, n in enumerate(floor) if n]),
-            max(0, min(frame.deadline, message.delta)),
+            max(0, min(left, message.delta)),
             record.host_id[0],
             record.host_id[1] & 0xFFFFFFFF,
             kind,

@@ -20,6 +20,7 @@ The core reports these events:
     took-over            this new state replaces an older one of the same host
     stations             the list of stations has changed
     live-refused         a station refused or dropped a live message
+    deadline-capped      a live message's deadline exceeds the group's live-delta (reported once)
     idle-ping-shortened  a NAT seems to drop idle connections
 
 docs/reference/host-link.md specifies the protocol. It extends the mobile host of Ohori et al. (causal broadcast and
@@ -37,6 +38,7 @@ from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.identity import Identity
+from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.optional_facts import Excluded
 from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.redelivery import Redelivery
@@ -86,6 +88,7 @@ class AgentCore:
         boot: the boot of the operating system, for a driver that uses `redelivery` and the session's `outcomes`.
         version: the version of the host link to offer. From 1.2 on, the driver must reassemble fragments.
         key: the host's public key. With it, a permanent end of the membership is saved, and settles the receipts.
+        opened: the device's clocks at the start, against which the lifetimes in `image` continue.
     """
 
     def __init__(
@@ -101,6 +104,7 @@ class AgentCore:
         boot: str = "",
         version: tuple[int, int] = PROTOCOL_VERSION,
         key: str = "",
+        opened: Instant = NO_INSTANT,
     ) -> None:
         self._key = key
         self._settings = settings
@@ -108,6 +112,7 @@ class AgentCore:
         self._now = 0
         self._end: Ended | None = None
         self._leaving = False
+        self._slept_in_attempt = False
         self.unsaved = False
         """Set by the driver from a failed Save until it has rewritten the state."""
         self._bad_frame = ""
@@ -116,7 +121,7 @@ class AgentCore:
         """Whether no valid frame has arrived since then. Each new session may fail at the same frame."""
         self._effects = EffectBuffer(image)
         self.parking = Parking(image, self._effects)
-        self._session = Session(name, image, settings, self._effects)
+        self._session = Session(name, image, settings, self._effects, opened)
         self.redelivery = Redelivery(image, settings, self._session, self._effects, boot)
         self._attachment = Attachment(
             name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
@@ -135,12 +140,15 @@ class AgentCore:
         session = self._session
         before = self._now
         self._now = session.now = now
+        due = self._attachment.next_deadline() if self._attachment.phase is Phase.ATTACHING else None
+        self._slept_in_attempt = due is not None and now - max(before, due) > self._settings.freeze
         if session.is_open and now - max(before, session.liveness.next_deadline()) > self._settings.freeze:
             session.liveness.restart(now)
             session.ping(self._settings.suspect_timeout)
 
     def expire(self) -> None:
         """Run the timers that are due."""
+        self._session.expire_unsent()
         if self._attachment.phase is Phase.OPEN:
             reason = self._session.run_timers()
             if reason is not None:
@@ -150,11 +158,10 @@ class AgentCore:
 
     def next_deadline(self) -> int | None:
         """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
-        return (
-            self._session.liveness.next_deadline()
-            if self._attachment.phase is Phase.OPEN
-            else self._attachment.next_deadline()
-        )
+        if self._attachment.phase is Phase.OPEN:
+            return self._session.liveness.next_deadline()
+        deadline, expiry = self._attachment.next_deadline(), self._session.outbox.next_expiry
+        return deadline if deadline is None or expiry is None else min(deadline, expiry)
 
     def next_wakeup(self) -> int | None:
         """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
@@ -236,23 +243,32 @@ class AgentCore:
 
     # ---- the application ----
 
-    def submit(self, body: bytes, to: str | None = None, kind: Kind = Kind.BROADCAST) -> int:
+    def submit(
+        self, body: bytes, to: str | None = None, kind: Kind = Kind.BROADCAST, lifetime: Lifetime | None = None
+    ) -> int:
         """Queue a durable message and return its sequence number. All kinds share one order.
 
         Args:
             body: the payload. An empty body with RETAINED clears the topic's retained message.
             to: the recipient for MAIL, the topic for TOPIC, RETAINED, SUB and UNSUB, and None for BROADCAST.
             kind: one of those kinds.
+            lifetime: the time after which the message is not delivered; not for SUB and UNSUB.
 
         Raises:
             OutboxFull, MessageTooLarge, BadAddressee, TypeError, AgentEnded: nothing has changed.
         """
-        return self.submit_many((body,), to, kind)[0]
+        return self.submit_many((body,), to, kind, lifetime)[0]
 
-    def submit_many(self, bodies: Sequence[bytes], to: str | None = None, kind: Kind = Kind.BROADCAST) -> range:
+    def submit_many(
+        self,
+        bodies: Sequence[bytes],
+        to: str | None = None,
+        kind: Kind = Kind.BROADCAST,
+        lifetime: Lifetime | None = None,
+    ) -> range:
         """Queue all messages or none, like `submit`, and return their sequence numbers."""
         self._check_member()
-        return self._session.submit(bodies, to, int(kind))
+        return self._session.submit(bodies, to, int(kind), lifetime)
 
     def send_live(
         self,
@@ -320,6 +336,11 @@ class AgentCore:
     def session(self) -> Session:
         """The current or last session, for inspection only."""
         return self._session
+
+    @property
+    def station_clock(self) -> int:
+        """The station's wall clock in this tick, as the agent estimates it; 0 until a station has reported it."""
+        return self._session.inbox.clock.at(self._now)
 
     @property
     def phase(self) -> Phase:
@@ -443,6 +464,8 @@ class AgentCore:
         attachment = self._attachment
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
+        elif self._slept_in_attempt and frame.lifetimes:
+            attachment.failed("frozen while attaching")  # by this old reading of the clock, nothing would have expired
         elif self._session.outbox.is_rolled_back(frame.last_number):
             self._lose_state("the agent's state was rolled back", frame.last_number)
         else:

@@ -76,6 +76,7 @@ class Receipt:
     - pending: `AgentCore.rejoin` has queued it again.
     - stored: durable at a station.
     - refused: unknown recipient or topic, or no permission. May follow `stored`.
+    - expired: its lifetime ended before it was sent.
     - lost: the only station that had it is permanently lost. Follows `stored`.
     - unknown: it was in transit when a station or the agent's state was lost.
     - renumbered: it continues as number `became` of a new incarnation. These come in ascending order, after `unknown`.
@@ -142,6 +143,9 @@ class Delivered:
     """Whether it is the retained message that came with a SUB. It may be older than earlier deliveries."""
     place: tuple[int, int] = (0, 0)
     """The session's epoch and the position at which it was delivered."""
+    time: int = 0
+    expires: int = 0
+    """As in `Item`."""
 
 
 @dataclass(slots=True)

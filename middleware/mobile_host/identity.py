@@ -7,6 +7,7 @@ import random
 from roamcast.middleware.mobile_host.attachment import Attachment
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import StateLost
+from roamcast.middleware.mobile_host.optional_facts import expiring
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.state import NewIncarnation, Queued
 
@@ -50,4 +51,4 @@ class Identity:
         self._session.renew(incarnation)
         self._session.outcomes.renew(incarnation, unknown, moved, last_number)
         queued = (Queued(n, entry.to, entry.body, False, entry.kind) for n, entry in outbox.entries.items())
-        self._effects.save(NewIncarnation(incarnation, self._enrolled_at, lost), *queued)
+        self._effects.save(NewIncarnation(incarnation, self._enrolled_at, lost), *queued, *expiring(outbox.lifetimes))

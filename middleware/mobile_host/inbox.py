@@ -28,12 +28,15 @@ The retained messages of a wildcard are outside the order too, but the cursor do
 `retained_pages.py`.
 
 **Presence** that is outdated (`presence_order.py`) is skipped, and counts as acknowledged.
+
+**Expired messages** are skipped when their turn comes. Each is acknowledged with the delivery before it, and remembered
+like that one, so that a station with a slower clock cannot replay it after its successors.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import takewhile
 from typing import NamedTuple
 
@@ -47,6 +50,7 @@ from roamcast.middleware.mobile_host.effects import (
     SubscriptionEnded,
 )
 from roamcast.middleware.mobile_host.ended import EndedSubscriptions
+from roamcast.middleware.mobile_host.lifetimes import StationClock
 from roamcast.middleware.mobile_host.live_age import LiveAge
 from roamcast.middleware.mobile_host.optional_facts import Fingerprint, PresenceValue, Present
 from roamcast.middleware.mobile_host.presence_order import PresenceOrder
@@ -56,7 +60,15 @@ from roamcast.middleware.mobile_host.retained_pages import RetainedPages, Transf
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Told, Unfinished
 from roamcast.middleware.model.host_frames import Grant
-from roamcast.middleware.model.rows import MESSAGE_KINDS, PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
+from roamcast.middleware.model.rows import (
+    MESSAGE_KINDS,
+    PRESENCE_KINDS,
+    SUBSCRIPTION_KINDS,
+    Item,
+    Kind,
+    MessageId,
+    has_expired,
+)
 
 PLAIN_KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
 """The frequent kinds, to which no special rule applies."""
@@ -170,6 +182,9 @@ class Inbox:
         self._live: deque[_BufferedLive] = deque()
         self._live_bytes = 0
         self._age = LiveAge()
+        self.clock = StationClock()
+        self.on_skipped: Callable[[Entry, Item], None] | None = None
+        """Called with each expired message. Its entry is acknowledged, or has the token that will acknowledge it."""
         self.live_delivered = 0
         self.live_expired = 0
         """Live messages that were dropped, because they were too old or the buffer was full."""
@@ -443,6 +458,9 @@ class Inbox:
                 return None
             entry, item, own = self._buffer.popleft()
             self._dequeued += 1
+            if item.expires and (item.is_placeholder or has_expired(item.expires, self.clock.at(now))):
+                self._skip(entry, item)
+                continue
             if item.kind not in PLAIN_KINDS:
                 if item.kind in PRESENCE_KINDS and self._is_old_presence(entry, item):
                     entry.acked = True
@@ -470,7 +488,20 @@ class Inbox:
                 item.hlc,
                 entry.retained,
                 (entry.last_epoch, entry.pos),
+                item.time,
+                item.expires,
             )
+
+    def _skip(self, entry: Entry, item: Item) -> None:
+        entry.token = self._token
+        entry.fingerprint = None
+        if item.is_placeholder and not entry.retained:  # the station's window counts the omitted body: ACK at once
+            entry.size = self._settings.ack_bytes
+        self._delivered.append(entry)
+        if len(self._delivered) == 1:
+            self.ack(entry.token)
+        if self.on_skipped is not None:
+            self.on_skipped(entry, item)
 
     def _take_notice(self) -> Notice:
         notice = self._notices.popleft()[1]

@@ -14,6 +14,8 @@ drops it when it compacts the state, so each must have a safe meaning when it is
     Present      the Acked, LateAck or Token that covers its events (the same Save)
     Excluded     nothing; if it is lost, a station reports the end again
     Marking      nothing; it is saved with the Given that records any doubt
+    Expiring     the application's call returns (the same Save as its Queued facts, after them)
+    Dated        the Acked, LateAck or Told that covers its event (the same Save as its Parked)
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.model.rows import MessageId, Vector, entry
 
 SESSION: Final = -1
@@ -99,8 +102,37 @@ class Excluded:
     key: str
 
 
-OptionalFact = Proof | Lost | LastChange | Received | Stable | Present | Marking | Excluded
-OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (Proof, Lost, LastChange, Received, Stable, Present, Marking, Excluded)
+@dataclass(frozen=True, slots=True)
+class Expiring:
+    """The queued messages `first` to `last` have this lifetime."""
+
+    first: int
+    last: int
+    lifetime: Lifetime
+
+
+@dataclass(frozen=True, slots=True)
+class Dated:
+    """The parked message `key` has these values of `Item.time` and `Item.expires`."""
+
+    key: int
+    time: int
+    expires: int
+
+
+OptionalFact = Proof | Lost | LastChange | Received | Stable | Present | Marking | Excluded | Expiring | Dated
+OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
+    Proof,
+    Lost,
+    LastChange,
+    Received,
+    Stable,
+    Present,
+    Marking,
+    Excluded,
+    Expiring,
+    Dated,
+)
 """Append only. An unknown index is skipped."""
 
 
@@ -123,6 +155,11 @@ def forget(unstable: Unstable, fact: Stable) -> bool:
 def received(unstable: Unstable) -> Received:
     """Return the fact that lists `unstable`."""
     return Received(tuple([(*message, *ident) for message, ident in unstable.items()]))
+
+
+def expiring(lifetimes: dict[int, Lifetime]) -> list[Expiring]:
+    """Return the facts that list `lifetimes`, which are by sequence number."""
+    return [Expiring(number, number, lifetime) for number, lifetime in lifetimes.items()]
 
 
 def update_presences(presences: Presences, fact: Present) -> None:
@@ -152,6 +189,10 @@ def pack(fact: OptionalFact) -> list[Any]:
             values = [code, text, key]
         case Marking():
             values = []
+        case Expiring(first, last, lifetime):
+            values = [first, last, lifetime.ttl, *lifetime.start]
+        case Dated(key, time, expires):
+            values = [key, time, expires]
     return [SESSION, OPTIONAL_FACTS.index(type(fact)), [[SESSION, value] for value in values], []]
 
 
@@ -164,6 +205,9 @@ def unpack(index: int, pairs: Any) -> OptionalFact | None:
         return Received(_rows(values, 6))
     if kind is Present:
         return Present(_rows(values, 4))
+    if kind is Expiring:
+        first, last, ttl, *start = values
+        return Expiring(first, last, Lifetime(ttl, Instant(*start)))
     fact: OptionalFact = Stable(tuple(values)) if kind is Stable else kind(*values)
     return fact
 

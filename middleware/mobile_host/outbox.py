@@ -3,6 +3,7 @@
 An entry is removed when a UACK or WELCOME covers its number. It must also be removed when it, or a later message,
 appears in the host's own stream: stations accept numbers in order, so it is stored even if the UACK was lost. Entries
 that were never sent survive a new incarnation under new numbers; the outcome of the others is unknown.
+An entry whose lifetime ends before it is sent becomes a *placeholder*, because stations accept no gap in the numbers.
 
 A stored message stays *unreplicated* until a station reports that all stations have it. Until then it can be lost with
 its station, even if it has appeared in the host's stream. A new process assumes that of all recent messages.
@@ -15,9 +16,10 @@ from dataclasses import dataclass
 from itertools import islice
 
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
+from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import CHANGE_KINDS, AgentImage, leading
-from roamcast.middleware.model.host_frames import STORED_MAX
+from roamcast.middleware.model.host_frames import EXPIRED, STORED_MAX
 from roamcast.middleware.model.payloads import counted_size, has_properties
 from roamcast.middleware.model.rows import Kind
 
@@ -36,11 +38,16 @@ class OutEntry:
     timestamp: int = 0
     """As in TopicData."""
 
+    @property
+    def is_placeholder(self) -> bool:
+        """Whether it stands for a message that has expired. A message of the application has another recipient."""
+        return self.to == EXPIRED and not self.kind
+
 
 class Outbox:
     """The queued messages, in the order of their numbers."""
 
-    def __init__(self, image: AgentImage, settings: AgentSettings) -> None:
+    def __init__(self, image: AgentImage, settings: AgentSettings, opened: Instant = NO_INSTANT) -> None:
         self.highest = image.highest
         """The highest number assigned in this incarnation."""
         self.highest_sent = image.highest_sent
@@ -56,6 +63,10 @@ class Outbox:
             for number, (to, body, kind) in image.outbox.items()
         }
         self._size = sum(len(entry.body) for entry in self.entries.values())
+        self.lifetimes = {number: lifetime.continued(opened) for number, lifetime in image.lifetimes.items()}
+        """The lifetimes of the entries that have one, by number."""
+        self.next_expiry = min((lifetime.end for lifetime in self.lifetimes.values()), default=None)
+        """A monotonic time before which `expire` has no work; None if it has none."""
         recent = range(max(1, self.first_unacked - STORED_MAX), self.first_unacked)
         incarnation32 = image.incarnation & 0xFFFFFFFF
         self.unreplicated = dict.fromkeys(number for number in recent if (incarnation32, number) not in image.failed)
@@ -69,7 +80,13 @@ class Outbox:
         """The lowest number that no station has acknowledged."""
         return next(iter(self.entries), self.highest + 1)
 
-    def extend(self, to: str | None, bodies: Sequence[bytes], cursor: int, kind: int) -> range:
+    def pending(self) -> list[int]:
+        """Return the numbers of the entries that are not placeholders."""
+        return [number for number, entry in self.entries.items() if not entry.is_placeholder]
+
+    def extend(
+        self, to: str | None, bodies: Sequence[bytes], cursor: int, kind: int, lifetime: Lifetime | None = None
+    ) -> range:
         """Queue all messages or none, and return their numbers.
 
         Raises:
@@ -87,6 +104,9 @@ class Outbox:
         kind = 0 if kind == Kind.MAIL else kind
         for number, body in enumerate(bodies, numbers.start):
             self.entries[number] = OutEntry(to, body, cursor, kind)
+        if lifetime is not None:
+            self.lifetimes.update(dict.fromkeys(numbers, lifetime))
+            self.next_expiry = lifetime.end if self.next_expiry is None else min(self.next_expiry, lifetime.end)
         self.highest += len(bodies)
         if kind in CHANGE_KINDS:
             self.last_change = self.highest
@@ -106,10 +126,25 @@ class Outbox:
                 "wait with flush(), or raise outbox_entries and outbox_bytes in AgentSettings"
             )
 
+    def expire(self, now: int) -> list[int]:
+        """Replace the messages that have expired, and were never sent, by placeholders. Return their numbers."""
+        if self.next_expiry is None or now < self.next_expiry:
+            return []
+        ends = {number: lifetime.end for number, lifetime in self.lifetimes.items() if number > self.highest_sent}
+        expired = [number for number, end in ends.items() if end <= now]
+        for number in expired:
+            entry = self.entries[number]
+            self._size -= len(entry.body)
+            self.entries[number] = OutEntry(EXPIRED, b"", entry.cursor)
+            del self.lifetimes[number]
+        self.next_expiry = min((end for end in ends.values() if end > now), default=None)
+        return expired
+
     def withdraw(self, first: int) -> None:
         """Remove the messages from number `first` on, and free their numbers. They must not have been sent."""
         for number in range(first, self.highest + 1):
             self._size -= len(self.entries.pop(number).body)
+            self.lifetimes.pop(number, None)
         self.highest = first - 1
         self.highest_sent = min(self.highest_sent, self.highest)
 
@@ -124,6 +159,8 @@ class Outbox:
             self._check_topic(to)
         elif to is None and kind == Kind.MAIL:
             raise BadAddressee("a direct message requires a recipient; use broadcast() to send to every host")
+        elif to == EXPIRED:
+            raise BadAddressee(f"no host can have the name {to!r}")
         elif to is not None and not 1 <= len(to.encode()) <= self._settings.name_bytes_max:
             raise BadAddressee(f"a host's name must have 1 to {self._settings.name_bytes_max} bytes")
         if (size := counted_size(body)) > body_bytes_max:
@@ -140,10 +177,20 @@ class Outbox:
         return last_number > self.highest_sent
 
     def stored(self, upto: int, absent: Container[int] = ()) -> list[int]:
-        """Remove the entries up to `upto`, which are stored unless they are in `absent`. Return their numbers."""
-        removed = leading(self.entries, upto)
-        for number in removed:
-            self._size -= len(self.entries.pop(number).body)
+        """Remove the entries up to `upto`, which are stored unless they are in `absent`.
+
+        Returns:
+            Their numbers, except those of placeholders.
+        """
+        removed = []
+        for number in leading(self.entries, upto):
+            entry = self.entries.pop(number)
+            if entry.is_placeholder:
+                continue
+            removed.append(number)
+            self._size -= len(entry.body)
+            if self.lifetimes:
+                self.lifetimes.pop(number, None)
             if number not in absent:
                 self.unreplicated[number] = None
         for number in list(islice(self.unreplicated, max(0, len(self.unreplicated) - STORED_MAX))):
@@ -164,8 +211,9 @@ class Outbox:
         unknown = self.stored(max(self.highest_sent, min(last_number, self._inherited)))
         self._inherited = 0
         self.unreplicated = {}
-        moved = [(old, new) for new, old in enumerate(self.entries, start=1)]
-        self.entries = dict(enumerate(self.entries.values(), start=1))
+        moved = [(old, new) for new, old in enumerate(self.pending(), start=1)]
+        self.entries = {new: self.entries[old] for old, new in moved}
+        self.lifetimes = {new: self.lifetimes[old] for old, new in moved if old in self.lifetimes}
         self.highest = len(moved)
         self.highest_sent = 0
         self.last_change = max((n for n, entry in self.entries.items() if entry.kind in CHANGE_KINDS), default=0)

@@ -30,7 +30,10 @@ class Outcomes:
         self._effects = effects
 
     def fail(self, receipt: Receipt) -> None:
-        """Save and emit a receipt that is refused, lost or unknown."""
+        """Save and emit a receipt that is refused, expired, lost or unknown. Nothing follows `expired`."""
+        known = self._failed.get((self.incarnation32, receipt.number))
+        if known is not None and known.state == "expired":
+            return
         self._save(Failed(self.incarnation32, receipt.number, receipt.state, receipt.reason))
         self._effects.emit(receipt)
 
@@ -48,7 +51,7 @@ class Outcomes:
     def set_exclusion(self, reason: str) -> None:
         """Set `exclusion`, and emit the receipts of the outbox. Its messages stay there for a new incarnation."""
         self.exclusion = reason
-        for number in self._outbox.entries:
+        for number in self._outbox.pending():
             self._effects.emit(Receipt(number, self._queued_state(number), reason=reason))
 
     def _queued_state(self, number: int) -> str:
@@ -85,7 +88,9 @@ class Outcomes:
         incarnation32, number = message
         if incarnation32 != self.incarnation32 or not 0 < number <= self._outbox.highest:
             return message, "unknown", ""
-        if number in self._outbox.entries:
+        if (entry := self._outbox.entries.get(number)) is not None:
+            if entry.is_placeholder:
+                return message, "expired", ""
             return message, self._queued_state(number), self.exclusion
         may_be_forgotten = len(self._failed) >= FAILED_MAX and all(
             each == incarnation32 and failed > number for each, failed in self._failed
@@ -99,7 +104,7 @@ class Outcomes:
         earlier = [incarnation32 for incarnation32, _ in (*self._failed, *lost) if incarnation32 != self.incarnation32]
         order = list(dict.fromkeys([*earlier, self.incarnation32]))
         failed = sorted({*lost, *others}, key=lambda message: (order.index(message[0]), message[1]))
-        return failed[-FAILED_MAX:] + [(self.incarnation32, number) for number in self._outbox.entries]
+        return failed[-FAILED_MAX:] + [(self.incarnation32, number) for number in self._outbox.pending()]
 
     def _save(self, failure: Failed) -> None:
         if self._failed.get((failure.incarnation32, failure.number)) != failure:  # a refusal is reported twice

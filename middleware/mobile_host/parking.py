@@ -14,14 +14,17 @@ from typing import Any, Final
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Delivered, Discontinuity, Notice, StateLost, SubscriptionEnded
+from roamcast.middleware.mobile_host.optional_facts import Dated
 from roamcast.middleware.mobile_host.state import AgentImage, Parked, Unparked
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.rows import Kind, has_expired
 from roamcast.middleware.model.settings import MIB
 
 EVENTS_MAX: Final = 1_000
 BYTES_MAX: Final = 8 * MIB
 _TYPES: Final = (Delivered, Discontinuity, StateLost, SubscriptionEnded)
 """An event is stored as its index here, followed by its fields without the token. Append only, fields too."""
+_DATES: Final = ("time", "expires")
+"""The fields that are in a `Dated` fact instead, because release 0.2.0 refuses an event with them."""
 
 
 class Parking:
@@ -36,6 +39,8 @@ class Parking:
         self._restored: deque[Delivered | Notice] = deque()
         for key, stored in image.parked.items():
             event = _from_stored(key - self._next_key, stored)
+            if isinstance(event, Delivered) and (dated := image.dates.get(key)) is not None:
+                event.time, event.expires = dated.time, dated.expires
             self._restored.append(event)
             self._count(key, event)
 
@@ -47,15 +52,30 @@ class Parking:
         """The number of events from an earlier run that `take` has not returned yet."""
         return len(self._restored)
 
-    def take(self) -> Delivered | Notice | None:
-        """Return the next event that an earlier run left unfinished. It stays parked until `release`."""
-        return self._restored.popleft() if self._restored else None
+    def take(self, wall: int = 0) -> Delivered | Notice | None:
+        """Return the next event that an earlier run left unfinished. It stays parked until `release`.
+
+        `wall` is the station's clock. An expired message is released instead. While that clock is unknown (0), a
+        message with a lifetime waits.
+        """
+        while self._restored:
+            event = self._restored[0]
+            expires = event.expires if isinstance(event, Delivered) else 0
+            if expires and not wall:
+                break
+            self._restored.popleft()
+            if not has_expired(expires, wall):
+                return event
+            self.release(event.token)
+        return None
 
     def park(self, event: Delivered | Notice) -> bool:
         """Save `event` with this tick's facts. Return False, and save nothing, if that would exceed a limit."""
         if len(self._parked) >= EVENTS_MAX or self._bytes + _size(event) > BYTES_MAX:
             return False
         self._effects.save(Parked(self._next_key, _to_stored(event)))
+        if isinstance(event, Delivered) and event.time:
+            self._effects.save(Dated(self._next_key, event.time, event.expires))
         self._count(self._next_key, event)
         self._next_key += 1
         return True
@@ -77,7 +97,7 @@ def _size(event: Delivered | Notice) -> int:
 
 
 def _to_stored(event: Delivered | Notice) -> tuple[Any, ...]:
-    _token, *values = (getattr(event, one.name) for one in fields(event))
+    _token, *values = (getattr(event, one.name) for one in fields(event) if one.name not in _DATES)
     return (_TYPES.index(type(event)), *(int(value) if isinstance(value, Kind) else value for value in values))
 
 

@@ -17,9 +17,10 @@ from collections.abc import Collection, Container, Iterable, Sequence
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
 from roamcast.middleware.mobile_host.inbox import Inbox
+from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, NO_LIFETIMES, NO_LIFETIMES_HOST, Instant, Lifetime
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
-from roamcast.middleware.mobile_host.optional_facts import Proof, Stable
+from roamcast.middleware.mobile_host.optional_facts import Expiring, Proof, Stable
 from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.outcomes import Outcomes
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
@@ -28,6 +29,7 @@ from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimm
 from roamcast.middleware.mobile_host.timestamps import Timestamps
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
+    EXPIRED,
     LIVE_BYTES_MAX,
     Ack,
     Data,
@@ -67,6 +69,10 @@ ACK_WITH_DATA_INTERVAL = 100 * MS
 NO_HEADERS_HOST = "(no headers)"
 """A name that no host can have. A message that the station cannot carry goes there, empty, to use up its number."""
 NO_HEADERS = "the station does not support headers and replies; upgrade it, or send the message without them"
+DEADLINE_CAPPED = (
+    "a deadline of {:g} s exceeds the group's live-delta of {:g} s, and a live message never waits for its recipient; "
+    "for a message that should wait for a limited time, pass ttl instead"
+)
 
 SessionFrame = (
     Msg
@@ -98,11 +104,13 @@ def _runs(numbers: Sequence[int], start: int) -> list[list[int]]:
 class Session:
     """The open session, or the last one. The core sets `now` at the start of each tick."""
 
-    def __init__(self, name: str, image: AgentImage, settings: AgentSettings, effects: EffectBuffer) -> None:
+    def __init__(
+        self, name: str, image: AgentImage, settings: AgentSettings, effects: EffectBuffer, opened: Instant = NO_INSTANT
+    ) -> None:
         self.now = 0
         self.incarnation = image.incarnation
         self.inbox = Inbox(image, settings)
-        self.outbox = Outbox(image, settings)
+        self.outbox = Outbox(image, settings, opened)
         self.outcomes = Outcomes(image, self.outbox, effects)
         self.liveness = Liveness(settings)
         self.is_open = False
@@ -125,6 +133,10 @@ class Session:
         """Pending while the station has been asked to pause live messages."""
         self._live_uplink = LiveUplink(0)
         self._live_number = 0
+        self._has_lifetimes = False
+        self._live_delta = 0
+        """The last two are as in the session's WELCOME."""
+        self._reported_delta = 0
         self._name = name
         self._settings = settings
         self._effects = effects
@@ -160,6 +172,7 @@ class Session:
             leaving: send LEAVE again.
             lost: deliver StateLost first.
         """
+        self.expire_unsent()
         self.is_open = True
         self.opened_at = self.now
         self.idle_pongs = self.pongs = 0
@@ -169,6 +182,7 @@ class Session:
         self._live_uplink = LiveUplink(self.now)
         self._live_pause = PingBarrier()
         self._window = frame.window_entries
+        self._has_lifetimes, self._live_delta = frame.lifetimes, frame.live_delta
         self._ack_entries = min(self._settings.ack_entries, max(1, self._window // 4))
         self._ack_bytes = self._settings.ack_bytes
         if self.options is not None:
@@ -184,6 +198,7 @@ class Session:
         self._keep(frame.proof)
         self._stored(frame.last_number, None, absent)
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
+        self.inbox.clock.open(self.now, frame.reading if frame.lifetimes else 0)
         self._timestamps = None
         if frame.grant is not None:
             latest = max([frame.grant.clock, *(entry.timestamp for entry in self.outbox.entries.values())])
@@ -259,6 +274,7 @@ class Session:
             case Pong(sent, safe, passed, reading, pages):
                 if self._timestamps is not None and reading:
                     self._timestamps.set_wall_clock(reading, self.now)
+                self.inbox.clock.observe(self.now, reading if self._has_lifetimes else 0)
                 self.liveness.ponged(self.now)
                 self._live_uplink.ponged(self.now, self.liveness.delay.shortest_round_trip)
                 if self._live_pause.ponged():
@@ -283,7 +299,8 @@ class Session:
             case Progress():
                 self.liveness.fragment_passed(self.now, uplink=True)
             case Rejected(epoch, number):
-                if epoch == self._epoch and number in self.outbox.entries:
+                entry = self.outbox.entries.get(number)
+                if epoch == self._epoch and entry is not None and not entry.is_placeholder:
                     self._rejected[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
             case Wait():
                 self.liveness.wait(frame, self.now)
@@ -418,6 +435,7 @@ class Session:
 
     def _stored(self, last_number: int, last_id: tuple[int, int] | None, absent: Container[int] = ()) -> bool:
         """Remove the messages up to `last_number` and emit their receipts. Return whether there were any."""
+        before = len(self.outbox)
         removed = self.outbox.stored(last_number, absent)
         for number in removed:
             if (refusal := self._rejected.pop(number, None)) is not None:
@@ -426,7 +444,7 @@ class Session:
                 self.outcomes.fail(Receipt(number, "unknown"))
             else:
                 self._effects.emit(Receipt(number, "stored", last_id if number == last_number else None))
-        return bool(removed)
+        return len(self.outbox) < before
 
     def _lose(self, absent: Sequence[int], absent_from: int = 0) -> None:
         """Emit `lost` receipts for the stored messages in `absent`, which no remaining station has."""
@@ -440,11 +458,13 @@ class Session:
 
     # ---- sending ----
 
-    def submit(self, payloads: Sequence[bytes], to: str | None, kind: int) -> range:
+    def submit(self, payloads: Sequence[bytes], to: str | None, kind: int, lifetime: Lifetime | None = None) -> range:
         """Queue messages and, in an open session, send them. See `AgentCore.submit_many`."""
-        numbers = self.outbox.extend(to, payloads, self.inbox.delivered_position, kind)
+        numbers = self.outbox.extend(to, payloads, self.inbox.delivered_position, kind, lifetime)
         entries = self.outbox.entries
         self._effects.save(*[Queued(n, to, entries[n].body, self.is_open, entries[n].kind) for n in numbers])
+        if lifetime is not None and numbers:
+            self._effects.save(Expiring(numbers[0], numbers[-1], lifetime))
         if self.is_open and numbers:
             self.outbox.highest_sent = numbers[-1]
             self._stamp(numbers)
@@ -452,6 +472,17 @@ class Session:
                 self.liveness.progress(self.now, outstanding=True)
             self._send_data(numbers)
         return numbers
+
+    def expire_unsent(self) -> None:
+        """Give the messages whose lifetime has ended before they could be sent the receipt `expired`."""
+        for number in self.outbox.expire(self.now):
+            self._effects.save(Queued(number, EXPIRED, b"", sent=False))
+            self.outcomes.fail(Receipt(number, "expired"))
+
+    def _arrival(self) -> int:
+        """Return `Data.arrival` for a frame that is sent now. The estimate of the clock lacks the way down."""
+        wall = self.inbox.clock.at(self.now) if self._has_lifetimes else 0
+        return wall and wall + self.liveness.delay.shortest_round_trip
 
     def _stamp(self, numbers: Iterable[int]) -> None:
         """Give the topic messages among `numbers` their timestamps, unless the station does or they have one."""
@@ -480,7 +511,12 @@ class Session:
             return self.drop_live(number, "congested" if self.is_open else "not-attached")
         if self._cannot_carry(payload):
             return self.drop_live(number, "no-headers")
-        frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, max(1, int(deadline)), payload, -number)
+        delta = self._live_delta
+        if deadline > delta > 0 and delta != self._reported_delta:
+            self._reported_delta = delta
+            self._effects.report("deadline-capped", reason=DEADLINE_CAPPED.format(deadline / SECOND, delta / SECOND))
+        left = max(1, int(deadline))
+        frame = LiveData(self._epoch, self.outbox.highest, to, is_topic, left, payload, -number, self._arrival())
         self._effects.send_live(frame, since)
         self.liveness.record_traffic(self.now)
         self.live_sent += 1
@@ -603,18 +639,26 @@ class Session:
         epoch, send = self._epoch, self._effects.send
         for number in numbers:
             entry = self.outbox.entries[number]
-            if self._cannot_carry(entry.body):
+            lifetime = self.outbox.lifetimes.get(number)
+            times = () if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
+            if times and not self._has_lifetimes:
+                self._rejected[number] = Receipt(number, "refused", reason=NO_LIFETIMES)
+                send(Data(epoch, number, entry.cursor, NO_LIFETIMES_HOST, b""))
+            elif self._cannot_carry(entry.body):
                 self._rejected[number] = Receipt(number, "refused", reason=NO_HEADERS)
                 send(Data(epoch, number, entry.cursor, NO_HEADERS_HOST, b""))
             elif entry.kind:
                 kind = Kind(entry.kind)
-                send(TopicData(epoch, number, entry.cursor, kind, entry.to or "", entry.body, entry.timestamp))
+                send(TopicData(epoch, number, entry.cursor, kind, entry.to or "", entry.body, entry.timestamp, *times))
             else:
-                send(Data(epoch, number, entry.cursor, entry.to, entry.body))
+                send(Data(epoch, number, entry.cursor, entry.to, entry.body, *times))
         if numbers:
             self._sent_data = True
             self.liveness.record_traffic(self.now)
 
 
 def _refusal(number: int, refusal_id: tuple[int, int], reason: str) -> Receipt:
-    return Receipt(number, "refused", refusal_id, reason=NO_HEADERS if NO_HEADERS_HOST in reason else reason)
+    if EXPIRED in reason:
+        return Receipt(number, "expired")
+    reason = NO_HEADERS if NO_HEADERS_HOST in reason else NO_LIFETIMES if NO_LIFETIMES_HOST in reason else reason
+    return Receipt(number, "refused", refusal_id, reason=reason)

@@ -15,6 +15,10 @@ class Default(int):
     __slots__ = ()
 
 
+TTL_S_MAX = 3_650 * 86_400
+"""The longest lifetime of a durable message, in seconds."""
+
+
 def deadline_of(seconds: float) -> float:
     """Convert a live message's deadline from seconds to microseconds.
 
@@ -27,6 +31,20 @@ def deadline_of(seconds: float) -> float:
     if not 0 < seconds <= DEADLINE_S_MAX:
         raise ValueError(f"deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
     return seconds * 1e6
+
+
+def ttl_of(seconds: float) -> int:
+    """Convert a durable message's `ttl` from seconds to microseconds.
+
+    Raises:
+        TypeError: it is not a number.
+        ValueError: it is not positive, or longer than ten years.
+    """
+    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
+        raise TypeError(f"ttl must be a number of seconds (int or float), not {type(seconds).__name__}")
+    if not 0 < seconds <= TTL_S_MAX:
+        raise ValueError(f"ttl must be greater than 0 and at most {TTL_S_MAX} seconds; pass None for no limit")
+    return max(1, round(seconds * 1e6))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

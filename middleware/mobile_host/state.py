@@ -35,8 +35,11 @@ from itertools import takewhile
 from typing import Any, Final
 
 from roamcast.middleware.mobile_host import optional_facts
+from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.mobile_host.optional_facts import (
+    Dated,
     Excluded,
+    Expiring,
     LastChange,
     Lost,
     Marking,
@@ -98,7 +101,7 @@ class Epoch:
 
 @dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Queued:
-    """A message has received its sequence number and is in the outbox."""
+    """A message has received its sequence number and is in the outbox, or a placeholder has replaced it there."""
 
     number: int
     to: str | None
@@ -236,7 +239,7 @@ class Failed:
     incarnation32: int
     number: int
     state: str
-    """As in `effects.Receipt`: refused, lost, unknown or renumbered."""
+    """As in `effects.Receipt`: refused, expired, lost, unknown or renumbered."""
     reason: str = ""
     became: tuple[int, ...] = ()
     """For renumbered, the message's new incarnation32 and number."""
@@ -425,12 +428,18 @@ class AgentImage:
     is_marking: bool = False
     """See `Marking`."""
     excluded: Excluded | None = None
+    lifetimes: dict[int, Lifetime] = field(default_factory=dict)
+    """Sequence number -> lifetime, for the messages in the outbox that have one."""
+    dates: dict[int, Dated] = field(default_factory=dict)
+    """By key, for the parked messages that have a time."""
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
         match fact:
             case Queued():  # the frequent facts come first, and without sub-patterns, which are slow
                 self.outbox[fact.number] = (fact.to, fact.body, fact.kind)
+                if self.lifetimes:  # the number may be that of a withdrawn or expired message
+                    self.lifetimes.pop(fact.number, None)
                 if fact.number > self.highest:
                     self.highest = fact.number
                 if fact.sent and fact.number > self.highest_sent:
@@ -457,6 +466,10 @@ class AgentImage:
                 optional_facts.forget(self.unstable, fact)
             case Present():
                 optional_facts.update_presences(self.presences, fact)
+            case Expiring(first, last, lifetime):
+                self.lifetimes.update(dict.fromkeys(range(first, last + 1), lifetime))
+            case Dated():
+                self.dates[fact.key] = fact
             case Lost():
                 self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
             case LastChange(number):
@@ -495,8 +508,10 @@ class AgentImage:
                 self.stations = stations
             case Parked(key, event):
                 self.parked[key] = event
+                self.dates.pop(key, None)
             case Unparked(key):
                 self.parked.pop(key, None)
+                self.dates.pop(key, None)
             case NewIncarnation(incarnation, last, lost):
                 self.incarnation = incarnation
                 self.excluded = None
@@ -509,6 +524,7 @@ class AgentImage:
                 self.token = Token((), ())
                 self.unfinished = Unfinished()
                 self.timestamps = {}
+                self.lifetimes = {}
             case Checkpoint():
                 self._restore(fact)
 
@@ -551,6 +567,7 @@ class AgentImage:
         used += [*self.failed.values(), *self.lost_ranges]
         if self.excluded is not None:
             used.append(self.excluded)
+        used += [*optional_facts.expiring(self.lifetimes), *self.dates.values()]
         return (head, *queued, *late, *parked, acked, Stations(self.stations), *used)
 
     def _restore(self, checkpoint: Checkpoint) -> None:
@@ -581,6 +598,8 @@ class AgentImage:
         self.unfinished = Unfinished()
         self.token = Token((), ())
         self.timestamps = {}
+        self.lifetimes = {}
+        self.dates = {}
 
     def _end(self, fact: SubsEnded) -> None:
         self.ended.update({(slot, n): topic for slot, n, topic in fact.ended})
@@ -592,3 +611,4 @@ class AgentImage:
         for number in leading(self.outbox, upto):
             del self.outbox[number]
             self.timestamps.pop(number, None)
+            self.lifetimes.pop(number, None)

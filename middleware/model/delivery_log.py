@@ -44,6 +44,8 @@ received. The session's `base` is the station's conclusion, so the two can be co
 DUPLICATE = "duplicate"
 """The entry of the preceding `ORDER` event repeats a message that its sender had sent through another station. No host
 receives it, unless it is a refusal."""
+EXPIRY = "expiry"
+"""The entry of the preceding `ORDER` event has a lifetime, which ends at the UTC time `expires`."""
 CLOSED = "closed"
 """The removal of a station became final."""
 HOST = "host"
@@ -74,6 +76,8 @@ LIVE_EVENTS = frozenset({LIVE, HANDED, MISSED})
 
 GIVEN = "given"
 """The application received and acknowledged a message."""
+SKIPPED = "skipped"
+"""The message of the preceding `GIVEN` event had expired, so the agent acknowledged it in the application's place."""
 SENT = "sent"
 """The application sent a message."""
 GAP = "gap"
@@ -149,6 +153,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     RESUMED: {"host": INT, "incarnation": WORD, "e": INT, "alone": INT, "acked": INTS},
     DUPLICATE: {"position": INT, "slot": INT, "n": INT},
     TOKEN: {"host": INT, "incarnation": WORD, "e": INT, "given": INTS},
+    EXPIRY: {"slot": INT, "n": INT, "expires": INT},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 
@@ -158,6 +163,7 @@ JOURNAL_EVENTS: dict[str, dict[str, str]] = {
     GAP: {"e": INT, "c": INT},
     LOST: {},
     HEARD: {"e": INT, "c": INT, "slot": INT, "stamp": INT, "after": INT, "left": INT},
+    SKIPPED: {"slot": INT, "n": INT},
 }
 
 EVENTS = {**STATION_EVENTS, **JOURNAL_EVENTS}

@@ -15,6 +15,7 @@ protocol, and transport/wire.cddl the encoding, which follows the order of the f
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Item, Kind, Vector
@@ -43,8 +44,8 @@ VERSION_1_6 = (1, 6)
 a station accepts it by accepting a SUB to a wildcard."""
 
 VERSION_1_7 = (1, 7)
-"""The version with a station's `proof` of its state, and with the fields that recover from a lost station. It adds no
-frame, and each side skips the fields that it does not know, so there is nothing to accept."""
+"""The version with a station's `proof` of its state, the fields that recover from a lost station, and lifetimes. It
+adds no frame, and each side skips the fields that it does not know. A station accepts lifetimes in WELCOME."""
 
 PROTOCOL_VERSION = VERSION_1_1
 """The version that every agent and station supports. A station answers another major version with REFUSED."""
@@ -54,6 +55,10 @@ RUN_MESSAGES_MAX = 64
 
 PAGES_AHEAD = 4
 """The most RETAINED_PAGE frames that a station sends beyond the last RETAINED_ACK."""
+
+EXPIRED: Final = "(expired)"
+"""The recipient of the placeholder of a message that expired before it was sent. The placeholder uses up the message's
+sequence number. No host can have this name, so stations of every release refuse it."""
 
 JOINED_AT = -(1 << 32)
 """The value of `Welcome.at` in the first session of an incarnation that replaces an older one. It is far below zero, so
@@ -133,6 +138,11 @@ class Data:
     to: str | None
     """The recipient's name; None for a broadcast."""
     body: bytes
+    lifetime: int = 0
+    """The remaining lifetime in microseconds, which is 1 for a resent message that has expired; 0 for no limit."""
+    arrival: int = 0
+    """The station's clock at which the frame arrives unless it is held up, as the agent estimates it; 0 if unknown.
+    The station subtracts a delay beyond that from `lifetime`."""
 
 
 @dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
@@ -151,6 +161,9 @@ class TopicData:
     body: bytes
     timestamp: int = 0
     """For TOPIC and RETAINED, the message's timestamp in UTC microseconds; 0 if the station sets it."""
+    lifetime: int = 0
+    arrival: int = 0
+    """As in `Data`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,6 +254,8 @@ class LiveData:
     body: bytes
     tag: int = 0
     """A value that LIVE_REFUSED echoes. With 0, the station reports only an immediate refusal, not a later drop."""
+    arrival: int = 0
+    """As in `Data`, for `deadline`."""
 
 
 LIVE_BYTES_MAX = 64 << 10
@@ -302,6 +317,10 @@ class Welcome:
     station can tell a rollback of its store from a false claim. Empty if there is no new one."""
     absent_from: int = 0
     """The first number that disappeared, if `absent` lists only the last ones; otherwise 0."""
+    lifetimes: bool = False
+    """Whether the station reads `Data.lifetime`."""
+    live_delta: int = 0
+    """The longest deadline of a live message, in microseconds; 0 if it is not stated."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,6 +44,8 @@ class LinkFeatures:
     """`Reset.last_number`."""
     long_pong: bool = False
     """The fields of PONG after `pages`."""
+    lifetimes: bool = False
+    """Placeholders of expired messages, and the station's clock in every PONG."""
 
     def welcome_version(self, has_token: bool) -> tuple[int, int]:
         """Return the version in WELCOME. Later versions are accepted by other fields."""
@@ -66,4 +68,5 @@ def features_of(version: tuple[int, int]) -> LinkFeatures:
         loss_ranges=version >= VERSION_1_7,
         reset_number=version >= VERSION_1_7,
         long_pong=version >= VERSION_1_7,
+        lifetimes=version >= VERSION_1_7,
     )

@@ -11,7 +11,7 @@ merged.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from itertools import zip_longest
 from typing import ClassVar
@@ -151,6 +151,8 @@ class Row:
     """The delta-encoded timestamps of an entry in transit; None in the message table."""
     timestamp: int = 0
     """The timestamp that the agent set on a topic message, which is the same in every duplicate; 0 if `hlc` applies."""
+    expires: int = 0
+    """As in `Item`."""
 
     @property
     def held(self) -> int:
@@ -175,6 +177,8 @@ class SpoolItem:
     """The number of the topic or wildcard through which the host receives the message; 0 for none."""
     sub: MessageId = (0, 0)
     """The id of the SUB entry that subscribed the host to `topic`."""
+    expires: int = field(default=0, compare=False)
+    """`Row.expires` in a host's stream. It is not stored or sent, because the payload has it."""
     lean: ClassVar[bool] = False
 
 
@@ -197,6 +201,21 @@ class Item:
     """The topic's name, for the kinds that have a topic."""
     hlc: int = 0
     """The message's timestamp, for the same kinds. On a topic, the largest (hlc, slot) is the newest message."""
+    time: int = 0
+    """The wall clock of the station that accepted a host's message, in UTC microseconds; 0 if it is unknown."""
+    expires: int = 0
+    """The time by that clock from which the message is no longer given to applications; 0 for never."""
+    is_placeholder: bool = False
+    """True if the message has expired, and the station has left out its body."""
+
+    def as_of(self, wall: int) -> Item:
+        """Return the item for an agent that understands lifetimes: a placeholder if it has expired at `wall`."""
+        return replace(self, body=b"", is_placeholder=True) if has_expired(self.expires, wall) else self
+
+
+def has_expired(expires: int, wall: int) -> bool:
+    """Return whether a message with this value of `Item.expires` has expired at the UTC time `wall`."""
+    return 0 < expires <= wall
 
 
 def merged(a: Sequence[int], b: Sequence[int]) -> Vector:

@@ -2,7 +2,7 @@
 
 A run means the same as its messages in separate DATA or TOPIC_DATA frames. It saves their encoding, encryption and
 system calls. The agent's driver forms runs from the frames that leave together (`mh_agent/pending.py`). A message with
-properties travels alone.
+properties or a lifetime travels alone.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def coalesce(frames: Iterable[UpFrame]) -> Iterator[UpFrame]:
     messages: list[Message] = []
     size = 0
     for frame in frames:
-        if (type(frame) is Data or (type(frame) is TopicData and frame.kind is Kind.TOPIC)) and is_bare(frame.body):
+        if (type(frame) is Data or (type(frame) is TopicData and frame.kind is Kind.TOPIC)) and _is_plain(frame):
             size += MESSAGE_HEADER_BYTES + len(frame.body)
             has_room = size <= FRAGMENT_BYTES - HEADER_BYTES and len(messages) < RUN_MESSAGES_MAX
             if messages and not (has_room and _continues(messages[-1], frame)):
@@ -41,6 +41,10 @@ def coalesce(frames: Iterable[UpFrame]) -> Iterator[UpFrame]:
         yield frame
     if messages:
         yield _combine(messages)
+
+
+def _is_plain(frame: Message) -> bool:
+    return not frame.lifetime and is_bare(frame.body)
 
 
 def _continues(before: Message, frame: Message) -> bool:

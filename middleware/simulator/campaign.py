@@ -50,6 +50,7 @@ TABLE: dict[str, Scenario] = dict(
         _full_system("mixed-live", "live messages among durable ones, with clock errors"),
         _full_system("composite", "like group, with clusters and gateways"),
         _full_system("failover", "any of these with resume tokens, old agents, and one station taken out"),
+        _full_system("ttl", "like failover, with messages that expire"),
         ("lan", Scenario("configuration replication alone", draw_keys, run_keys)),
         ("cmd", Scenario("causal unicast (station mail) alone", draw_unicast, run_unicast)),
         ("live", Scenario("delta-causal ordering alone", draw_live, run_live)),

@@ -7,6 +7,7 @@ from roamcast.middleware.model.delivery_log import (
     DUPLICATE,
     ENDED,
     ENROLLED,
+    EXPIRY,
     MEMBER,
     ORDER,
     SESSION,
@@ -40,6 +41,8 @@ def log_order(station: StationState, row: Row) -> None:
     )
     if station.duplicates and row.id in station.duplicates:
         station.log(DUPLICATE, row.position, row.slot, row.n)
+    if row.expires:
+        station.log(EXPIRY, row.slot, row.n, row.expires)
 
 
 def log_enrolled(station: StationState, record: Record) -> None:

@@ -114,6 +114,8 @@ class Record:
     """The stations that the session's WELCOME has listed."""
     ping_us: int = 0
     """The host's ping interval, in microseconds."""
+    clock_offset: int = 0
+    """The station's wall clock minus its monotonic clock at the start of the session."""
     last_received_at: int = 0
     """The monotonic time of the host's last frame."""
     wait_sent_at: int = 0

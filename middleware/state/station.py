@@ -24,6 +24,7 @@ from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
     FAMILIES_FROM,
+    MESSAGE_KINDS,
     PRESENCE,
     HostId,
     Item,
@@ -406,6 +407,7 @@ class StationState:
         body: bytes = b"",
         topic: str = "",
         timestamp: int = 0,
+        expires: int = 0,
     ) -> Row:
         """Append a log entry to this station's stream and persist it atomically with `more`.
 
@@ -419,7 +421,10 @@ class StationState:
         if kind not in CONTROL_KINDS:
             name = self.names[host]
             on_topic = (topic, timestamp or self.hlc) if topic else ("", 0)
-            item = self.encode_item(Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic))
+            times = (self.wall, expires) if kind in MESSAGE_KINDS else (0, 0)
+            item = self.encode_item(
+                Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic, *times)
+            )
         row = Row(
             self.own,
             n,
@@ -434,6 +439,7 @@ class StationState:
             item,
             len(item),
             timestamp=timestamp,
+            expires=expires,
         )
         self.persist(PutRow(row), *more)
         self.fifo.accept_own(row, self.now)
@@ -457,6 +463,10 @@ class StationState:
     def has_delivered(self, vector: Vector) -> bool:
         """Return whether DELIV covers `vector`, apart from entries that disappeared with a lost station."""
         return covers(self.vector(), self.view.void(vector))
+
+    def held_up(self, record: Record, arrival: int) -> int:
+        """Return how long a host's frame was held up, given its `arrival`. A step of the clock never adds to that."""
+        return max(0, min(self.wall, self.now + record.clock_offset) - arrival) if arrival else 0
 
     def past(self) -> Vector:
         """Return DELIV and this station's stored entries: everything that its hosts may have received or sent."""

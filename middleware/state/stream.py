@@ -116,7 +116,9 @@ def _on_subscription(row: Row, subs: Subs) -> SpoolItem | None:
     sub = subs.get(topic)
     if topic >= FAMILIES_FROM and (to_all := subs.get(wildcard_of(topic))) and (not sub or sub.number < to_all.number):
         topic, sub = wildcard_of(topic), to_all
-    return None if sub is None else SpoolItem(row.slot, row.n, row.item, row.size, topic, (sub.slot, sub.n))
+    return (
+        None if sub is None else SpoolItem(row.slot, row.n, row.item, row.size, topic, (sub.slot, sub.n), row.expires)
+    )
 
 
 class _Span(NamedTuple):
@@ -261,7 +263,7 @@ def _on_topic(
     floors = [entry(base, slot) for slot in range(station.table.width)]
     for position, row in _uncovered(station, base, station.table.on_topic(topic, after, upto)):
         if row.n > floors[row.slot]:
-            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, sub_id)
+            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, sub_id, row.expires)
 
 
 def in_flight(station: StationState, record: Record, after: int, upto: int) -> tuple[int, int]:

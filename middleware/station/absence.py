@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.rows import Kind, has_expired
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -39,15 +39,17 @@ class Absence:
         return self.station.name_of(self.record.host_id[0])
 
     def has_messages(self, after: int = 0) -> bool:
-        """Return whether anything but presence waits in the host's stream beyond the log position `after`.
+        """Return whether a message waits in the host's stream beyond the log position `after`.
 
-        Waking a host changes its presence, so hosts that follow their own or each other's would never sleep.
+        Expired ones do not count, nor does presence. Waking a host changes its presence, so hosts that follow
+        their own or each other's would never sleep.
         """
         if not after and self._has_spooled():
             return True
         after = max(after, self.record.acked_cursor)
-        first = next(pending_entries(self.station, self.record, after, with_presence=False), None)
-        return first is not None and first[0] <= self.upto
+        entries = pending_entries(self.station, self.record, after, with_presence=False)
+        first = next((position for position, one in entries if not has_expired(one.expires, self.station.wall)), None)
+        return first is not None and first <= self.upto
 
     def has_direct(self, after: int = 0) -> bool:
         """Return whether a direct message waits beyond the log position `after`."""
@@ -58,7 +60,8 @@ class Absence:
         base = base_of(station, self.record)
         stored = ((entry.position, entry.row) for entry in station.queues.read(-host, after))
         for position, row in chain(stored, station.table.to_host(host, after)):
-            if row.kind is Kind.MAIL and not station.duplicates.covers(base, row):
+            is_due = row.kind is Kind.MAIL and not has_expired(row.expires, station.wall)
+            if is_due and not station.duplicates.covers(base, row):
                 return position <= self.upto
         return False
 

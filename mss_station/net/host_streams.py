@@ -16,6 +16,7 @@ from typing import Final
 import zmq
 
 from roamcast.middleware.model.fragments import Reassembly
+from roamcast.middleware.model.link_features import LinkFeatures
 from roamcast.middleware.model.settings import MS, SECOND
 
 SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
@@ -53,6 +54,8 @@ class HostStreams:
         """The channels whose agents have paused live messages."""
         self.with_properties: set[bytes] = set()
         """The channels whose agents have offered host link 1.5."""
+        self.with_lifetimes: set[bytes] = set()
+        """The channels whose agents have offered host link 1.7."""
         self._socket = socket
         self._on_closed = on_closed
         self._by_host: dict[int, list[bytes]] = {}
@@ -70,12 +73,17 @@ class HostStreams:
         if len(recent) > CHANNELS_PER_HOST:
             self._lose(recent[0])
 
+    def set_features(self, channel: bytes, features: LinkFeatures) -> None:
+        """Record which forms of items a channel's agent understands."""
+        for channels, has in ((self.with_properties, features.properties), (self.with_lifetimes, features.lifetimes)):
+            (channels.add if has else channels.discard)(channel)
+
     def close(self, channel: bytes) -> None:
         """Forget a channel and discard its backlog."""
         self.channels.pop(channel, None)
         self.backlogs.pop(channel, None)
         self._progress_at.pop(channel, None)
-        self.with_properties.discard(channel)
+        self.set_features(channel, LinkFeatures())
         self.live_paused.discard(channel)
 
     def progress_due(self, channel: bytes, now: int) -> bool:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import errno
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
@@ -203,6 +203,8 @@ class HostPort:
         self._streams = HostStreams(socket, self._mark_lost)
         self.with_properties = self._streams.with_properties
         """The channels whose agents may be sent the properties of messages."""
+        self.with_lifetimes = self._streams.with_lifetimes
+        """The channels whose agents may be sent placeholders."""
 
     # ---- receiving ----
 
@@ -269,10 +271,7 @@ class HostPort:
                 features = features_of(frame.version)
                 if features.fragments:
                     streams.open(channel, owner.number)
-                if features.properties:
-                    streams.with_properties.add(channel)
-                else:
-                    streams.with_properties.discard(channel)
+                streams.set_features(channel, features)
             case Fragment():
                 return self._reassemble(channel, owner, frame, now)
             case LiveFlow(paused=True) if channel in streams.channels:
@@ -336,7 +335,7 @@ class HostPort:
                 frame = None
             else:
                 left = min(frame.deadline, delta) - waited
-                frame = LiveData(frame.epoch, frame.number, frame.to, frame.is_topic, left, frame.body, frame.tag)
+                frame = replace(frame, deadline=left, arrival=frame.arrival and frame.arrival + waited)
         if frame is not None:
             feed(channel, owner.number, frame)
         self._budget.charge_message(len(data))

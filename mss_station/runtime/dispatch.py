@@ -39,7 +39,7 @@ from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import encode_down
-from roamcast.transport.wire.host_fast import encode_msg, encode_page, item_without_properties
+from roamcast.transport.wire.host_fast import encode_msg, encode_page, item_as_of, item_without_properties
 from roamcast.transport.wire.peer import encode_peer
 
 HOST_EVIDENCE: Final = (
@@ -47,6 +47,11 @@ HOST_EVIDENCE: Final = (
     "reuse message ids. If a newer copy of the directory exists, start that one. Otherwise run: mss-station recover "
     "DIR. It continues from this store as a new station, and tells every host that it may have missed messages"
 )
+
+
+def _split(channels: Sequence[bytes], current: set[bytes]) -> tuple[list[bytes], list[bytes]]:
+    """Return the channels that are among `current`, and the others."""
+    return [one for one in channels if one in current], [one for one in channels if one not in current]
 
 
 class Dispatcher:
@@ -71,7 +76,7 @@ class Dispatcher:
         self._load_item = load_item
         self._loaded: dict[tuple[int, int], bytes | None] = {}
         """The payloads read in this tick. Many hosts may need the same message."""
-        self._opened_at = 0
+        self._opened_at = self._wall = 0
         self.rollback_reason: str | None = None
         """The error text once the core has found that the store is an old copy, which LINK did not reveal."""
         self._handlers: dict[type, Callable[[Any], None]] = {
@@ -92,12 +97,13 @@ class Dispatcher:
             raise InvariantError(f"{effect_type.__name__} has a handler already")
         self._handlers[effect_type] = handler
 
-    def perform(self, effects: Sequence[Effect], persisted: bool, opened_at: int = 0) -> None:
+    def perform(self, effects: Sequence[Effect], persisted: bool, opened_at: int = 0, wall: int = 0) -> None:
         """Perform all effects except `Persist` and `Logged`, which the caller has committed.
 
         Args:
             persisted: Whether the tick had a transaction. Only such ticks count for kill points.
             opened_at: The core's time in this tick, in monotonic microseconds. Live messages may have expired since.
+            wall: Its UTC time, in microseconds.
 
         Raises:
             StoreDamaged: A payload fails its checksum; the station must stop.
@@ -106,6 +112,7 @@ class Dispatcher:
         sends = [effect for effect in effects if type(effect) is not Persist and type(effect) is not Logged]
         self._loaded.clear()
         self._opened_at = opened_at
+        self._wall = wall
         for i, effect in enumerate(sends):
             if persisted and i == (len(sends) + 1) // 2:
                 self._kill.reached("mid-send")
@@ -131,30 +138,32 @@ class Dispatcher:
     def _deliver_retained(self, effect: DeliverRetained) -> None:
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(effect.entries))
-        data = encode_page(effect.page, self._encoded(effect.entries), effect.is_last)
-        self._hosts.deliver((cast(bytes, effect.channel),), data)
+        channel, entries = cast(bytes, effect.channel), self._encoded(effect.entries)
+        entries = self._with_placeholders(entries) if channel in self._hosts.with_lifetimes else entries
+        self._hosts.deliver((channel,), encode_page(effect.page, entries, effect.is_last))
+
+    def _with_placeholders(self, entries: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
+        return [(position, item_as_of(item, self._wall)) for position, item in entries]
 
     def _deliver(self, effect: Deliver) -> None:
         entries = self._encoded(effect.entries)
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(entries) * len(effect.channels))
         channels = cast(Sequence[bytes], effect.channels)
+        if (fresh := self._with_placeholders(entries)) != entries:
+            current, channels = _split(channels, self._hosts.with_lifetimes)
+            self._send_entries(effect, current, fresh)
         if not self._hosts.with_properties.issuperset(channels):
             basic = [(position, item_without_properties(item)) for position, item in entries]
             if basic != entries:
-                channels, older = self._by_version(channels)
+                channels, older = _split(channels, self._hosts.with_properties)
                 self._send_entries(effect, older, basic)
-        if channels:
-            self._send_entries(effect, channels, entries)
+        self._send_entries(effect, channels, entries)
 
     def _send_entries(self, effect: Deliver, channels: Sequence[bytes], entries: list[tuple[int, bytes]]) -> None:
-        data = encode_msg(effect.prev, effect.last, entries, skipped=effect.skipped, clock=effect.clock)
-        self._hosts.deliver(channels, data, effect.prev)
-
-    def _by_version(self, channels: Sequence[bytes]) -> tuple[list[bytes], list[bytes]]:
-        """Return the channels whose agents accept properties, and the others."""
-        current = self._hosts.with_properties
-        return [one for one in channels if one in current], [one for one in channels if one not in current]
+        if channels:
+            data = encode_msg(effect.prev, effect.last, entries, skipped=effect.skipped, clock=effect.clock)
+            self._hosts.deliver(channels, data, effect.prev)
 
     def _send_host(self, effect: SendHost) -> None:
         self._hosts.deliver((cast(bytes, effect.channel),), encode_down(effect.frame))
@@ -166,7 +175,7 @@ class Dispatcher:
             return
         channels, frame = cast(Sequence[bytes], effect.channels), effect.frame
         if has_properties(frame.body) and not self._hosts.with_properties.issuperset(channels):
-            channels, older = self._by_version(channels)
+            channels, older = _split(channels, self._hosts.with_properties)
             basic = replace(frame, body=without_properties(frame.body))
             self._hosts.deliver_live(older, encode_down(basic), now, expires_at)
         self._hosts.deliver_live(channels, encode_down(frame), now, expires_at)

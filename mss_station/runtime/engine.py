@@ -124,7 +124,7 @@ class Engine:
         self._on_reload: list[Callable[[DurableState], None]] = []
 
         self._tick_open = False
-        self._opened_at = 0
+        self._opened_at = self._wall = 0
         self._inputs = 0
         self._acks = 0
         """The number of ACK frames among the inputs."""
@@ -228,7 +228,7 @@ class Engine:
         self._tick_open = True
         core = self._current.core
         now, wall = self.clock.both()
-        self._opened_at = now
+        self._opened_at, self._wall = now, wall
         core.begin(now, wall)
         core.set_round_trips(self.peers.round_trips)
         for participant in self._participants:
@@ -468,7 +468,7 @@ class Engine:
         for participant in self._participants:
             participant.committed(self.peers)
         try:
-            self._dispatcher.perform(batch.effects, bool(batch.writes), self._opened_at)
+            self._dispatcher.perform(batch.effects, bool(batch.writes), self._opened_at, self._wall)
         except StoreNotCommitted as error:  # hosts and peers ask again for the frames that were not sent
             self.committer.read_failed(error, self.clock.now())
             return False

@@ -23,7 +23,8 @@ SLOT_MAX: Final = (1 << 63 - NUMBER_BITS) - 1
 UNSIGNED_MASK: Final = (1 << 64) - 1
 
 ROW_COLUMNS: Final = (
-    "id, position, hlc, kind, host, incarnation, number, taken_epoch, taken_position, addressee, stamp, timestamp"
+    "id, position, hlc, kind, host, incarnation, number, taken_epoch, taken_position, addressee, stamp, timestamp,"
+    " expires"
 )
 ITEM_COLUMNS: Final = "checksum, item"
 HEADER_COLUMNS: Final = f"{ROW_COLUMNS}, length(item), checksum"
@@ -122,6 +123,7 @@ def row_columns(entry: Row, position: int | None) -> list[int | bytes | None]:
         entry.addressee,
         stamp_blob(entry.stamp),
         entry.timestamp,
+        entry.expires,
         -entry.size if payload is None else zlib.crc32(payload),
         payload or b"",
     ]
@@ -132,7 +134,7 @@ def row(columns: tuple[Any, ...]) -> Row:
 
     A negative checksum marks a header-only entry, and is the negated size of the payload at other stations.
     """
-    key, position, hlc, kind, host, incarnation, number, epoch, cursor, addressee, pairs, timestamp, size, crc = columns
+    key, position, hlc, kind, host, incarnation, number, epoch, cursor, addressee, pairs, *times, size, crc = columns
     slot, n = key >> NUMBER_BITS, key & NUMBER_MASK
     lean = crc < 0
     if lean and size:
@@ -153,7 +155,7 @@ def row(columns: tuple[Any, ...]) -> Row:
         position,
         lean,
         None,
-        timestamp,
+        *times,
     )
 
 

@@ -19,7 +19,7 @@ from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.group import PUT_VIEW
 from roamcast.mss_station.store.spools import KEY
 
-SCHEMA_VERSION: Final = 5
+SCHEMA_VERSION: Final = 6
 SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
 
 
@@ -85,6 +85,12 @@ def _from_4(connection: sqlite3.Connection) -> None:
         connection.execute(PUT_VIEW, with_checksum(one, json.dumps([members, successors, final, released, *rest])))
 
 
+def _from_5(connection: sqlite3.Connection) -> None:
+    for table in ("message", "backlog"):  # the step from format 4 creates the backlog with the column
+        if not connection.execute("SELECT 1 FROM pragma_table_info(?) WHERE name = 'expires'", (table,)).fetchone():
+            connection.execute(f"ALTER TABLE {table} ADD COLUMN expires INTEGER NOT NULL DEFAULT 0")
+
+
 def _convert_records(connection: sqlite3.Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:
     """Store the records of format 4 again. One in the state 'done' is deleted: the next station has its spool."""
     for old in records:
@@ -136,5 +142,6 @@ OLDER_VERSIONS: Final[dict[int, Callable[[sqlite3.Connection], None]]] = {
     2: _from_2,
     3: _from_3,
     4: _from_4,
+    5: _from_5,
 }
 """The function that converts each older format to the next."""

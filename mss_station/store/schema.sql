@@ -1,4 +1,4 @@
--- The store of a station, format 5: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- The store of a station, format 6: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
 -- delivery log. A change to a table needs a new SCHEMA_VERSION and a step in migration.py.
 --
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
@@ -42,7 +42,8 @@ CREATE TABLE message (
     stamp BLOB NOT NULL,
     checksum INTEGER NOT NULL,          -- negative: header-only entry with an empty `item`; the negated payload size
     item BLOB NOT NULL,                 -- reading the columns before it does not load its pages
-    timestamp INTEGER NOT NULL DEFAULT 0  -- last, so that migration need not rewrite the table; 0 occupies no bytes
+    timestamp INTEGER NOT NULL DEFAULT 0, -- last, so that migration need not rewrite the table; 0 occupies no bytes
+    expires INTEGER NOT NULL DEFAULT 0
 );
 
 -- Delivered entries that have left the log and are still needed (`BacklogEntry` in middleware/model/backlog.py).
@@ -67,7 +68,8 @@ CREATE TABLE backlog (
     stamp BLOB NOT NULL,
     timestamp INTEGER NOT NULL,
     checksum INTEGER NOT NULL,
-    item BLOB NOT NULL
+    item BLOB NOT NULL,
+    expires INTEGER NOT NULL DEFAULT 0
 );
 CREATE UNIQUE INDEX backlog_by_id ON backlog (id);
 CREATE INDEX backlog_by_audience ON backlog (audience);  -- each index entry ends with the position

@@ -11,6 +11,7 @@ from roamcast.mh_agent import Presence
 from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog
 from roamcast.middleware.mobile_host import optional_facts as facts
+from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.mss_station.testing import LocalGroup
 from tests.compat.conftest import only
 from tests.compat.releases import V0_2
@@ -26,6 +27,8 @@ EXAMPLES = (
     facts.Present((("ada", 7, 3, True),)),
     facts.Marking(),
     facts.Excluded("replaced", "a newer incarnation of this host has joined", "key"),
+    facts.Expiring(1, 0, Lifetime(5, Instant("boot", 6, 7))),
+    facts.Dated(1, 8, 9),
 )
 RELEASED_APPLICATION = """
 import sys

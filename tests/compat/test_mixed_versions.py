@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from pathlib import Path
@@ -148,6 +149,50 @@ def test_headers_pass_between_versions(versions: Versions) -> None:
     for sender, receiver in DIRECTIONS:
         versions[sender].call("submit", sender, "send", receiver, b"hello", headers={"a": "b"})
         assert versions[receiver].call("next_fields", receiver, "body", "headers") == (b"hello", {"a": "b"})
+
+
+@pytest.mark.parametrize("versions", ["0.1.0 stations", "0.2.0 stations with failover"], indirect=True)
+def test_a_released_station_refuses_a_ttl_and_gives_no_time(versions: Versions) -> None:
+    current = versions["bob"]
+    assert "does not support ttl" in current.call("submit", "bob", "send", "ada", b"x", ttl=60, expect="refused")
+    current.call("submit", "bob", "send", "bob", b"end")
+    assert current.call("next_fields", "bob", "body", "time", "expires_at") == (b"end", None, None)
+
+
+@pytest.mark.parametrize("versions", ["0.1.0 agent", "0.2.0 agent with failover"], indirect=True)
+def test_a_released_agent_gets_an_expired_message_late(versions: Versions) -> None:
+    current, released = versions["ada"], versions["bob"]
+    released.call("invoke", "bob", "suspend")
+    current.call("submit", "ada", "send", "bob", b"late", ttl=0.001, headers={"a": "b"})
+    current.call("submit", "ada", "send", "bob", b"end")
+    time.sleep(0.01)
+    released.call("invoke", "bob", "resume")
+    assert released.receive_until("bob", b"end") == [("mail", "ada", b"late")]
+
+
+@only(V0_2)
+def test_a_ttl_is_refused_until_every_station_is_upgraded(released_code: Path, tmp_path: Path) -> None:
+    with Deployment(tmp_path) as current, Deployment(tmp_path, released_code) as released:
+        released.create_group("ada")
+        released.stop("north")
+        current.start("north")
+        current.attach("ada", "north")
+        reason = current.call("submit", "ada", "send", "ada", b"early", ttl=600, expect="refused")
+        assert "not every station supports ttl" in reason
+        released.stop("south")
+        current.start("south")
+
+        def is_accepted() -> bool:
+            before = current.call("unstored", "ada")
+            current.call("invoke", "ada", "send", "ada", b"in time", ttl=600)
+            current.call("submit", "ada", "send", "ada", b"end")
+            return current.call("unstored", "ada") == before
+
+        wait(is_accepted, "a ttl is accepted")
+        current.move("ada", "south")
+        while (event := current.call("next_fields", "ada", "body", "time", "expires_at"))[0] == b"end":
+            pass
+        assert event[0] == b"in time" and 0 < event[2] - event[1] <= 600
 
 
 def test_commands_of_the_other_version_use_the_control_socket(versions: Versions) -> None:

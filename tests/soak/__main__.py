@@ -30,6 +30,7 @@ BATCHES = {
     "mixed-live": 40,
     "composite": 15,
     "failover": 30,
+    "ttl": 30,
     "networks": 15,
     "lan": 200,
     "cmd": 1000,

@@ -139,6 +139,9 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "data-properties": hf.Data(9, 43, 300, "anna", REPLY),
     "topic-data-properties": hf.TopicData(9, 44, 300, Kind.RETAINED, "weather", WITH_HEADERS),
     "live-data-properties": hf.LiveData(9, 44, None, False, 500_000, WITH_HEADERS, 7),
+    "data-lifetime": hf.Data(9, 43, 300, "anna", b"open", 60_000_000, WALL),
+    "topic-data-lifetime": hf.TopicData(9, 44, 300, Kind.RETAINED, "weather", WITH_HEADERS, 0, 1, WALL),
+    "live-data-arrival": hf.LiveData(9, 44, None, False, 500_000, b"21.5", 7, WALL),
     "data-mail": hf.Data(9, 42, -1, "zo\u00eb-\u96ea", b""),
     "topic-data": hf.TopicData(9, 43, 123_456, Kind.RETAINED, "weather/\u96ea", b"21.5"),
     "topic-data-sub": hf.TopicData(9, 44, -1, Kind.SUB, "$presence/anna", b""),
@@ -202,6 +205,16 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "progress": hf.Progress(),
     "rejected": hf.Rejected(9, 44, 3, 70_003, "no member host 'nobody'"),
     "unsubscribed": hf.Unsubscribed(9, ((5, 9, "weather/\u96ea"),)),
+    "msg-expiring": hf.Msg(
+        4,
+        7,
+        (
+            (5, replace(MAIL, time=WALL)),
+            (6, replace(VALUE, body=WITH_HEADERS, time=WALL, expires=WALL + 60_000_000)),
+            (7, replace(BROADCAST, body=b"", time=WALL, expires=WALL + 1, is_placeholder=True)),
+        ),
+    ),
+    "welcome-lifetimes": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, lifetimes=True, live_delta=500_000),
     "welcome-token": hf.Welcome((1, 3), 9, 40, False, 17, 262_144, 512, grant=hf.Grant(GIVEN, PAST, WALL)),
     "msg-token": hf.Msg(
         70_000, 70_009, ((70_004, BROADCAST),), ((70_004, 1, 13), (70_004, 5, 900), (70_009, 5, 905)), WALL
@@ -285,6 +298,14 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         (
             _row(70_002, Kind.RETAINED, SPOOLED_VALUE, addressee=1 << 31, timestamp=WALL - 5),
             _row(70_003, Kind.TOPIC, b"x", addressee=7, stamp=(), hlc=0, steps=Steps(1, ()), timestamp=WALL - 4),
+        ),
+    ),
+    "rows-expiring": sf.DataBatch(
+        3,
+        (
+            _row(70_001, Kind.BROADCAST, b"x", expires=WALL),
+            _row(70_002, Kind.TOPIC, b"x", addressee=7, timestamp=WALL - 4, expires=WALL),
+            replace(_row(70_003, Kind.MAIL, b"x", addressee=7, expires=WALL), item=None, lean=True),
         ),
     ),
     "rows-progress": sf.DataBatch(

@@ -92,6 +92,8 @@ CODES_OF_EVENTS: Final = (
     log.RESUMED,
     log.DUPLICATE,
     log.TOKEN,
+    log.EXPIRY,
+    log.SKIPPED,
 )
 """An event's index here is its code in stored log tails: append only."""
 

@@ -18,7 +18,7 @@ from roamcast.transport import limits
 from roamcast.transport.limits import COUNTER_MAX, INT64_MAX, SLOT_MAX
 from roamcast.transport.wire.cbor import ARRAY, BYTES, MAP, Reader, key_order
 from roamcast.transport.wire.deltas import plain_steps, read_steps
-from roamcast.transport.wire.schema import COUNTER, NATURAL, PAIRS, SLOT, UINT64, Field, array, group, integer, octets
+from roamcast.transport.wire.schema import COUNTER, NATURAL, PAIRS, SLOT, UINT64, Field, array, group, integer
 
 ROW_ELEMENTS: Final = 11
 SHORT_ROW_ELEMENTS: Final = 10
@@ -28,7 +28,6 @@ SPOOLED_PLAIN: Final = 3
 SPOOLED_ON_TOPIC: Final = 6
 """Array lengths of a spool entry without and with a topic."""
 SLOTS_BYTES_MAX: Final = (SLOT_MAX >> 3) + 1
-_TIMESTAMPED: Final = group(octets(0, limits.ITEM_BYTES_MAX), integer(1, INT64_MAX))
 
 
 def ascending(element: Field, maximum: int, key: Callable[[Any], int]) -> Field:
@@ -147,7 +146,7 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         hlc, stamp, steps = read_steps(reader)
     else:
         stamp = PAIRS.read(reader)
-    item, size, timestamp = _read_payload(reader)
+    item, size, timestamp, expires = _read_payload(reader)
     if kind in _PROGRESS_KINDS and (size or kind == Kind.PROGRESS):  # the payload of the others is optional
         _check_progress(reader, item)
     return Row(
@@ -167,19 +166,27 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         item is None,  # header-only
         steps,
         timestamp,
+        expires,
     )
 
 
-def _read_payload(reader: Reader) -> tuple[bytes | None, int, int]:
-    """Read an entry's item, size and timestamp. An item with a timestamp is encoded as the pair of both."""
+def _read_payload(reader: Reader) -> tuple[bytes | None, int, int, int]:
+    """Read an entry's item, size, timestamp and expiry. With one of the last two, the payload is an array."""
     major = reader.data[reader.pos] >> 5
     if major == BYTES:
         item = reader.octets(0, limits.ITEM_BYTES_MAX)
-        return item, len(item), 0
+        return item, len(item), 0, 0
     if major != ARRAY:  # a header-only entry carries only the size
-        return None, reader.integer(1, limits.ITEM_BYTES_MAX), 0
-    item, timestamp = _TIMESTAMPED.read(reader)
-    return item, len(item), timestamp
+        return None, reader.integer(1, limits.ITEM_BYTES_MAX), 0, 0
+    count = reader.count(3)
+    if count < 2:
+        raise reader.error("payload of 2 or 3 elements expected")
+    if count == 3 and reader.data[reader.pos] >> 5 != BYTES:
+        return None, reader.integer(1, limits.ITEM_BYTES_MAX), reader.integer(0, 0), reader.integer(1, INT64_MAX)
+    item = reader.octets(0, limits.ITEM_BYTES_MAX)
+    if count == 2:
+        return item, len(item), reader.integer(1, INT64_MAX), 0
+    return item, len(item), reader.integer(0, INT64_MAX), reader.integer(1, INT64_MAX)
 
 
 def plain_row(row: Row, before: int = 0) -> list[Any]:
@@ -188,9 +195,9 @@ def plain_row(row: Row, before: int = 0) -> list[Any]:
     epoch, cursor = row.sender_cursor
     header = [row.host, row.incarnation, row.number, epoch, cursor, int(row.kind), row.addressee]
     body: Any = row.size if row.lean else row.item
-    if row.timestamp:
-        ensure(not row.lean, f"header-only row {row.id} has a timestamp")
-        body = [body, row.timestamp]
+    if row.timestamp or row.expires:
+        ensure(not (row.lean and row.timestamp), f"header-only row {row.id} has a timestamp")
+        body = [body, row.timestamp, row.expires] if row.expires else [body, row.timestamp]
     if row.steps is not None:
         return [row.n - before, *header, plain_steps(row.hlc, row.stamp, row.steps), body]
     return [row.n - before, row.hlc, *header, PAIRS.plain(row.stamp), body]

@@ -42,7 +42,9 @@ from roamcast.transport.wire.schema import (
 
 ITEM_ELEMENTS: Final = 7
 TOPIC_ELEMENTS: Final = 9
-"""Array lengths of an item without and with a topic, if it has no properties."""
+"""Array lengths of an item without and with a topic, in host link 1.1."""
+ADDED_ELEMENTS: Final = 4
+"""The elements that may follow: the properties, `time` with `expires`, and `is_placeholder`."""
 ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS}
 """The kinds that a host can receive, by their number on the wire."""
 _FIRST_KIND_WITH_TOPIC: Final = int(Kind.TOPIC)
@@ -53,7 +55,7 @@ DATA_KINDS: Final = (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
 
 def read_item(reader: Reader) -> Item:
     """Read an item. Raises DecodeError."""
-    extra = reader.count(TOPIC_ELEMENTS + 1 + limits.EXTRA_ELEMENTS_MAX) - ITEM_ELEMENTS
+    extra = reader.count(TOPIC_ELEMENTS + ADDED_ELEMENTS + limits.EXTRA_ELEMENTS_MAX) - ITEM_ELEMENTS
     if extra < 0:
         raise reader.error(f"item of fewer than {ITEM_ELEMENTS} elements")
     slot, n = reader.integers(2)
@@ -76,12 +78,17 @@ def read_item(reader: Reader) -> Item:
             raise reader.error(f"item on a topic of fewer than {TOPIC_ELEMENTS} elements")
         topic = reader.text(1, limits.TOPIC_BYTES_MAX)
         hlc = reader.integer(0, INT64_MAX)
-    if extra:
-        body = payloads.join(read_properties(reader), body)
-        reader.extras(extra - 1)
-    elif body.startswith(payloads.MARKER):
-        body = payloads.join(b"", body)
-    return Item(slot, n, sender, incarnation32, number, ITEM_KINDS[kind], body, topic, hlc)
+    properties = read_properties(reader) if extra else b""
+    if properties or body.startswith(payloads.MARKER):
+        body = payloads.join(properties, body)
+    item = Item(slot, n, sender, incarnation32, number, ITEM_KINDS[kind], body, topic, hlc)
+    if extra > 1:
+        item.time = reader.integer(0, INT64_MAX)
+        item.expires = reader.integer(0, INT64_MAX) if extra > 2 else 0
+        if extra > 3:
+            item.is_placeholder = FLAG.read(reader)
+            reader.extras(extra - ADDED_ELEMENTS)
+    return item
 
 
 def plain_item(item: Item) -> list[Any]:
@@ -90,7 +97,11 @@ def plain_item(item: Item) -> list[Any]:
     plain = [item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), body]
     if item.kind >= _FIRST_KIND_WITH_TOPIC:
         plain += item.topic, item.hlc
-    return [*plain, plain_properties(properties)] if properties else plain
+    if properties or item.time:
+        plain.append(plain_properties(properties) if properties else None)
+    if item.time:  # with `time` alone, a station of release 0.2.0 could take the item for one without properties
+        plain += (item.time, item.expires, True) if item.is_placeholder else (item.time, item.expires)
+    return plain
 
 
 def _read_entries(reader: Reader) -> list[tuple[int, Item]]:
@@ -217,6 +228,7 @@ _RUN_BODIES = array(_RUN_BODY, frames.RUN_MESSAGES_MAX)
 _RUN_STAMPED_BODIES = array(group(_RUN_BODY, NATURAL), frames.RUN_MESSAGES_MAX)
 _PAGE_ENTRIES = array(group(NATURAL, Field(read_item, plain_item)), limits.MSG_ENTRIES_MAX)
 _DATA_KIND = Field(_read_data_kind, int)
+_LIFETIME = (NATURAL, NATURAL)
 _PROOF = octets(0, frames.PROOF_BYTES_MAX)
 _TOKEN = optional(record(frames.ResumeToken, VECTOR, VECTOR, VECTOR))
 _GRANT = optional(record(frames.Grant, VECTOR, VECTOR, NATURAL))
@@ -239,14 +251,18 @@ UP: Final[Link[frames.UpFrame]] = Link(
         added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL),
     ),
     Layout(2, frames.Ack, NATURAL, POSITION, added=(VECTOR,)),
-    MessageLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY),
-    MessageLayout(24, frames.TopicData, NATURAL, NATURAL, POSITION, _DATA_KIND, _TOPIC, _BODY, added=(NATURAL,)),
+    MessageLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY, later=_LIFETIME),
+    MessageLayout(
+        24, frames.TopicData, NATURAL, NATURAL, POSITION, _DATA_KIND, _TOPIC, _BODY, added=(NATURAL,), later=_LIFETIME
+    ),
     Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR,)),
     Layout(5, frames.Detach, NATURAL),
     Layout(6, frames.Leave, NATURAL),
     Layout(21, frames.Seen, NATURAL, PAIRS, NATURAL, NATURAL, _STORED),
     Layout(26, frames.Heard, NATURAL),
-    MessageLayout(27, frames.LiveData, NATURAL, NATURAL, optional(_TOPIC), FLAG, NATURAL, _BODY, NATURAL),
+    MessageLayout(
+        27, frames.LiveData, NATURAL, NATURAL, optional(_TOPIC), FLAG, NATURAL, _BODY, NATURAL, later=(NATURAL,)
+    ),
     Layout(90, Fragment, NATURAL, integer(1, limits.UP_FRAME_BYTES_MAX), _FRAGMENT),
     Layout(91, frames.LiveFlow, FLAG),
     Layout(96, frames.DataRun, NATURAL, NATURAL, POSITION, optional(NAME), _RUN_BODIES),
@@ -271,7 +287,7 @@ DOWN: Final[Link[frames.DownFrame]] = Link(
         _ABSENT,
         _ENDED,
         NATURAL,
-        added=(_GRANT, _PROOF, NATURAL),
+        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL),
     ),
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),

@@ -14,8 +14,8 @@ from cbor2 import dumps
 
 from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.host_frames import Ack, UpFrame
-from roamcast.middleware.model.payloads import without_properties
-from roamcast.middleware.model.rows import Item
+from roamcast.middleware.model.payloads import has_properties, without_properties
+from roamcast.middleware.model.rows import Item, has_expired
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import INT64_MAX, INT64_MIN
@@ -28,6 +28,7 @@ _TOKEN_ACK_HEAD: Final = b"\x84\x02"
 _MSG_HEAD: Final = b"\x84\x09"
 _BASIC_ITEM_HEADS: Final = array_head(ITEM_ELEMENTS) + array_head(TOPIC_ELEMENTS)
 _PAGE_HEAD: Final = b"\x84\x18\x63"
+_UINT64_HEAD: Final = 0x1B
 _SMALL: Final = [dumps(n) for n in range(256)]
 
 
@@ -49,7 +50,15 @@ def item_without_properties(data: bytes) -> bytes:
     if data[0] in _BASIC_ITEM_HEADS:
         return data
     item = decode_item(data)
-    return encode_item(replace(item, body=without_properties(item.body)))
+    return encode_item(replace(item, body=without_properties(item.body))) if has_properties(item.body) else data
+
+
+def item_as_of(data: bytes, wall: int) -> bytes:
+    """Apply `Item.as_of` to an encoded item: return `data` itself unless it has expired at the UTC time `wall`."""
+    if data[-9] != _UINT64_HEAD or not has_expired(int.from_bytes(data[-8:]), wall):  # `expires` is the last element
+        return data
+    item = decode_item(data)
+    return encode_item(item.as_of(wall)) if item.expires else data
 
 
 def encode_msg(

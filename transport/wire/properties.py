@@ -62,19 +62,21 @@ def _read_plain(reader: Reader) -> list[Any]:
 
 
 class MessageLayout(Layout[F]):
-    """A frame with a `body`, whose last added element holds the message's properties."""
+    """A frame with a `body`. The message's properties are an element between the fields `added` and `later`."""
 
-    def __init__(self, kind: int, frame: type[F], *parts: Field, added: tuple[Field, ...] = ()) -> None:
-        super().__init__(kind, frame, *parts, added=added)
+    def __init__(
+        self, kind: int, frame: type[F], *parts: Field, added: tuple[Field, ...] = (), later: tuple[Field, ...] = ()
+    ) -> None:
+        super().__init__(kind, frame, *parts, added=added + later)
         self._body_at = self.names.index("body")
-        self._properties_at = len(self.parts)
-        self.names = [*self.names, "properties"]
-        self.parts += (Field(read_properties),)
+        at = self._properties_at = len(parts + added)
+        self.names = [*self.names[:at], "properties", *self.names[at:]]
+        self.parts = (*parts, *added, Field(read_properties), *later)
 
     def read(self, reader: Reader, count: int) -> F:
         """Read the frame's fields, and join its body and properties."""
         values = [part.read(reader) for part in self.parts[:count]]
-        properties = values.pop() if count > self._properties_at else b""
+        properties = values.pop(self._properties_at) if count > self._properties_at else b""
         if properties or values[self._body_at].startswith(payloads.MARKER):
             values[self._body_at] = payloads.join(properties, values[self._body_at])
         return self.frame(*values)
@@ -82,8 +84,11 @@ class MessageLayout(Layout[F]):
     def plain(self, frame: F) -> list[Any]:
         """Return the plain form of the frame, with its payload split."""
         plain = Layout.plain(self, frame)
+        at = self._properties_at
+        properties = b""
         if plain[1 + self._body_at].startswith(payloads.MARKER):
             properties, plain[1 + self._body_at] = payloads.split(plain[1 + self._body_at])
-            if properties:
-                plain += [*self._defaults[len(plain) - 1 :], plain_properties(properties)]
+        if properties or len(plain) > 1 + at:
+            plain += self._defaults[len(plain) - 1 : at]
+            plain.insert(1 + at, plain_properties(properties) if properties else None)
         return plain

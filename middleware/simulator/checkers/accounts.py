@@ -40,6 +40,10 @@ class Sent:
     topic: str | None = None
     kind: str = "send"
     """"send", "retain", "sub" or "unsub"."""
+    expires: int = 0
+    """The end of its lifetime; 0 if it has none."""
+    is_unsent: bool = False
+    """Whether the sender has received the receipt "expired"."""
 
 
 @dataclass(slots=True)

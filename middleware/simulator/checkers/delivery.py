@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 
 from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
 from roamcast.middleware.simulator.checkers.chains import chain
+from roamcast.middleware.simulator.checkers.lifetimes import Lifetimes
 from roamcast.middleware.simulator.checkers.losses import Losses
 from roamcast.middleware.simulator.checkers.resends import Resends
 from roamcast.middleware.simulator.checkers.topic_names import configured
@@ -50,11 +51,14 @@ class DeliveryChecker:
         self.losses = losses
         self.resends: Resends | None = None
         """The record of messages that entered the log twice, if hosts can fail over in this run."""
+        self.lifetimes: Lifetimes | None = None
+        """The rules for lifetimes, if messages can have one in this run."""
         self._rules: dict[str, Callable[..., None]] = {
             "member": self._member,
             "identity": self._new_identity,
             "boot": self._restarted,
             "sent": self._sent,
+            "expires": self._expires,
             "delivered": self._delivered,
             "changed": self._changed,
             "value": self._value,
@@ -140,6 +144,9 @@ class DeliveryChecker:
             self._life_when_sent[label] = min(self.lives(to), default=0)
         self._enter(identity, message)
 
+    def _expires(self, time: int, host: str, label: str, end: int) -> None:
+        self.by_label[label].expires = end
+
     def _enter(self, identity: Identity, message: Sent) -> None:
         stream = self._streams[identity.number]
         stream.append(message)
@@ -156,6 +163,8 @@ class DeliveryChecker:
     def _value(self, time: int, host: str, label: str, stamp: tuple[int, int]) -> None:
         identity = self.current[host]
         message = self.by_label[label]
+        if self.lifetimes is not None:
+            self.lifetimes.delivered(message, host)
         self._check_past(identity, message)
         self._merge_past(identity, message)
         message.delivered_to_any = True
@@ -191,6 +200,8 @@ class DeliveryChecker:
             )
         if message.known is False or (message.refused and not self._is_disputed(message)):
             raise Violation("refused and delivered", [f"{label} to {message.to} was refused, yet {host} received it"])
+        if self.lifetimes is not None:
+            self.lifetimes.delivered(message, host)
         if label in identity.skipped:
             self._out_of_order(identity, message, self.by_label[identity.skipped[label]])
         self._check_past(identity, message)
@@ -244,6 +255,8 @@ class DeliveryChecker:
     def _must_receive(self, message: Sent, identity: Identity) -> bool:
         """Return whether `message` must be delivered to this identity, provided that it entered the system."""
         if message.label in identity.inherited or message.time < identity.excused_before or identity.joining:
+            return False
+        if self.lifetimes is not None and self.lifetimes.may_skip(message, identity.host):
             return False
         if message.topic is not None:
             return self.topics.must_receive(message, identity)
@@ -339,6 +352,8 @@ class DeliveryChecker:
             self._joined(self.current[host], time)
         elif what == "unknown":
             message.unknown = True
+        elif what == "expired" and self.lifetimes is not None:
+            self.lifetimes.unsent(message)
         elif what == "lost":
             if self.losses is not None and self.losses.copied and message.stored:
                 raise Violation(
@@ -367,7 +382,7 @@ class DeliveryChecker:
         return None
 
     def _is_settled(self, message: Sent, identity: Identity, hosts: Sequence[str]) -> bool:
-        if identity.delivered.get(message.label):
+        if identity.delivered.get(message.label) or message.is_unsent:
             return True
         same = self.identities[message.sender] is self.current[message.host]
         sender_returned = same and message.host in hosts and not message.unknown
@@ -377,6 +392,7 @@ class DeliveryChecker:
             if message.known is False:
                 return message.refused
             settled = message.refused or message.delivered_to_any or message.topic is not None
+            settled = settled or (self.lifetimes is not None and self.lifetimes.may_skip(message, message.to or ""))
             if message.known is None and message.to in self.current and not self._gaps_allowed:
                 addressee = self.current[message.to]
                 missed = not addressee.first or message.time < addressee.last_gap

@@ -33,10 +33,13 @@ def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
     return {topic: value for topic, (_, value) in found.items()}, left
 
 
-def _is_disputed(value: LastValue, checker: DeliveryChecker) -> bool:
-    """Return whether another station has refused this very message, so that earlier subscribers may lack it."""
+def _may_be_lacking(value: LastValue, checker: DeliveryChecker) -> bool:
+    """Return whether subscribers may lack this very message: it has expired, or another station has refused it."""
     resends = checker.resends
-    return resends is not None and resends.is_disputed(resends.label_of((value.slot, value.n)) or "")
+    if resends is None or (label := resends.label_of((value.slot, value.n))) is None:
+        return False
+    lifetimes = checker.lifetimes
+    return resends.is_disputed(label) or (lifetimes is not None and lifetimes.may_have_expired(checker.by_label[label]))
 
 
 def _outdated(topic: str, value: LastValue | None, checker: DeliveryChecker) -> list[str]:
@@ -54,7 +57,7 @@ def values_differ(group: Group, checker: DeliveryChecker, names: Sequence[str], 
     reported = {
         name: ((value.order[0], value.order[1]), value.cleared)
         for name, number in topics.items()
-        if (value := values.get(number)) is not None and not _is_disputed(value, checker)
+        if (value := values.get(number)) is not None and not _may_be_lacking(value, checker)
     }
     for name, number in topics.items():
         left += _outdated(name, values.get(number), checker)

@@ -15,7 +15,8 @@ TRACED_FIELDS = ("epoch", "last", "last_epoch", "cursor", "last_number", "number
 def encode_item(item: Item) -> bytes:
     """Encode a payload. Version 2 of marshal is used because it gives equal bytes for equal values."""
     plain = (item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), item.body)
-    fields = (*plain, item.topic, item.hlc) if item.topic else plain
+    dates = (item.time, item.expires) if item.expires else ()
+    fields = (*plain, item.topic, item.hlc, *dates) if item.topic or dates else plain
     return marshal.dumps(fields, 2)
 
 

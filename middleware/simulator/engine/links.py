@@ -373,4 +373,5 @@ def copy_row(row: Row, load: Callable[[int, int], bytes]) -> Row:
         row.lean,
         row.steps,
         row.timestamp,
+        row.expires,
     )

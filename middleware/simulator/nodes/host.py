@@ -25,6 +25,7 @@ from roamcast.middleware.mobile_host.effects import (
     StateLost,
     SubscriptionEnded,
 )
+from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, NewIncarnation
 from roamcast.middleware.model.host_frames import VERSION_1_1, VERSION_1_7, DownFrame, UpFrame
@@ -110,6 +111,15 @@ class HostNode:
         """Slot of the station that enrolled the host."""
         return self.number >> 32
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the agent offers the current host link, and so understands lifetimes."""
+        return self.offers_token or self.offers_wildcards
+
+    def _instant(self) -> Instant:
+        """Read the clocks. Every start is a reboot, and the wall clock is decades wrong."""
+        return Instant(str(self.boot), self._world.now - self._zero, self._world.now)
+
     # ---- process ----
 
     def start(self) -> None:
@@ -130,7 +140,8 @@ class HostNode:
             image=self.disk.load(),
             settings=self._settings,
             rng=Random(self._rng.random()),
-            version=VERSION_1_7 if self.offers_token or self.offers_wildcards else VERSION_1_1,
+            version=VERSION_1_7 if self.is_current else VERSION_1_1,
+            opened=self._instant(),
         )
         self.act(AgentCore.start)
         if self.left:
@@ -224,35 +235,37 @@ class HostNode:
 
     # ---- application ----
 
-    def submit(self, label: str, body: bytes, to: str | None, known: bool | None) -> None:
+    def submit(self, label: str, body: bytes, to: str | None, known: bool | None, ttl: int = 0) -> None:
         """Send a broadcast or a direct message. It counts as sent once it is durable at the host.
 
-        `known` is the expected outcome; see `Sent.known` in `checkers/accounts.py`.
+        `known` is the expected outcome; see `Sent.known` in `checkers/accounts.py`. A `ttl` of 0 is none.
         """
-        self._enter(label, lambda core: core.submit(body, to), to, known)
+        self._enter(label, (body, to, Kind.BROADCAST), ttl, to, known)
 
-    def publish(self, label: str, what: str, topic: str, body: bytes, known: bool | None) -> None:
+    def publish(self, label: str, what: str, topic: str, body: bytes, known: bool | None, ttl: int = 0) -> None:
         """Perform the operation `what` on a topic: "send", "retain", "sub" or "unsub".
 
         The checker treats "sub" and "unsub" as direct messages from the host to itself.
         """
         to = self.name if what in ("sub", "unsub") else None
         kind = {"send": Kind.TOPIC, "retain": Kind.RETAINED, "sub": Kind.SUB, "unsub": Kind.UNSUB}[what]
-        self._enter(label, lambda core: core.submit(body, topic, kind), to, known, topic, what)
+        self._enter(label, (body, topic, kind), ttl, to, known, topic, what)
 
-    def _enter(self, label: str, submit: Callable[[AgentCore], int], *details: Any) -> None:
+    def _enter(self, label: str, message: tuple[bytes, str | None, Kind], ttl: int, *details: Any) -> None:
         if self.core is None or self.frozen_until > self._world.now:
             return
         accepted: list[Callable[[], None]] = []
 
         def call(core: AgentCore) -> None:
             try:
-                number = submit(core)
+                number = core.submit(*message, Lifetime(ttl, self._instant())) if ttl else core.submit(*message)
             except LocalProtocolError as error:
                 self._trace.note("rejected", self.name, label, type(error).__name__)
                 return
             self._labels[number] = label
             accepted.append(lambda: self._trace.report("sent", self.name, label, *details))
+            if ttl:
+                accepted.append(partial(self._trace.report, "expires", self.name, label, self._world.now + ttl))
 
         self.act(call, accepted, pump=False)
         self.act(None)
@@ -372,7 +385,7 @@ class HostNode:
 
     def _perform(self, effects: list[AgentEffect], done: list[Callable[[], None]]) -> None:
         renewed = self._identity(effects)
-        done = renewed + done
+        done = self._expired(effects) + renewed + done
         if not any(isinstance(effect, Save) for effect in effects):
             self._durable(done)
         for effect in effects:
@@ -396,6 +409,11 @@ class HostNode:
                         self._trace.report("receipt", self.name, self._labels[number], state)
                 case Report(event):
                     self._trace.note("report", self.name, event)
+
+    def _expired(self, effects: list[AgentEffect]) -> list[Callable[[], None]]:
+        """Return callbacks that report the messages which have expired unsent. A later process learns that too."""
+        numbers = [effect.number for effect in effects if isinstance(effect, Receipt) and effect.state == "expired"]
+        return [partial(self._trace.report, "receipt", self.name, self._labels[n], "expired") for n in numbers]
 
     def _connect(self, effect: Connect) -> None:
         if self.connection is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -410,7 +411,7 @@ class StationNode:
                     self.check_delivery(self.core, [self._channels[channel].host for channel in channels], frame)
                 for channel in channels:
                     if channel not in self._full:
-                        self._send_host(channel, frame)
+                        self._send_host(channel, self._as_of_now(channel, frame))
             case DeliverRetained():
                 self._send_page(effect)
             case SendHost(channel, frame):
@@ -451,7 +452,16 @@ class StationNode:
         if self.check_delivery is not None and self.core is not None:
             self.check_delivery(self.core, [self._channels[effect.channel].host], frame)
         if effect.channel not in self._full:
-            self._send_host(effect.channel, frame)
+            self._send_host(effect.channel, self._as_of_now(effect.channel, frame))
+
+    def _as_of_now(self, channel: Any, frame: Msg | RetainedPage) -> Msg | RetainedPage:
+        """Return the frame with placeholders for its expired messages, if the channel's agent understands them."""
+        assert self.core is not None
+        station = self.core.station
+        record = station.channels.get(channel)
+        if record is None or not record.features.lifetimes or not any(item.expires for _, item in frame.entries):
+            return frame
+        return replace(frame, entries=tuple((at, item.as_of(station.wall)) for at, item in frame.entries))
 
     def _send_peer(self, slot: int, frame: PeerFrame) -> None:
         if not has_lapsed(frame, self.disk.state):

@@ -127,6 +127,8 @@ def test_event_codes_are_stable() -> None:
         "resumed",
         "duplicate",
         "token",
+        "expiry",
+        "skipped",
     ]
     assert codes == {event: code for code, event in enumerate(events)}
     assert list(LAYOUTS) == sorted(EVENTS, key=lambda event: (len(event), event)), "the order of keys in a data block"

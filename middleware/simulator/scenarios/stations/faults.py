@@ -10,6 +10,7 @@ from typing import Any
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.fifo_broadcast.layout import FLAT
 from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.checkers.topic_names import FAMILY_PREFIX
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.nodes.host import HostNode
@@ -116,7 +117,16 @@ class Adversary:
                 self._send_on_topic(rng, host, label)
                 continue
             padding = rng.randint(0, self._options.padding)
-            host.submit(label, label.encode() + b" " + bytes(padding), to, self._deployment.is_known(to))
+            host.submit(
+                label, label.encode() + b" " + bytes(padding), to, self._deployment.is_known(to), self._ttl(rng, host)
+            )
+
+    def _ttl(self, rng: Random, host: HostNode) -> int:
+        """Draw a message's lifetime; 0 for none."""
+        expiring = self._options.expiring
+        if not expiring or not host.is_current or rng.random() >= expiring:
+            return 0
+        return rng.randint(1, rng.choice((20 * MS, 300 * MS, 3 * SECOND, 3_600 * SECOND)))
 
     def _send_on_topic(self, rng: Random, host: HostNode, label: str) -> None:
         names = self._permissions.names
@@ -127,7 +137,7 @@ class Adversary:
         retain = rng.random() < self._options.retain
         cleared = retain and rng.random() < self._options.clear
         body = b"" if cleared else label.encode() + b" " + bytes(rng.randint(0, self._options.padding))
-        host.publish(label, "retain" if retain else "send", topic, body, known)
+        host.publish(label, "retain" if retain else "send", topic, body, known, self._ttl(rng, host))
 
     def _send_live(self, rng: Random) -> None:
         """Send one or three live messages (to all, to one host, or on a topic), some followed by a durable one."""

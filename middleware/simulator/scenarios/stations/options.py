@@ -15,7 +15,7 @@ from roamcast.middleware.simulator.engine.links import LinkModel
 from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.scenarios.runner import Draw, require_one_of
 
-SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover")
+SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover", "ttl")
 FLAVOURS = ("mixed", "mixed", "mixed", "few", "few", "group")
 """The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
 FAILOVER_FLAVOURS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
@@ -170,6 +170,18 @@ class Options(RunOptions):
     """Whether its hosts lose a permission to send meanwhile, which it learns only afterwards."""
     dead_link: bool
     """Whether the link between two stations then fails for a while."""
+    expiring: float
+    """Probability that a message of a current agent has a lifetime."""
+
+    def lifetime_errors(self) -> tuple[int, int]:
+        """Return the most by which a lifetime may be shorter and longer than its sender asked.
+
+        The stations' clocks differ. Each agent's estimate of its station's clock is also off by the time from HELLO to
+        the reading of WELCOME at most, and a sender's by a round trip.
+        """
+        agent = self.agent_settings()
+        estimate = agent.attach_timeout + agent.freeze
+        return 2 * self.skew + estimate, 2 * self.skew + 2 * estimate
 
     def link_model(self) -> LinkModel:
         """Return the parameters of the links in the fault phase."""
@@ -259,7 +271,8 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     """Return the options of a seed. Raises ValueError for an unknown scenario or option."""
     require_one_of("scenario", scenario, SCENARIOS)
     source = Draw(Options, seed, overrides)
-    is_failover = scenario == "failover"
+    is_failover = scenario in ("failover", "ttl")
+    lifetimes = _draw_lifetimes(source) if scenario == "ttl" else {"expiring": 0.0}
     scenario = source.choice("failover flavour", *FAILOVER_FLAVOURS) if is_failover else scenario
     flavour = source.choice("flavour", *FLAVOURS) if scenario in ("topics", "mixed-live") else scenario
     flavour = "group" if scenario == "composite" else flavour
@@ -270,7 +283,7 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
         | _draw_live(scenario, source)
         | _draw_clusters(scenario, source)
     )
-    return source.build(drawn | (_draw_failover(drawn, source) if is_failover else _NO_FAILOVER))
+    return source.build(drawn | (_draw_failover(drawn, source) if is_failover else _NO_FAILOVER) | lifetimes)
 
 
 _NO_FAILOVER = {
@@ -284,6 +297,13 @@ _NO_FAILOVER = {
     "outage_revokes": False,
     "dead_link": False,
 }
+
+
+def _draw_lifetimes(source: Draw[Options]) -> dict[str, Any]:
+    """Draw the options of lifetimes. They are only as exact as the stations' clocks, so those are never far off."""
+    pick = source.choice
+    fixed = {"outage_lead": 0, "live_steps": 0}
+    return {"expiring": pick("expiring", 0.2, 0.5, 1.0), "skew": pick("ttl skew", 0, 0, MS, 20 * MS), **fixed}
 
 
 def _draw_failover(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str, Any]:

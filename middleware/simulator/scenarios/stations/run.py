@@ -17,6 +17,7 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.model.delivery_log import DUPLICATE, RESUMED
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
+from roamcast.middleware.simulator.checkers.lifetimes import Lifetimes
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
 from roamcast.middleware.simulator.checkers.losses import Losses
 from roamcast.middleware.simulator.checkers.quiescence import IdleMeter, undrained, unsettled, unstable
@@ -71,6 +72,8 @@ class Simulation(Run[Options]):
         self.checker.topics.permissions = self.permissions
         self.checker.resends = self.deployment.resends
         self.checker.lives = self._lives
+        if options.expiring:
+            self.checker.lifetimes = Lifetimes(lambda: self.world.now, self._is_current, *options.lifetime_errors())
         self.operators = Operators(seed, self.deployment, losses)
         self._seed = seed
         self._outages = 0
@@ -269,6 +272,9 @@ class Simulation(Run[Options]):
             raise Violation("quiescence lost", left)
 
     # ---- conditions ----
+
+    def _is_current(self, name: str) -> bool:
+        return name in self.group.named and self.group.named[name].is_current
 
     def _lives(self, name: str) -> list[int]:
         number = self.group.named[name].number

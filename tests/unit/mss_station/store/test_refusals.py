@@ -128,12 +128,12 @@ def test_newer_version_only_in_the_log_of_a_killed_process(directory: Path, iden
     crashed = directory / "crashed"
     crashed.mkdir()
     newer = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
-    newer.execute("PRAGMA user_version = 6")
+    newer.execute("PRAGMA user_version = 7")
     for name in (STORE_NAME, STORE_NAME + "-wal"):
         shutil.copy(directory / name, crashed / name)
     newer.close()
     assert set(contents(crashed)) == {STORE_NAME, STORE_NAME + "-wal"}
-    assert "format 6" in refused(crashed, identity, StoreVersion)
+    assert "format 7" in refused(crashed, identity, StoreVersion)
 
 
 @pytest.mark.parametrize("change", [{"station_id": "south"}, {"slot": 2}, {"generation": 5}])

@@ -1,0 +1,73 @@
+"""The lifetimes of messages at the agent. All times are microseconds.
+
+An outgoing message's lifetime runs from the application's call, by the device's monotonic clock. That clock restarts
+with the device, so only across a reboot does the wall clock count.
+
+An incoming message states its expiry by the stations' clocks. The agent compares that with `StationClock`, never with
+the device's wall clock.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from roamcast.middleware.mobile_host.live_age import NO_SAMPLE, LiveAge
+
+NO_LIFETIMES_HOST: Final = "(no ttl)"
+"""A name that no host can have. It replaces the recipient of a message whose lifetime the station would ignore."""
+NO_LIFETIMES: Final = "the station does not support ttl; upgrade all stations, or send the message without it"
+
+
+class Instant(NamedTuple):
+    """A simultaneous reading of the device's clocks."""
+
+    boot: str = ""
+    """The boot of the operating system; empty if it is unknown."""
+    now: int = 0
+    wall: int = 0
+
+
+NO_INSTANT: Final = Instant()
+
+
+class Lifetime(NamedTuple):
+    """The lifetime `ttl` of a message that was submitted at `start`."""
+
+    ttl: int
+    start: Instant
+
+    @property
+    def end(self) -> int:
+        """The expiry by the monotonic clock of `start`."""
+        return self.start.now + self.ttl
+
+    def continued(self, opened: Instant) -> Lifetime:
+        """Return the remainder of a saved lifetime in a process that has started at `opened`."""
+        is_same_boot = bool(opened.boot) and opened.boot == self.start.boot
+        elapsed = opened.now - self.start.now if is_same_boot else opened.wall - self.start.wall
+        return Lifetime(self.ttl - max(0, elapsed), opened)
+
+
+class StationClock:
+    """An estimate of the station's wall clock, from the readings in WELCOME and PONG.
+
+    It lags by the delay of the fastest recent reading, so a message never expires early at the agent.
+    """
+
+    def __init__(self) -> None:
+        self._age = LiveAge()
+
+    def open(self, now: int, reading: int) -> None:
+        """Start a session, whose station may have another clock."""
+        self._age.reset()
+        self.observe(now, reading)
+
+    def observe(self, now: int, reading: int) -> None:
+        """Record a reading, unless it is 0, that is received at the monotonic time `now`."""
+        if reading:
+            self._age.observe(now, reading)
+
+    def at(self, now: int) -> int:
+        """Return the station's clock at the monotonic time `now`; 0 if no station has reported it."""
+        base_delay = self._age.base_delay
+        return 0 if base_delay == NO_SAMPLE else now - base_delay

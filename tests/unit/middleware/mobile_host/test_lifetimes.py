@@ -1,0 +1,158 @@
+"""Lifetimes at the agent: the outbox across restarts and reboots, and the order around skipped messages."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
+from roamcast.middleware.mobile_host.state import AgentImage, from_plain, to_plain
+from roamcast.middleware.model.host_frames import EXPIRED, Ack, Data, Msg, Pong, Reset, Uack
+from roamcast.middleware.model.rows import Item, Kind
+from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.mobile_host.conftest import HOME, Rig, item
+
+STATION = 1_800_000_000 * SECOND
+DEVICE = 5 * SECOND
+"""The wall clocks at the start of a test."""
+MINUTE = 60 * SECOND
+
+
+class Phone(Rig):
+    def __init__(self):
+        self.boot = "first"
+        self.wall_minus_now = DEVICE - 1_000_000_000
+        super().__init__()
+        self.tick(AgentCore.start)
+
+    @property
+    def instant(self):
+        return Instant(self.boot, self.now, self.now + self.wall_minus_now)
+
+    def start_core(self):
+        image = AgentImage()
+        for fact in self.disk.snapshot():
+            image.apply(from_plain(to_plain(fact)))
+        self.seed += 1
+        arguments = {"stations": self.credential, "enrolled_at": HOME, "settings": self.settings}
+        return AgentCore(name="me", image=image, rng=random.Random(self.seed), opened=self.instant, **arguments)
+
+    def send(self, ttl=MINUTE, body=b"x", kind=Kind.MAIL):
+        self.tick(lambda core: core.submit(body, "you", kind, (ttl and Lifetime(ttl, self.instant)) or None))
+
+    def open(self, reading=STATION, **fields):
+        self.attach(reading=reading, lifetimes=True, **fields)
+
+
+def expiring(n, expires):
+    return replace(item(1, n), time=STATION, expires=expires)
+
+
+@pytest.mark.parametrize(
+    ("boot", "monotonic", "wall", "left"),
+    [
+        ("first", 20, 20, 40),
+        ("first", 20, 9_999, 40),
+        ("first", 20, -9_999, 40),
+        ("second", -900, 20, 40),
+        ("second", -900, -9_999, 60),
+        ("", 20, 30, 30),
+    ],
+)
+def test_the_wall_clock_counts_only_across_a_reboot(boot, monotonic, wall, left):
+    phone = Phone()
+    phone.send()
+    phone.boot = boot
+    phone.now += monotonic * SECOND
+    phone.wall_minus_now += (wall - monotonic) * SECOND
+    phone.crash()
+    phone.open()
+    assert [frame.lifetime for frame in phone.sent(Data)] == [left * SECOND]
+
+
+def test_an_unsent_retained_message_becomes_a_placeholder_that_clears_nothing():
+    phone = Phone()
+    phone.send(SECOND // 10, kind=Kind.RETAINED)
+    phone.send(None)
+    assert phone.core.next_deadline() == phone.now + SECOND // 10
+    phone.tick(after=SECOND // 10)
+    assert phone.receipts == [(1, "expired")]
+    phone.crash()
+    phone.open()
+    assert [(frame.number, frame.to, frame.body) for frame in phone.sent(Data)] == [(1, EXPIRED, b""), (2, "you", b"x")]
+    phone.receive(Uack(phone.epoch, 2, 1, 2))
+    assert phone.receipts == [(2, "stored")]
+    refusal = Item(1, 1, "me", phone.disk.incarnation & 0xFFFFFFFF, 1, Kind.REFUSED, b"no right to send")
+    phone.msg(0, 1, (1, refusal))
+    assert phone.receipts == []
+
+
+def test_a_message_that_may_have_been_sent_is_resent_with_what_remains():
+    phone = Phone()
+    phone.open()
+    phone.send(SECOND // 10)
+    phone.send(MINUTE)
+    phone.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
+    phone.open()
+    assert phone.receipts == []
+    assert [(frame.body, frame.lifetime) for frame in phone.sent(Data)] == [(b"x", 1), (b"x", 50 * SECOND)]
+
+
+def test_a_new_incarnation_keeps_lifetimes_and_drops_placeholders():
+    phone = Phone()
+    phone.send(1)
+    phone.send(MINUTE)
+    phone.tick(after=1)
+    phone.receive(Reset(phone.epoch))
+    assert phone.receipts == [(2, "renumbered")]
+    phone.crash()
+    phone.open()
+    assert [(frame.number, frame.lifetime) for frame in phone.sent(Data)] == [(1, MINUTE - 1)]
+
+
+def test_a_station_that_would_ignore_the_lifetime_does_not_get_the_message():
+    phone = Phone()
+    phone.send()
+    phone.attach()
+    assert [frame.body for frame in phone.sent(Data)] == [b""]
+    phone.receive(Uack(phone.epoch, 1, 1, 1))
+    assert phone.receipts == [(1, "refused")]
+
+
+def test_a_station_with_a_slower_clock_cannot_replay_a_skipped_message_after_its_successor():
+    phone = Phone()
+    phone.open()
+    entries = ((1, item(1, 1)), (2, expiring(2, STATION - 1)), (3, item(1, 3)))
+    phone.msg(0, 3, *entries)
+    first, third = phone.take_all()
+    assert (first.body, third.body) == (b"1.1", b"1.3")
+    phone.reattach(reading=STATION - MINUTE, lifetimes=True)
+    phone.msg(0, 3, *entries)
+    assert phone.bodies() == []
+    phone.ack(third)
+    assert phone.disk.cursor == 3
+
+
+def test_a_placeholder_is_acknowledged_at_once():
+    phone = Phone()
+    phone.open()
+    phone.msg(0, 1, (1, expiring(1, STATION + MINUTE).as_of(STATION + MINUTE)))
+    phone.tick(AgentCore.take)
+    assert [frame.cursor for frame in phone.sent(Ack)] == [1]
+
+
+def test_a_late_pong_does_not_set_the_clock_back():
+    phone = Phone()
+    phone.open()
+    phone.receive(Msg(0, 1, ((1, expiring(1, STATION + MINUTE)),)), Pong(1, reading=STATION + 1), after=2 * MINUTE)
+    assert phone.bodies() == []
+
+
+def test_a_welcome_that_has_waited_in_a_frozen_process_is_discarded():
+    phone = Phone()
+    welcome = phone.welcome(reading=STATION, lifetimes=True)
+    phone.receive(welcome, Msg(0, 1, ((1, expiring(1, STATION + MINUTE)),)), after=60 * MINUTE)
+    assert phone.bodies() == [] and phone.core.status()["state"] != "open"
