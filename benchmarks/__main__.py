@@ -125,10 +125,10 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     modes.add_argument(
         "--links",
         nargs="*",
-        choices=list(links.LINKS),
+        choices=links.NAMES,
         metavar="PROFILE",
-        help="attach time, goodput and reconnects on shaped links, against paho-mqtt with mosquitto "
-        f"(default: all of {', '.join(links.LINKS)})",
+        help="attach time, goodput and reconnects on shaped links, against paho-mqtt with mosquitto; "
+        f"`{links.LONE}` is the cost of one message (default: all of {', '.join(links.NAMES)})",
     )
     peer_options.add_arguments(parser, modes)
     args = parser.parse_args(arguments)
@@ -182,7 +182,7 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
         options = peer_options.Options.of(args)
         return lambda workdir, plan: peer_run.measure(workdir, plan, options), peer_tables.report, peer_run.passed
     if args.links is not None:
-        names = args.links or list(links.LINKS)
+        names = args.links or links.NAMES
         return lambda workdir, plan: links.measure(workdir, plan, names, args.quick), link_tables.report, links.passed
     if args.lan:
         return measure_lan, lan_tables.report, lambda results: True

@@ -18,6 +18,8 @@ from roamcast.mss_station.testing.relay import Relay
 
 CONNECT_TIMEOUT_S = 30
 """The relay adds the TCP round trip after `connect` returns, where it would count against paho's 5 s for TLS."""
+KEEPALIVE_S = 240
+"""The agent's idle ping interval."""
 
 
 class MqttClient:
@@ -61,7 +63,7 @@ class MqttClient:
         self._client.loop_stop()
 
     def go_online(self) -> None:
-        self._client.connect_async(HOST, self._port)
+        self._client.connect_async(HOST, self._port, KEEPALIVE_S)
         self._client.loop_start()
 
     def close(self) -> None:

@@ -45,11 +45,15 @@ class RoamcastClient:
 
 
 @contextmanager
-def serve(workdir: Path, relay: Relay) -> Iterator[Engine]:
-    """Run a station that the mobile host reaches only through the shaped link."""
-    with closing(LocalGroup(hosts=[MOBILE, FIXED], directory=workdir, proxies=False)) as group:
-        (station,) = group.stations
-        station.launch = launch_script
+def serve(workdir: Path, relay: Relay, failover: bool = False) -> Iterator[Engine]:
+    """Run a station that the mobile host reaches only through the shaped link, or three with `failover`."""
+    stations, settings = (3, {"failover": "on"}) if failover else (1, {})
+    with closing(
+        LocalGroup(stations, hosts=[MOBILE, FIXED], settings=settings, directory=workdir, proxies=False)
+    ) as group:
+        for each in group.stations:
+            each.launch = launch_script
+        station = group.stations[0]
         proxy = relay.proxy(station.hosts)
         mobile = group.credential(MOBILE)
         mobile.write_text(with_routes(mobile.read_text(), {station.hosts: proxy.endpoint}))

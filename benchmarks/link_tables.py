@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from benchmarks.child import Json
 from benchmarks.link_trial import BACKLOG_BODY_BYTES, TRANSFERS
+from benchmarks.lone_message import RADIO_TAIL_S
 from benchmarks.tables import table
 
 
@@ -21,7 +22,26 @@ def report(found: Json) -> str:
         if trial["failure"]
     ]
     verdict = failures or ["Both systems delivered every message once and in order."]
-    return "\n".join([*lines, "", _sessions(links), _transfers(links), *verdict])
+    tables = [_sessions(links), _transfers(links)] if links else []
+    lone = [_lone(found["lone"])] if found.get("lone") else []
+    return "\n".join([*lines, "", *tables, *lone, *verdict])
+
+
+def _lone(systems: Json) -> str:
+    rows = [
+        [
+            f"{system}, {step}",
+            str(cost["packets"]),
+            str(cost["ip_bytes"]),
+            f"{cost['ip_bytes'] / systems['MQTT'][step]['ip_bytes']:.2f}",
+            f"{cost['radio_seconds']:.1f}",
+        ]
+        for step in ("send", "receive")
+        for system, steps in systems.items()
+        for cost in [steps[step]]
+    ]
+    notes = [f"radio: a model that stays on for {RADIO_TAIL_S:g} s after each packet."]
+    return table("One message of 128 bytes", ["client", "packets", "IP bytes", "of MQTT's", "radio, s"], rows, notes)
 
 
 def _sessions(links: Json) -> str:

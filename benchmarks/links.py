@@ -4,20 +4,34 @@ from __future__ import annotations
 
 import tempfile
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import AbstractContextManager
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
-from benchmarks import link_mqtt, link_roamcast, mosquitto
+from benchmarks import link_mqtt, link_roamcast, lone_message, mosquitto
 from benchmarks.child import Json
-from benchmarks.link_trial import Trial
+from benchmarks.link_clients import Engine
+from benchmarks.link_trial import Trial, TrialFailed
 from benchmarks.plan import Plan
+from examples.support.commands import CommandFailed
 from examples.support.link_profiles import PROFILES, WORST_CASE
 from roamcast.mss_station.testing.relay import Relay
 
+Serve = Callable[[Path, Relay], AbstractContextManager[Engine]]
+
 LINKS = PROFILES | {"worst": WORST_CASE}
-SYSTEMS = {"Roamcast": link_roamcast.serve, "MQTT": link_mqtt.serve}
+SYSTEMS: dict[str, Serve] = {"Roamcast": link_roamcast.serve, "MQTT": link_mqtt.serve}
+LONE = "lone"
+"""The name that selects the cost of one message, in place of a link."""
+LONE_SYSTEMS: dict[str, Serve] = {
+    "Roamcast": link_roamcast.serve,
+    "Roamcast with failover": partial(link_roamcast.serve, failover=True),
+    "MQTT": link_mqtt.serve,
+}
+NAMES = [*LINKS, LONE]
 
 PAYLOAD_BYTES_MAX = 200_000
 UPLINK_S_MAX = 20
@@ -41,6 +55,13 @@ def measure(workdir: Path, plan: Plan, names: Sequence[str], quick: bool) -> Jso
         plan.progress(f"{name}, {system}: {result['failure'] or 'done'}")
         return result
 
+    def run_lone(system: str) -> Json:
+        with Relay() as relay, LONE_SYSTEMS[system](Path(tempfile.mkdtemp(dir=workdir)), relay) as server:
+            try:
+                return lone_message.measure(server, cancelled)
+            except TrialFailed as error:
+                raise CommandFailed(f"one message, {system}: {error}") from error
+
     with ThreadPoolExecutor(len(LINKS) * len(SYSTEMS)) as pool:
         try:
             for name in payloads:
@@ -58,9 +79,11 @@ def measure(workdir: Path, plan: Plan, names: Sequence[str], quick: bool) -> Jso
                 }
                 for name, payload_bytes in payloads.items()
             }
+            systems = list(LONE_SYSTEMS) if LONE in names else []
+            lone = dict(zip(systems, pool.map(run_lone, systems), strict=True))
         finally:
             cancelled.set()
-    return {"baseline": baseline, "links": links}
+    return {"baseline": baseline, "links": links, "lone": lone}
 
 
 def passed(found: Json) -> bool:

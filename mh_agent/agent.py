@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import math
 import os
 import sys
 import threading
@@ -44,6 +45,7 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import CredentialSource, SecretKey, load_credential
 from roamcast.transport.wire.properties import MessageKey
 
@@ -536,6 +538,22 @@ class Agent:
             AgentClosed: The agent is closed.
         """
         self._driver.tick(AgentCore.network_changed)
+
+    def expect_messages(self, seconds: float) -> None:
+        """Test the link every few seconds for this long, so that a silent station is noticed while you await a reply.
+
+        A quiet agent otherwise notices it only at its next message or idle ping. This keeps a phone's radio awake.
+
+        Args:
+            seconds: The time for which you expect messages.
+
+        Raises:
+            ValueError: `seconds` is negative or not finite.
+            AgentClosed: The agent is closed.
+        """
+        if not 0 <= seconds < math.inf:
+            raise ValueError(f"seconds must be finite and not negative, not {seconds!r}")
+        self._driver.tick(lambda core: core.expect_messages(round(seconds * SECOND)))
 
     def rejoin(self) -> None:
         """Continue after another device or program with this host's credential has replaced this agent.

@@ -390,6 +390,10 @@ class AsyncAgent:
         """Reconnect now, like `Agent.network_changed`."""
         await self._call(self.agent.network_changed)
 
+    async def expect_messages(self, seconds: float) -> None:
+        """Test the link every few seconds for this long, like `Agent.expect_messages`."""
+        await self._call(self.agent.expect_messages, seconds)
+
     async def rejoin(self) -> None:
         """Continue after another user of this host's credential has replaced this agent, like `Agent.rejoin`."""
         await self._call(self.agent.rejoin)

@@ -236,6 +236,10 @@ class AgentCore:
         self._session.outcomes.set_exclusion("")
         self._identity.restart("the application rejoins")
 
+    def expect_messages(self, duration: int) -> None:
+        """Test the link as often as under steady traffic, for `duration` microseconds."""
+        self._session.liveness.expect_messages(self._now, duration)
+
     def probe(self) -> None:
         """Send a PING, unless one is outstanding, to find out whether the stream is `drained`."""
         if self._attachment.phase is Phase.OPEN and not self._session.liveness.awaits_pong:

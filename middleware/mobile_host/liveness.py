@@ -4,6 +4,9 @@ A PING is sent every `ping_active` while something is unacknowledged and once af
 interval. At most one is outstanding. The session ends when a PING, DATA or LEAVE stays unanswered for `answer_timeout`
 plus the measured delay of the link.
 
+A *lone exchange*, a few messages after a quiet `active_period`, causes no PING, which would keep a phone's radio awake.
+That applies only while the timers have their defaults.
+
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
 at the slowest rate: an occasional message must not hide a dead uplink. No timeout runs for `wait_grace` after a WAIT.
@@ -23,6 +26,8 @@ from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND
 
 NEVER = 1 << 62
+EXCHANGE = 3 * SECOND
+"""The time after the first message of a lone exchange in which others, such as a reply, still belong to it."""
 FAILOVER_PING = 3 * SECOND
 FAILOVER_TIMEOUT = 3 * SECOND
 FAILOVER_ROUND_TRIPS = 16
@@ -48,6 +53,11 @@ class Liveness:
         self.has_token = False
         self._active = False
         self._traffic_at = 0
+        self._exchange_at = -NEVER
+        """The start of the last lone exchange."""
+        self._expects_until = 0
+        is_asked_for = settings.active_period > 0 and not isinstance(settings.active_period, Default)
+        self._may_rest = isinstance(settings.ping_active, Default) and not is_asked_for
         self._ping_timeout: int | None = None
         """The timeout of the outstanding PING; None for the usual one."""
         self._ping_sent = 0
@@ -112,6 +122,29 @@ class Liveness:
             self._active = True
             self.ping_at = min(self.ping_at, now + self._ping_active)
 
+    def record_message(self, now: int) -> None:
+        """Record a durable message in either direction. It counts as traffic unless it belongs to a lone exchange."""
+        if self._is_resting(now):
+            if now >= self._exchange_at + self._settings.active_period:
+                self._exchange_at = now
+            if now <= self._exchange_at + EXCHANGE:
+                return
+        self.record_traffic(now)
+
+    def record_answer(self, now: int) -> None:
+        """Record an acknowledgement in either direction. It prolongs traffic, but starts none."""
+        if not self._is_resting(now):
+            self.record_traffic(now)
+
+    def _is_resting(self, now: int) -> bool:
+        return self._may_rest and now >= self._traffic_at + self._settings.active_period
+
+    def expect_messages(self, now: int, duration: int) -> None:
+        """Ping as under steady traffic for `duration`, also in later sessions."""
+        self._expects_until = max(self._expects_until, now + duration)
+        self._active = True
+        self.ping_at = min(self.ping_at, now + self._ping_active)
+
     def progress(self, now: int, outstanding: bool) -> None:
         """Restart the DATA timeout, or stop it if nothing is `outstanding`."""
         self._data_since = self._uplink_since = now if outstanding else NEVER
@@ -150,7 +183,8 @@ class Liveness:
         """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
         self._ping_since = self._ping_sent = now
         self._ping_timeout = timeout
-        self._active = active or (self.has_token and now < self._traffic_at + self._settings.active_period)
+        is_recent = self.has_token and now < self._traffic_at + self._settings.active_period
+        self._active = active or is_recent or now < self._expects_until
         self.schedule_ping(now)
 
     def schedule_ping(self, now: int) -> None:

@@ -353,7 +353,7 @@ class Session:
         inbox.resume.end_frame(frame.last)
         inbox.advance()
         self.liveness.received(self.now, size)
-        self.liveness.record_traffic(self.now)
+        (self.liveness.record_message if frame.entries else self.liveness.record_answer)(self.now)
         self.idle_pongs = 0
         if inbox.unacknowledged > self._window * self._settings.window_excess:
             return "window exceeded"
@@ -411,7 +411,7 @@ class Session:
             return None
         if frame.last_number > self.outbox.highest:
             return "bad frame"
-        self.liveness.record_traffic(self.now)
+        self.liveness.record_answer(self.now)
         self.liveness.data_answered(self.now)
         self._keep(frame.proof)
         self._accepted(frame.last_number, (frame.slot, frame.n) if frame.n else None)
@@ -564,7 +564,7 @@ class Session:
         """Send ACK."""
         self._cursor_reported()
         self._effects.send(Ack(self._epoch, self.inbox.cursor, self.inbox.resume.report()))
-        self.liveness.record_traffic(self.now)
+        self.liveness.record_answer(self.now)
 
     def send_seen(self, epoch: int) -> None:
         """Answer the ASK of the attempt or session `epoch`."""
@@ -654,7 +654,7 @@ class Session:
                 send(Data(epoch, number, entry.cursor, entry.to, entry.body, *times))
         if numbers:
             self._sent_data = True
-            self.liveness.record_traffic(self.now)
+            self.liveness.record_message(self.now)
 
 
 def _refusal(number: int, refusal_id: tuple[int, int], reason: str) -> Receipt:

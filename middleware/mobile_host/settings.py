@@ -10,7 +10,7 @@ DEADLINE_S_MAX = 86_400
 
 
 class Default(int):
-    """The default of a timer that is shorter with failover. The type tells it from an equal value that was passed."""
+    """The default of a timer that the agent adapts. The type tells it from an equal value that was passed."""
 
     __slots__ = ()
 
@@ -78,8 +78,9 @@ class AgentSettings:
     ping_active: int = Default(5 * SECOND)
     """Microseconds between pings after traffic, and while anything is unacknowledged. With failover, the default is
     3 s."""
-    active_period: int = 30 * SECOND
-    """With failover: microseconds after the last traffic for which pings continue at the interval `ping_active`."""
+    active_period: int = Default(30 * SECOND)
+    """With failover: microseconds after the last traffic for which pings continue at the interval `ping_active`. A lone
+    message after so long a pause causes no pings, unless you pass a positive value for this or for `ping_active`."""
     ping_idle: int = 240 * SECOND
     """Microseconds between pings on an idle connection. The agent shortens the interval behind a NAT."""
     answer_timeout: int = Default(10 * SECOND)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import link_roamcast, link_tables, links, mosquitto
+from benchmarks import link_roamcast, link_tables, links, lone_message, mosquitto
 from benchmarks.link_clients import Engine
 from benchmarks.link_trial import TRANSFERS, Trial
 from examples.support.commands import CommandFailed
@@ -34,6 +34,16 @@ def test_both_systems_are_measured_through_the_link(tmp_path: Path) -> None:
         for transfer in TRANSFERS:
             assert steps[transfer.name]["wire_bytes"] > link["payload_bytes"]
             assert steps[transfer.name]["seconds"] > steps[transfer.name]["line_seconds"]
+
+
+def test_the_cost_of_one_message_is_read_from_its_connection(tmp_path: Path) -> None:
+    with Relay() as relay, link_roamcast.serve(tmp_path, relay) as server:
+        costs = lone_message.measure(server, threading.Event(), quiet_s=0.5)
+    for cost in costs.values():
+        assert cost["ip_bytes"] > len(lone_message.BODY) + lone_message.HEADER_BYTES * cost["packets"] > 128
+    report = link_tables.report({"baseline": "", "links": {}, "lone": {"Roamcast": costs, "MQTT": costs}})
+    assert "Roamcast, receive" in report and "1.00" in report
+    assert [lone_message.radio_seconds(times) for times in ([], [5], [5, 6, 30])] == [0, 10, 21]
 
 
 class DuplicatingClient(link_roamcast.RoamcastClient):

@@ -7,9 +7,10 @@ import pytest
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.host_frames import Grant, LiveMsg, Move, Msg, Ping, Pong, Uack, Wait
+from roamcast.middleware.model.host_frames import Ack, Grant, LiveMsg, Move, Msg, Ping, Pong, Uack, Wait
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
+from tests.unit.middleware.mobile_host.conftest import Rig, item
 
 GRANT = Grant((0, 4), (0, 4), 0)
 
@@ -159,14 +160,59 @@ def test_a_late_tick_still_gives_the_station_time_to_answer(rig):
 # ---- pings ----
 
 
-@pytest.mark.parametrize(
-    "traffic", [Msg(-1, -1, ()), LiveMsg(-1, (5, 2), "bob", 7, Kind.BROADCAST, "", SECOND, 1, b"")], ids=["msg", "live"]
-)
-def test_pings_continue_for_the_active_period_after_traffic(rig, traffic):
+ACTIVE_PERIOD = [3] * 10 + [240]
+
+
+def ping_intervals(rig, count=11):
+    return [answer_ping(rig) // SECOND for _ in range(count)]
+
+
+def send_and_confirm(rig, after=0):
+    rig.tick(after=after)
+    rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
+
+
+def test_pings_continue_for_the_active_period_after_attaching_and_after_a_live_message(rig):
     attach(rig)
     for _ in range(2):
-        assert [answer_ping(rig) // SECOND for _ in range(11)] == [3] * 10 + [240]
-        rig.receive(traffic)
+        assert ping_intervals(rig) == ACTIVE_PERIOD
+        rig.receive(LiveMsg(-1, (5, 2), "bob", 7, Kind.BROADCAST, "", SECOND, 1, b""))
+
+
+@pytest.mark.parametrize("token", [True, False])
+def test_a_lone_exchange_causes_no_ping(rig, token):
+    attach(rig, token=token)
+    assert ping_intervals(rig)[-1] == 240
+    send_and_confirm(rig)
+    rig.receive(Msg(-1, 1, ((1, item(1, 1)),)), after=2 * SECOND)
+    rig.ack(rig.take(), after=4 * SECOND)
+    rig.tick(after=SECOND)
+    assert [type(frame) for frame in rig.sent()] == [Ack]
+    send_and_confirm(rig, after=33 * SECOND)
+    assert rig.core.next_deadline() - rig.now == 200 * SECOND
+
+
+def test_a_second_message_within_the_active_period_starts_the_pings(rig):
+    attach(rig)
+    ping_intervals(rig)
+    send_and_confirm(rig)
+    send_and_confirm(rig, after=29 * SECOND)
+    assert ping_intervals(rig) == ACTIVE_PERIOD
+
+
+def test_an_explicit_active_period_follows_every_message():
+    rig = Rig(active_period=30 * SECOND)
+    attach(rig)
+    ping_intervals(rig)
+    send_and_confirm(rig)
+    assert ping_intervals(rig) == ACTIVE_PERIOD
+
+
+def test_a_quiet_host_can_ask_for_pings(rig):
+    attach(rig)
+    ping_intervals(rig)
+    rig.tick(lambda core: core.expect_messages(12 * SECOND))
+    assert ping_intervals(rig, 5) == [3, 3, 3, 3, 240]
 
 
 def test_a_host_without_a_token_pings_once_after_traffic(rig):
