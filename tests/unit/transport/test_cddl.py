@@ -38,7 +38,14 @@ def simplified_rules(text: str) -> dict[str, str]:
         rule = re.sub(r"\[\*\d+ \([^()]*\)\]", "[* uint]", rule)  # a repeated group of numbers
         rule = re.sub(r"(?<=[,*?] )([\w.-]+|\[[\w, ]+\])( / [\w.-]+)+(?= ?[,\]])", name_choice, rule)  # inline choice
         rules[name] = rule
+    rules["item"] = " / ".join(form for rule in re.findall(r"\[.*?\]", rules["item"]) for form in forms_of(rule))
     return rules
+
+
+def forms_of(rule: str) -> list[str]:
+    """Return an array once for each number of its optional elements, of which pycddl can match only one."""
+    required, *optional = rule.removesuffix("]").split(", ? ")
+    return [", ".join([required, *optional[:count]]) + "]" for count in range(len(optional) + 1)]
 
 
 RULES = simplified_rules((files("roamcast.transport") / "wire.cddl").read_text())

@@ -73,8 +73,8 @@ def test_trailing_bytes_are_refused(decode: Any, data: bytes, frame: Any) -> Non
 @every_frame
 def test_elements_of_a_newer_minor_version_are_skipped(decode: Any, data: bytes, frame: Any) -> None:
     plain = loads(data)
-    plain += [field.default for field in fields(frame)[len(plain) - 1 :]]
-    plain += [None] * (1 + len(layout_of(data).parts) - len(plain))  # no properties
+    defaults = {field.name: field.default for field in fields(frame)} | {"properties": None}
+    plain += [defaults[name] for name in layout_of(data).names[len(plain) - 1 :]]
     for extra in ([7], [None, "new", b"x" * 900, -1, True, [1, [2, [3, [4]]]], 0, 1 << 63]):
         assert decode(dumps(plain + extra)) == frame
     for extra in ([0] * 9, [b"x" * 1025], [[[[[[1]]]]]], [{}], [1.5], ["x" * 1000, "y" * 1000, 0]):
@@ -214,7 +214,7 @@ def test_an_oversize_outgoing_frame_is_an_invariant_error() -> None:
 def test_msg_splices_items_as_they_are() -> None:
     coded = encode_item(BROADCAST)
     assert coded == dumps([3, 70_000, "anna", 0xDEADBEEF, 41, 0, b"good morning"])
-    newer = dumps([*loads(coded), None, "a field of a newer version"])
+    newer = dumps([*loads(coded), None, 0, 0, False, "a field of a newer version"])
     data = encode_msg(-3, 1 << 40, [(-2, coded), (-1, newer), (254, coded), (511, coded), (1 << 40, coded)])
     assert data.count(coded) == 4 and newer in data
     frame = decode_down(data)
@@ -283,7 +283,8 @@ ROW = [5, 0, 1, 1, 1, 1, 1, 0, 0, [0, 1, 2, 1], b""]
         [[*ROW[:9], [0, 1 << 40], b""]],
         [[*ROW[:9], [0, -1], b""]],
         [[*ROW[:7], 17, 0, [], b""]],  # kind
-        *([[*ROW[:10], pair]] for pair in ([], [b""], [b"", 0], [b"", 1 << 63], [b"", 1, 1], [5, 1], [[b"", 1], 1])),
+        *([[*ROW[:10], pair]] for pair in ([], [b""], [b"", 0], [b"", 1 << 63], [5, 1], [[b"", 1], 1])),
+        *([[*ROW[:10], triple]] for triple in ([b"", 1, 0], [b"", 1, 1 << 63], [5, 1, 1], [0, 0, 1], [b"", 1, 1, 1])),
         [[0, *ROW[1:]]],
         [[1 << 40, *ROW[1:]]],
     ],

@@ -270,7 +270,7 @@ def test_kinds_of_items_are_those_of_the_contract() -> None:
         (plain + "]", [3, 1, "a", 0, 1, None, b""]),
         ("[" + on_topic, [3, 1, "a", 0, 1, None, b"", "t", 9]),
     ):
-        assert len(elements(rule)) == len(examples) + 2, "properties and growth follow"
+        assert len(elements(rule)) == len(examples) + 5, "properties, time, expires, is-placeholder and growth follow"
         for kind in range(-1, len(Kind) + 1):
             data = dumps([kind if value is None else value for value in examples])
             if kind in kinds_in(rule):

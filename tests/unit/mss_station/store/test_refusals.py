@@ -117,7 +117,7 @@ def test_another_programs_database(directory: Path, identity: StationIdentity) -
     assert "another program" in refused(directory, identity, StoreForeign)
 
 
-@pytest.mark.parametrize("version", [0, 6, -1])
+@pytest.mark.parametrize("version", [0, 7, -1])
 def test_unknown_version(directory: Path, identity: StationIdentity, version: int) -> None:
     edit(directory, f"PRAGMA user_version = {version}")
     text = refused(directory, identity, StoreVersion)
