@@ -143,6 +143,11 @@ class Acknowledgements:
         elif entry is not None:
             self._mark_finished(token)
 
+    def overtake_all(self) -> None:
+        """Let `advance` pass every event, because the agent itself has finished later ones."""
+        if self._tokens:
+            self._newest_finished = max(self._newest_finished, self._tokens[-1])
+
     def is_unwinding(self, request: Request) -> bool:
         """Return whether the caller is handling an exception that was raised after its last event was delivered."""
         held = self._held.get(request.reader)

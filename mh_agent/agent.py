@@ -560,6 +560,7 @@ class Agent:
 
         The host becomes a new incarnation, which replaces the other one in turn; so let a person decide. It gets a
         `StateLost` event and must subscribe again. Messages that were never sent are `pending` again, under new keys.
+        If this state is a restored backup, the original may have sent them already.
         This does nothing if the agent was not replaced.
 
         Raises:

@@ -65,6 +65,9 @@ class Receiver:
         for _ in range(limit - len(events)):
             delivery = core.take()
             if delivery is None or isinstance(delivery, do.Ended):
+                if not events and core.session.inbox.holds_skipped:  # they could fill the window
+                    acks.overtake_all()
+                    self._advance(core)
                 return events, delivery
             if isinstance(delivery, do.LiveDelivered):
                 events.append(event_of(delivery, functools.partial(self._acknowledge_live, request, durable)))

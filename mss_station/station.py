@@ -488,7 +488,7 @@ class Station:
         stack.callback(rotation.close)
         loop.every_second(lambda: rotation.poll(loop.clock.now()))
 
-        waiting = WaitingHosts(engine)
+        waiting = WaitingHosts(engine, state.store.load_item)
         wakeups = self._start_wakeups(stack, engine, waiting)
 
         sampler = Sampler(

@@ -17,6 +17,7 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     EXPIRED,
+    EXPIRED_REFUSAL,
     JOINED_AT,
     Ack,
     Data,
@@ -68,6 +69,8 @@ TIMESTAMP_LEAD = 300 * SECOND
 """The most by which an agent's timestamp may lead the fastest station's wall clock; it may also lead the hybrid clock
 by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot push all clocks into the future."""
 TIMESTAMP_STEP = MS
+OVERDUE = 86_400 * SECOND
+"""A message that arrives expired gets an expiry this far in the past, so that slower clocks agree."""
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
 NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
@@ -312,6 +315,10 @@ class Uplink:
             kind, addressee, body = self._on_topic(channel, record, frame)
         else:
             kind, addressee, body = self._addressed(record, frame)
+        timestamp = self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0
+        expires = self._expiry(record, frame) if frame.lifetime else 0
+        if 0 < expires <= station.wall and not timestamp and kind in (Kind.RETAINED, Kind.CLEAR):
+            kind = Kind.TOPIC  # with this station's timestamp, it would replace a newer retained message
         if self.quotas.is_on or kind is _RETAINED:
             host = record.host_id[0]
             self.quotas.charge(host, len(frame.body))
@@ -326,17 +333,18 @@ class Uplink:
             addressee=addressee,
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
-            timestamp=self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0,
-            expires=self._expiry(record, frame) if frame.lifetime and kind in MESSAGE_KINDS else 0,
+            timestamp=timestamp if kind in TOPIC_KINDS else 0,
+            expires=expires if kind in MESSAGE_KINDS else 0,
         )
         if record.features.early_rejection and kind in (Kind.REFUSED, Kind.NOSUB):
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(channel, Rejected(record.session_epoch, frame.number, *row.id, body.decode()))
 
     def _expiry(self, record: Record, frame: Data | TopicData) -> int:
-        """Return the UTC time at which a message with a lifetime expires, which may be now."""
+        """Return the UTC time at which a message with a lifetime expires."""
         station = self.station
-        return min(station.wall + max(0, frame.lifetime - station.held_up(record, frame.arrival)), CLOCK_MAX)
+        left = frame.lifetime - station.held_up(record, frame.arrival)
+        return min(station.wall + left, CLOCK_MAX) if left > 1 else max(1, station.wall - OVERDUE)
 
     def _timestamp(self, frame: TopicData) -> int:
         """Return the agent's timestamp, or 0 if it has none or it lies too far in the future."""
@@ -350,7 +358,7 @@ class Uplink:
         """Return (kind, addressee, body) of the entry for a broadcast or direct message, which may be a refusal."""
         station = self.station
         if frame.to == EXPIRED:
-            return Kind.REFUSED, record.host_id[0], f"not sent in time {EXPIRED}".encode()
+            return Kind.REFUSED, record.host_id[0], EXPIRED_REFUSAL.encode()
         addressee = 0 if frame.to is None else station.numbers.get(frame.to, 0)
         refusal = self.quotas.forbidden(record.host_id[0], None if frame.to is None else addressee)
         if refusal is not None:

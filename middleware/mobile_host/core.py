@@ -112,7 +112,9 @@ class AgentCore:
         self._now = 0
         self._end: Ended | None = None
         self._leaving = False
-        self._slept_in_attempt = False
+        self._slept_in_epoch = 0
+        """The last attempt during which the process was frozen."""
+        self._opened = opened
         self.unsaved = False
         """Set by the driver from a failed Save until it has rewritten the state."""
         self._bad_frame = ""
@@ -141,7 +143,8 @@ class AgentCore:
         before = self._now
         self._now = session.now = now
         due = self._attachment.next_deadline() if self._attachment.phase is Phase.ATTACHING else None
-        self._slept_in_attempt = due is not None and now - max(before, due) > self._settings.freeze
+        if due is not None and now - max(before, due) > self._settings.freeze:
+            self._slept_in_epoch = self._attachment.epoch
         if session.is_open and now - max(before, session.liveness.next_deadline()) > self._settings.freeze:
             session.liveness.restart(now)
             session.ping(self._settings.suspect_timeout)
@@ -343,8 +346,12 @@ class AgentCore:
 
     @property
     def station_clock(self) -> int:
-        """The station's wall clock in this tick, as the agent estimates it; 0 until a station has reported it."""
-        return self._session.inbox.clock.at(self._now)
+        """The station's wall clock in this tick, as the agent estimates it; 0 until a station has reported it.
+
+        After the end of the membership no station will, so the device's wall clock stands in.
+        """
+        wall = self._session.inbox.clock.at(self._now)
+        return wall if wall or self._end is None else self._opened.wall + self._now - self._opened.now
 
     @property
     def phase(self) -> Phase:
@@ -468,7 +475,7 @@ class AgentCore:
         attachment = self._attachment
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
-        elif self._slept_in_attempt and frame.lifetimes:
+        elif self._slept_in_epoch == attachment.epoch and frame.lifetimes:
             attachment.failed("frozen while attaching")  # by this old reading of the clock, nothing would have expired
         elif self._session.outbox.is_rolled_back(frame.last_number):
             self._lose_state("the agent's state was rolled back", frame.last_number)

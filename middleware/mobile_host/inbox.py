@@ -195,6 +195,8 @@ class Inbox:
         self._remembered: dict[int, deque[Entry]] = {}
         """Origin -> entries from earlier sessions that have not been replayed yet, ascending."""
         self._token = 0
+        self._skipped_after = 0
+        """The token of the delivery before the last expired message."""
         self._token_at_open = 0
         """The token of the last delivery before the current session."""
         self.resume = TokenTracker(image.token)
@@ -238,6 +240,11 @@ class Inbox:
     def unacknowledged(self) -> int:
         """The number of the session's entries after the cursor, and of a wildcard's outstanding retained messages."""
         return len(self._queue) + self.pages.unacknowledged
+
+    @property
+    def holds_skipped(self) -> bool:
+        """Whether expired messages wait for the acknowledgement of the last delivery."""
+        return bool(self._delivered) and self._skipped_after == self._token
 
     @property
     def notices_waiting(self) -> int:
@@ -456,9 +463,13 @@ class Inbox:
                 return self._take_notice()
             if not self._buffer:
                 return None
-            entry, item, own = self._buffer.popleft()
+            entry, item, own = self._buffer[0]
+            is_over = item.expires and (item.is_placeholder or has_expired(item.expires, self.clock.at(now)))
+            if is_over and self.clock.is_in_doubt and not item.is_placeholder:
+                return None
+            self._buffer.popleft()
             self._dequeued += 1
-            if item.expires and (item.is_placeholder or has_expired(item.expires, self.clock.at(now))):
+            if is_over:
                 self._skip(entry, item)
                 continue
             if item.kind not in PLAIN_KINDS:
@@ -493,7 +504,7 @@ class Inbox:
             )
 
     def _skip(self, entry: Entry, item: Item) -> None:
-        entry.token = self._token
+        entry.token = self._skipped_after = self._token
         entry.fingerprint = None
         if item.is_placeholder and not entry.retained:  # the station's window counts the omitted body: ACK at once
             entry.size = self._settings.ack_bytes

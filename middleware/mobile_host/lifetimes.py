@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from roamcast.middleware.mobile_host.live_age import NO_SAMPLE, LiveAge
+from roamcast.middleware.mobile_host.live_age import DRIFT
 
 NO_LIFETIMES_HOST: Final = "(no ttl)"
 """A name that no host can have. It replaces the recipient of a message whose lifetime the station would ignore."""
@@ -51,23 +51,34 @@ class Lifetime(NamedTuple):
 class StationClock:
     """An estimate of the station's wall clock, from the readings in WELCOME and PONG.
 
-    It lags by the delay of the fastest recent reading, so a message never expires early at the agent.
+    It lags by the delay of the fastest reading, so a message never expires early at the agent. A slower reading
+    replaces that one only if the clocks may have drifted apart by the difference, or the station's was set back.
     """
 
     def __init__(self) -> None:
-        self._age = LiveAge()
+        self.is_in_doubt = False
+        """Set while the station's clock may have been set back. The next reading settles that."""
+        self._offset: int | None = None
+        """The station's clock minus the monotonic one."""
+        self._read_at = 0
 
     def open(self, now: int, reading: int) -> None:
-        """Start a session, whose station may have another clock."""
-        self._age.reset()
-        self.observe(now, reading)
+        """Start a session, whose station may have another clock. A `reading` of 0 is none."""
+        self._offset = None
+        self.observe(now, reading, now)
 
-    def observe(self, now: int, reading: int) -> None:
-        """Record a reading, unless it is 0, that is received at the monotonic time `now`."""
-        if reading:
-            self._age.observe(now, reading)
+    def observe(self, now: int, reading: int, asked_at: int) -> None:
+        """Record a reading that the station took between the monotonic times `asked_at` and `now`."""
+        self.is_in_doubt = False
+        if not reading:
+            return
+        offset = reading - now
+        if self._offset is not None:
+            known = self._offset - (now - self._read_at) // DRIFT
+            if offset < known <= reading - asked_at:
+                offset = known
+        self._offset, self._read_at = offset, now
 
     def at(self, now: int) -> int:
         """Return the station's clock at the monotonic time `now`; 0 if no station has reported it."""
-        base_delay = self._age.base_delay
-        return 0 if base_delay == NO_SAMPLE else now - base_delay
+        return 0 if self._offset is None else now + self._offset

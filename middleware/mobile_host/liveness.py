@@ -61,6 +61,8 @@ class Liveness:
         self._ping_timeout: int | None = None
         """The timeout of the outstanding PING; None for the usual one."""
         self._ping_sent = 0
+        self.asked_at = 0
+        """The time of the first PING after the last PONG. A freeze can add another."""
         self._transferring = False
         """A fragment has passed since the last PONG."""
         self._is_new = False
@@ -181,6 +183,8 @@ class Liveness:
 
     def pinged(self, now: int, active: bool, timeout: int | None = None) -> None:
         """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
+        if not self.awaits_pong:
+            self.asked_at = now
         self._ping_since = self._ping_sent = now
         self._ping_timeout = timeout
         is_recent = self.has_token and now < self._traffic_at + self._settings.active_period

@@ -206,9 +206,12 @@ class Outbox:
         """Start a new incarnation. Return the removed numbers of unknown outcome, and (old, new) of the others.
 
         The stations have the numbers up to `last_number`. If the state was restored from a backup, those may be the
-        very messages that it holds as unsent. The messages that this process has queued are certainly others.
+        very messages that it holds as unsent or expired. Those that this process has queued are certainly others.
         """
-        unknown = self.stored(max(self.highest_sent, min(last_number, self._inherited)))
+        doubtful = max(self.highest_sent, min(last_number, self._inherited))
+        entries = self.entries.items()
+        unknown = [n for n, entry in entries if n <= doubtful and (n > self.highest_sent or not entry.is_placeholder)]
+        self.stored(doubtful)
         self._inherited = 0
         self.unreplicated = {}
         moved = [(old, new) for new, old in enumerate(self.pending(), start=1)]

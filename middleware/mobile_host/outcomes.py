@@ -70,6 +70,7 @@ class Outcomes:
         """Start a new incarnation, with the result and the argument of `Outbox.renumber`."""
         renewed = incarnation & 0xFFFFFFFF
         for number in unknown:
+            self._failed.pop((self.incarnation32, number), None)  # it may have expired only in this copy of the state
             self.fail(Receipt(number, "unknown"))
         for old, new in moved:
             if old > last_number:  # otherwise the old key is also that of a message from another copy of the state

@@ -30,6 +30,7 @@ from roamcast.middleware.mobile_host.timestamps import Timestamps
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     EXPIRED,
+    EXPIRED_REFUSAL,
     LIVE_BYTES_MAX,
     Ack,
     Data,
@@ -56,7 +57,7 @@ from roamcast.middleware.model.host_frames import (
     Welcome,
 )
 from roamcast.middleware.model.payloads import has_properties
-from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind
+from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind, has_expired
 from roamcast.middleware.model.settings import MS, SECOND
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
@@ -69,6 +70,8 @@ ACK_WITH_DATA_INTERVAL = 100 * MS
 NO_HEADERS_HOST = "(no headers)"
 """A name that no host can have. A message that the station cannot carry goes there, empty, to use up its number."""
 NO_HEADERS = "the station does not support headers and replies; upgrade it, or send the message without them"
+PLACEHOLDER_REFUSALS = (EXPIRED_REFUSAL, f"host {EXPIRED!r} ", f"no member host {EXPIRED!r}")
+"""The starts of the reasons with which stations of this release, 0.2.0 and 0.1.0 refuse a placeholder."""
 DEADLINE_CAPPED = (
     "a deadline of {:g} s exceeds the group's live-delta of {:g} s, and a live message never waits for its recipient; "
     "for a message that should wait for a limited time, pass ttl instead"
@@ -274,7 +277,8 @@ class Session:
             case Pong(sent, safe, passed, reading, pages):
                 if self._timestamps is not None and reading:
                     self._timestamps.set_wall_clock(reading, self.now)
-                self.inbox.clock.observe(self.now, reading if self._has_lifetimes else 0)
+                if self._has_lifetimes:
+                    self.inbox.clock.observe(self.now, reading, self.liveness.asked_at)
                 self.liveness.ponged(self.now)
                 self._live_uplink.ponged(self.now, self.liveness.delay.shortest_round_trip)
                 if self._live_pause.ponged():
@@ -355,9 +359,19 @@ class Session:
         self.liveness.received(self.now, size)
         (self.liveness.record_message if frame.entries else self.liveness.record_answer)(self.now)
         self.idle_pongs = 0
+        self._check_clock(frame.entries)
         if inbox.unacknowledged > self._window * self._settings.window_excess:
             return "window exceeded"
         return None
+
+    def _check_clock(self, entries: Iterable[tuple[int, Item]]) -> None:
+        """Ask for the station's clock if it has sent the body of a message that has expired by the estimate."""
+        for _, item in entries:
+            if item.expires and not item.is_placeholder and has_expired(item.expires, self.inbox.clock.at(self.now)):
+                self.inbox.clock.is_in_doubt = True
+                if not self.liveness.awaits_pong:
+                    self.ping()
+                return
 
     def _receive_page(self, frame: RetainedPage) -> str | None:
         """Buffer some of a wildcard's retained messages. Return why the session is over, or None."""
@@ -371,6 +385,7 @@ class Session:
         self.liveness.received(self.now, FRAME_OVERHEAD + size)
         self.liveness.record_traffic(self.now)
         self.idle_pongs = 0
+        self._check_clock(frame.entries)
         return None
 
     def _receive_live(self, frame: LiveMsg) -> str | None:
@@ -658,7 +673,7 @@ class Session:
 
 
 def _refusal(number: int, refusal_id: tuple[int, int], reason: str) -> Receipt:
-    if EXPIRED in reason:
+    if reason.startswith(PLACEHOLDER_REFUSALS):
         return Receipt(number, "expired")
     reason = NO_HEADERS if NO_HEADERS_HOST in reason else NO_LIFETIMES if NO_LIFETIMES_HOST in reason else reason
     return Receipt(number, "refused", refusal_id, reason=reason)

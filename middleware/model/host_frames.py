@@ -59,6 +59,7 @@ PAGES_AHEAD = 4
 EXPIRED: Final = "(expired)"
 """The recipient of the placeholder of a message that expired before it was sent. The placeholder uses up the message's
 sequence number. No host can have this name, so stations of every release refuse it."""
+EXPIRED_REFUSAL: Final = f"not sent in time {EXPIRED}"
 
 JOINED_AT = -(1 << 32)
 """The value of `Welcome.at` in the first session of an incarnation that replaces an older one. It is far below zero, so

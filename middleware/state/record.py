@@ -23,6 +23,8 @@ class SpoolEntry:
     position: int
     """The position in the current session. It is negative if the entry was spooled before the session opened."""
     item: SpoolItem
+    expires: int | None = field(default=None, compare=False)
+    """As in `Item`, once `Absence` has read it from the payload."""
 
 
 @dataclass(slots=True)

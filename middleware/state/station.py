@@ -166,6 +166,9 @@ class StationState:
         self.fifo = FifoEntity(own, self.view, settings, self.table, layout)
         self.locations = HostLocations(own, self.table, self.records_of, self.registry, placement)
         self.fifo.body_to = lambda row: self.locations.targets(row, self.settings, self.view)
+        self.expired_spans: dict[tuple[int, bool, bool], tuple[object, int, int]] = {}
+        """A cache of `Absence`, by host and kind of search: (stream, after, upto). The stream's messages between these
+        log positions have expired."""
         self.lost_bodies: set[MessageId] = set()
         """The direct messages in the log whose body no remaining station has. Streams skip them."""
         self.causal = CausalDelivery(own, self.view, self.table)

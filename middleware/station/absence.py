@@ -1,12 +1,13 @@
 """The hosts that are not collecting their messages, and the messages that wait for them.
 
-These queries only read a station's state. They are the basis of push wake-up (docs/applications/wakeup.md).
+These queries change nothing but caches. They are the basis of push wake-up (docs/applications/wakeup.md).
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -14,12 +15,16 @@ from roamcast.middleware.model.rows import Kind, has_expired
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import base_of, from_acknowledged, pending_entries
+from roamcast.middleware.state.stream import PendingEntry, base_of, from_acknowledged, pending_entries
 
 AWAY_AFTER: Final = 2 * SECOND
 """The time without a session after which a host is absent. A host that roams or reconnects needs less."""
 OVERDUE_AFTER: Final = 15 * SECOND
 """The age at which an unacknowledged message shows absence by itself. Replicated floors lag by less."""
+EXPIRED_PER_CALL: Final = 100
+
+ReadExpiry = Callable[[int, int], int | None]
+"""A function that returns `Item.expires` of the stored message (slot, n); None if it is not committed yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,42 +37,69 @@ class Absence:
     """The last log position that counts as waiting."""
     contact: Hashable
     """A value that changes whenever the host is heard from."""
+    read_expiry: ReadExpiry
 
     @property
     def name(self) -> str:
         """The host's name."""
         return self.station.name_of(self.record.host_id[0])
 
-    def has_messages(self, after: int = 0) -> bool:
+    def has_messages(self, after: int = 0) -> bool | None:
         """Return whether a message waits in the host's stream beyond the log position `after`.
 
         Expired ones do not count, nor does presence. Waking a host changes its presence, so hosts that follow
         their own or each other's would never sleep.
+
+        Returns:
+            None if the next `EXPIRED_PER_CALL` messages have expired. The next call continues after them.
         """
         if not after and self._has_spooled():
             return True
-        after = max(after, self.record.acked_cursor)
-        entries = pending_entries(self.station, self.record, after, with_presence=False)
-        first = next((position for position, one in entries if not has_expired(one.expires, self.station.wall)), None)
-        return first is not None and first <= self.upto
+        entries = partial(pending_entries, self.station, self.record, with_presence=False)
+        found = self._has_unexpired(entries, after, is_direct=False)
+        return True if found is None and self.has_direct(after) else found
 
     def has_direct(self, after: int = 0) -> bool:
         """Return whether a direct message waits beyond the log position `after`."""
         if not after and self._has_spooled():
             return True  # a spool does not record kinds
+        return bool(self._has_unexpired(self._direct_entries, after, is_direct=True))
+
+    def _direct_entries(self, after: int) -> Iterator[PendingEntry]:
         station, host = self.station, self.record.host_id[0]
-        after = max(after, self.record.acked_cursor)
         base = base_of(station, self.record)
         stored = ((entry.position, entry.row) for entry in station.queues.read(-host, after))
         for position, row in chain(stored, station.table.to_host(host, after)):
-            is_due = row.kind is Kind.MAIL and not has_expired(row.expires, station.wall)
-            if is_due and not station.duplicates.covers(base, row):
+            if row.kind is Kind.MAIL and not station.duplicates.covers(base, row):
+                yield position, row
+
+    def _has_unexpired(
+        self, entries: Callable[[int], Iterator[PendingEntry]], after: int, is_direct: bool
+    ) -> bool | None:
+        """Search `entries`, and remember the expired ones. Many hosts share the others, so their search is limited."""
+        station, record = self.station, self.record
+        key, stream = (record.host_id[0], is_direct, after > 0), (record.host_id, base_of(station, record))
+        start = after = max(after, record.acked_cursor)
+        span = station.expired_spans.get(key)
+        if span is not None and span[0] == stream and span[1] <= after <= span[2]:
+            start, after = span[1:]
+        for count, (position, one) in enumerate(entries(after)):
+            if position > self.upto or not has_expired(one.expires, station.wall):
                 return position <= self.upto
+            station.expired_spans[key] = stream, start, position
+            if count >= EXPIRED_PER_CALL and not is_direct:
+                return None
         return False
 
     def _has_spooled(self) -> bool:
-        spool = self.record.spool
-        return bool(spool) and spool[-1].position > self.record.acked_cursor
+        for entry in reversed(self.record.spool):
+            if entry.position <= self.record.acked_cursor:
+                break
+            if entry.expires is None:
+                entry.expires = self.read_expiry(entry.item.slot, entry.item.n)
+            if not has_expired(entry.expires or 0, self.station.wall):
+                return True
+        return False
 
 
 class Absences:
@@ -89,7 +121,7 @@ class Absences:
         """Return the hosts that may have a direct message after the recent log position `after`."""
         return self._station.table.addressees(after)
 
-    def of(self, host: int, now: int, overdue: int) -> Absence | None:
+    def of(self, host: int, now: int, overdue: int, read_expiry: ReadExpiry) -> Absence | None:
         """Return the view of a host for which messages are kept, unless the host is evidently present.
 
         A host without a session is absent. So is a host that leaves the entries up to position `overdue`
@@ -103,15 +135,13 @@ class Absences:
         if record is None:
             entry = station.hosts.get(host)
             at_floor = Record((host, 0 if entry is None else entry.incarnation), 0)
-            return Absence(station, at_floor, overdue, (at_floor.host_id, state.epoch))
+            return Absence(station, at_floor, overdue, (at_floor.host_id, state.epoch), read_expiry)
         contact = (record.host_id, record.session_epoch, record.last_received_at)
         if record.channel is None:
-            is_away = now - record.away_from >= AWAY_AFTER
-            return (
-                Absence(station, from_acknowledged(station, record), self.last_position, contact) if is_away else None
-            )
-        is_silent = now - record.last_received_at >= OVERDUE_AFTER
-        return Absence(station, from_acknowledged(station, record), overdue, contact) if is_silent else None
+            is_absent, upto = now - record.away_from >= AWAY_AFTER, self.last_position
+        else:
+            is_absent, upto = now - record.last_received_at >= OVERDUE_AFTER, overdue
+        return Absence(station, from_acknowledged(station, record), upto, contact, read_expiry) if is_absent else None
 
     def last_contact(self, host: int, wall: int) -> tuple[int, int] | None:
         """Return the UTC time and the slot of a host's last known session; None if it has expired or left.

@@ -334,7 +334,7 @@ class HostPort:
                 self._report_dropped("live_over", 1, channel, now)
                 frame = None
             else:
-                left = min(frame.deadline, delta) - waited
+                left = (frame.deadline if frame.arrival else min(frame.deadline, delta)) - waited
                 frame = replace(frame, deadline=left, arrival=frame.arrival and frame.arrival + waited)
         if frame is not None:
             feed(channel, owner.number, frame)

@@ -3,29 +3,34 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
-from itertools import islice
+from collections.abc import Callable
 from typing import Final
 
 from roamcast.middleware.station.absence import OVERDUE_AFTER, Absence
 from roamcast.mss_station.errors import StoreNotCommitted
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Client, Json
+from roamcast.transport.wire.host_fast import decode_item
 
 SLICE_HOSTS: Final = 50
 """The hosts examined in one iteration of the loop. Each may cost a few reads of the backlog."""
 
 
 class WaitingHosts:
-    """The service that finds absent hosts, and lists those with waiting messages."""
+    """The service that finds absent hosts, and lists those with waiting messages.
 
-    def __init__(self, engine: Engine) -> None:
+    Args:
+        load_item: Returns the payload of the stored message (slot, n), or None.
+    """
+
+    def __init__(self, engine: Engine, load_item: Callable[[int, int], bytes | None]) -> None:
         self._engine = engine
+        self._load_item = load_item
         self._positions: deque[tuple[int, int]] = deque()
         """(monotonic time, end of the log) for each of the last seconds."""
         self._overdue = 0
         """The end of the log `OVERDUE_AFTER` ago."""
-        self._scans: deque[tuple[Client, Iterator[int], list[Json]]] = deque()
+        self._scans: deque[tuple[Client, deque[int], list[Json]]] = deque()
         """The unanswered requests, each with its remaining hosts and its result so far."""
         self.commands: dict[str, Callable[[Client, Json], None]] = {"hosts waiting": self._start_scan}
         """The control requests that this class answers."""
@@ -35,7 +40,11 @@ class WaitingHosts:
 
     def absence(self, host: int) -> Absence | None:
         """Return the view of the host number `host`, unless it is evidently present."""
-        return self._engine.core.absences().of(host, self._engine.clock.now(), self._overdue)
+        return self._engine.core.absences().of(host, self._engine.clock.now(), self._overdue, self._read_expiry)
+
+    def _read_expiry(self, slot: int, n: int) -> int | None:
+        data = self._load_item(slot, n)
+        return None if data is None else decode_item(data).expires
 
     def _note_position(self) -> None:
         now = self._engine.clock.now()
@@ -44,16 +53,20 @@ class WaitingHosts:
             self._overdue = self._positions.popleft()[1]
 
     def _start_scan(self, client: Client, request: Json) -> None:
-        self._scans.append((client, iter(self._engine.core.absences().hosts()), []))
+        self._scans.append((client, deque(self._engine.core.absences().hosts()), []))
 
     def _continue_scan(self) -> None:
         if not self._scans:
             return
         client, remaining, found = scan = self._scans.popleft()
-        hosts = list(islice(remaining, SLICE_HOSTS))
+        hosts = [remaining.popleft() for _ in range(min(SLICE_HOSTS, len(remaining)))]
         try:
             for host in hosts:
-                if (absence := self.absence(host)) is not None and absence.has_messages():
+                if (absence := self.absence(host)) is None:
+                    continue
+                if (has_messages := absence.has_messages()) is None:
+                    remaining.append(host)
+                elif has_messages:
                     found.append({"name": absence.name, "direct": absence.has_direct()})
         except StoreNotCommitted as error:
             client.answer({"ok": False, "error": str(error), "wrong_use": False})

@@ -145,6 +145,16 @@ def test_a_parked_message_keeps_its_times(group):
     assert worker.status["parked"] == 1
 
 
+def test_expired_messages_behind_an_unfinished_one_do_not_close_the_window(group):
+    sender, worker = group.agent("a11"), group.agent("b11", acknowledge="manual")
+    stored(sender.send("b11", "request"))
+    assert worker.receive(TIMEOUT_S).text == "request"
+    stored(*sender.send_many("b11", 600 * ["stale"], ttl=1e-6), sender.send("b11", "end"))
+    assert texts(worker) == []
+    worker.close()
+    assert texts(group.agent("b11", acknowledge="manual")) == ["request"]
+
+
 def test_a_long_deadline_is_reported_once(group, caplog):
     sender = group.agent("a8")
     with caplog.at_level(logging.WARNING):

@@ -127,6 +127,7 @@ def test_a_station_with_a_slower_clock_cannot_replay_a_skipped_message_after_its
     phone.open()
     entries = ((1, item(1, 1)), (2, expiring(2, STATION - 1)), (3, item(1, 3)))
     phone.msg(0, 3, *entries)
+    phone.receive(Pong(3, reading=STATION))
     first, third = phone.take_all()
     assert (first.body, third.body) == (b"1.1", b"1.3")
     phone.reattach(reading=STATION - MINUTE, lifetimes=True)
@@ -147,6 +148,7 @@ def test_a_placeholder_is_acknowledged_at_once():
 def test_a_late_pong_does_not_set_the_clock_back():
     phone = Phone()
     phone.open()
+    phone.tick(AgentCore.probe)
     phone.receive(Msg(0, 1, ((1, expiring(1, STATION + MINUTE)),)), Pong(1, reading=STATION + 1), after=2 * MINUTE)
     assert phone.bodies() == []
 

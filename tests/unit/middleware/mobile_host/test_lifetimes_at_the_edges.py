@@ -6,7 +6,7 @@ import copy
 
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Delivered
-from roamcast.middleware.model.host_frames import Data, Msg, Pong, Replaced
+from roamcast.middleware.model.host_frames import Data, Msg, Ping, Pong, Replaced
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.mobile_host.conftest import item
@@ -45,8 +45,9 @@ def test_a_delay_of_the_downlink_does_not_shorten_the_lifetime_of_a_sent_message
 
 def test_a_delay_of_the_downlink_does_not_extend_the_lifetime_of_a_received_message():
     phone, wall = behind_a_download(8 * SECOND)
-    phone.msg(0, 1, (1, expiring(1, wall - 7 * SECOND)))
-    assert phone.bodies() == []
+    phone.msg(0, 2, (1, expiring(1, wall - 7 * SECOND)), (2, item(1, 2)))
+    phone.receive(Pong(2))
+    assert phone.bodies() == [b"1.2"]
 
 
 def test_a_message_accepted_after_the_stations_clock_was_set_back_is_delivered():
@@ -73,13 +74,14 @@ def test_a_message_that_another_copy_of_the_state_has_sent_does_not_stay_expired
     assert phone.core.session.outcomes.find(key)[1] == "unknown"
 
 
-def test_expired_messages_behind_an_unfinished_one_do_not_close_the_window():
+def test_a_message_is_not_skipped_before_a_reading_has_ruled_out_a_step_of_the_stations_clock():
     phone = Phone()
     phone.open()
-    phone.msg(0, 512, (1, item(1, 1)), *((n, expiring(n, STATION - 1)) for n in range(2, 513)))
-    assert phone.bodies() == [b"1.1"]
-    phone.tick(after=2 * SECOND)
-    assert phone.core.status()["unacknowledged"] < 512
+    wall = STATION - 60 * MINUTE
+    phone.msg(0, 3, (1, expiring(1, wall + 30 * MINUTE)), (2, expiring(2, wall - 1)), (3, item(1, 3)))
+    assert phone.sent(Ping) and phone.bodies() == []
+    phone.receive(Pong(3, reading=wall))
+    assert phone.bodies() == [b"1.1", b"1.3"]
 
 
 def test_a_refusal_that_quotes_the_placeholders_name_is_a_refusal():

@@ -8,12 +8,20 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import Topic, Topics
+from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.station.absence import AWAY_AFTER, OVERDUE_AFTER
 from roamcast.mss_station.services.wakeup import next_report
 from tests.unit.middleware.conftest import Net
 from tests.unit.middleware.failover.group import Group
 
 INTERVAL = 300 * SECOND
+
+
+def absence_of(net, slot, host, overdue=0):
+    def read_expiry(*message):
+        return decode_item(net._load(slot, *message)).expires
+
+    return net.cores[slot].absences().of(host.number, net.now, overdue, read_expiry)
 
 
 class Scene:
@@ -34,7 +42,7 @@ class Scene:
         self.net.run(AWAY_AFTER)
 
     def absence(self, slot=2, overdue=0):
-        return self.net.cores[slot].absences().of(self.bob.number, self.net.now, overdue)
+        return absence_of(self.net, slot, self.bob, overdue)
 
     def waiting(self, slot=2, overdue=0):
         """Return None, "direct" or "other"."""
@@ -100,9 +108,9 @@ def test_presence_wakes_nobody_because_waking_changes_it(followed):
     bob.do(AgentCore.detach)
     for _ in range(30):  # the event is first in the log, then on disk
         net.run(AWAY_AFTER)
-        assert not net.cores[2].absences().of(bob.number, net.now, 0).has_messages()
+        assert not absence_of(net, 2, bob).has_messages()
     ada.send("job", to="bob")
-    assert net.cores[2].absences().of(bob.number, net.now, 0).has_messages()
+    assert absence_of(net, 2, bob).has_messages()
     bob.boot(2)
     net.run(2 * SECOND)
     assert Kind.OFFLINE in [delivery.kind for delivery in bob.deliveries]
@@ -123,7 +131,7 @@ def test_a_message_that_an_earlier_session_delivered_waits_until_it_is_acknowled
             bob.acknowledge()
         bob.do(AgentCore.detach)
         net.run(AWAY_AFTER)
-        absence = net.cores[slot].absences().of(bob.number, net.now, 0)
+        absence = absence_of(net, slot, bob)
         assert (absence.has_messages(), absence.has_direct()) == (waits, waits)
 
 
