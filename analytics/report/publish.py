@@ -12,6 +12,8 @@ from functools import partial
 from itertools import groupby
 from typing import Any
 
+import pyarrow as pa
+
 from roamcast.analytics.checks.report import SCHEMAS, Report
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import Figures
@@ -29,6 +31,9 @@ DELIVERIES = "deliveries"
 
 IN_DRIVER = ("segments", "latencies")
 """The tables whose rows are already in the driver's memory."""
+
+TOPICS = pa.schema([("topic", pa.int64()), ("name", pa.string())])
+"""The names of topics and families, from the key files."""
 
 BUCKET_ROW_GROUPS = 16
 """The number of row groups in one file of deliveries."""
@@ -54,13 +59,14 @@ def publish(
     if not (_NAME.fullmatch(about.day) and _NAME.fullmatch(about.run)):
         raise ValueError(f"day {about.day!r} or run {about.run!r} is not a valid directory name")
     report = night.report
-    figures = Figures(report)
+    figures, names = Figures(report), names or Names.of(report)
     content = summary(night, about, reopened, figures, names)
     prepare(content)
     with output.replacing(about.day, about.run) as create:
         for name in sorted(SCHEMAS.keys() - {DELIVERIES}):
             _write_working_table(create, report, name)
-        for name, table in (("findings", report.findings), ("hosts", figures.host_table)):
+        topics = pa.Table.from_pylist([{"topic": n, "name": text} for n, text in sorted(names.topics.items())], TOPICS)
+        for name, table in (("findings", report.findings), ("hosts", figures.host_table), ("topics", topics)):
             write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)
         _write_text(create, HTML, page(content))
         for name, data in night.state.files().items():

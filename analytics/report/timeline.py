@@ -15,6 +15,7 @@ from roamcast.analytics.engines.interface import Engine, Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text, topic_text
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
@@ -87,14 +88,15 @@ class Timelines:
         report = self._report(output)
         for name in STORED:
             self._load(output, name)
+        topics = self._topic_names(output)
         if self._report(output) != report:
             raise NotInTables(f"{output.shown(day)} was replaced while it was read; run the command again")
         self._clients = self._workspace.rows("SELECT client, host, name FROM stored_clients")
         self._hosts = {row["host"]: shown(row["name"], NAME_MAX) for row in self._clients}
         segments = self._workspace.rows("SELECT slot, id, seq, path FROM stored_segments WHERE slot > 0 ORDER BY seq")
         named = [row for row in json.loads(report)["stations"] if row["id"]]
-        self._stations = {row["station"]: shown(row["id"], NAME_MAX) for row in named}
-        self._stations |= {row["slot"]: shown(row["id"], NAME_MAX) for row in segments}
+        stations = {row["station"]: row["id"] for row in named} | {row["slot"]: row["id"] for row in segments}
+        self._names = Names(stations, {row["host"]: row["name"] for row in self._clients}, topics)
         self._paths = {(row["slot"], row["seq"]): shown(row["path"]) for row in segments}
 
     def of_message(self, slot: int, n: int) -> str:
@@ -116,7 +118,7 @@ class Timelines:
             f"Message {slot}:{n}: {self._described(entries[0])}",
             self._table(events),
             f"Still pending for {listed(pending)}." if pending else "Pending for no host.",
-            _findings(self._workspace.fetch("message_findings")),
+            self._findings(self._workspace.fetch("message_findings")),
         )
 
     def of_host(self, name: str) -> str:
@@ -141,13 +143,21 @@ class Timelines:
             )
             if pending
             else "No message is pending.",
-            _findings(self._workspace.fetch("host_findings")),
+            self._findings(self._workspace.fetch("host_findings")),
         )
 
     def _report(self, output: Output) -> bytes:
         """Return the day's report.json, which names the run."""
         with output.open(f"{self._day}/{JSON}") as file:
             return file.read()
+
+    def _topic_names(self, output: Output) -> dict[int, str]:
+        """Return the names of the topics by number. Version 0.2.0 did not publish them."""
+        try:
+            parts = read_table(output, f"{self._day}/{TABLES}/topics.parquet")
+            return {row["topic"]: row["name"] for part in parts for row in part.read().to_pylist()}
+        except FileNotFoundError:
+            return {}
 
     def _load(self, output: Output, name: str) -> None:
         path = f"{self._day}/{TABLES}/{name}.parquet"
@@ -170,7 +180,7 @@ class Timelines:
         for row in fetch("host_handoffs"):
             yield _Event(row["wall"], row["station"], f"is handed off to {self._station(row['to'])}", rank=2)
         for row in fetch("host_ends"):
-            what = f"subscription to {topic_text(row['topic'])}" if row["slot"] else "subscriptions"
+            what = f"subscription to {self._topic(row['topic'])}" if row["slot"] else "subscriptions"
             yield _Event(row["wall"], row["station"], f"loses its {what}")
         for row in fetch("host_sessions"):
             remarks = (
@@ -205,7 +215,7 @@ class Timelines:
     def _described(self, entry: Row) -> str:
         kind, addressee = entry["kind"], entry["addressee"]
         if kind in PRESENCE_KINDS:
-            return f"{topic_text(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
+            return f"{self._topic(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
         if entry["scope"] is None:
             known = kind in CONTROL_ENTRIES
             return f"a control entry, {Kind(kind).name} ({CONTROL_ENTRIES[kind]})" if known else "a control entry"
@@ -213,14 +223,21 @@ class Timelines:
             Kind.BROADCAST: "a broadcast",
             Kind.MAIL: f"a direct message to {self._hosts.get(addressee, f'#{addressee}')}",
             Kind.REFUSED: "a refused message",
-            Kind.SUB: f"a subscription to {topic_text(addressee)}",
-            Kind.UNSUB: f"an unsubscription from {topic_text(addressee)}",
-            Kind.NOSUB: f"a refused subscription to {topic_text(addressee)}",
-        } | dict.fromkeys(TOPIC_KINDS, f"a message on {topic_text(addressee)}")
+            Kind.SUB: f"a subscription to {self._topic(addressee)}",
+            Kind.UNSUB: f"an unsubscription from {self._topic(addressee)}",
+            Kind.NOSUB: f"a refused subscription to {self._topic(addressee)}",
+        } | dict.fromkeys(TOPIC_KINDS, f"a message on {self._topic(addressee)}")
         return f"{what[kind]}, number {entry['number']} of {shown(entry['sender'] or 'an unknown host', NAME_MAX)}"
 
+    def _findings(self, rows: Sequence[Row]) -> str:
+        lines = [f"  {row['kind']} ({row['severity']}): {shown(self._names.in_text(row['witness']))}" for row in rows]
+        return "\n".join(["Findings:", *lines]) if lines else "No findings."
+
+    def _topic(self, number: int) -> str:
+        return self._names.in_text(topic_text(number))
+
     def _station(self, slot: int) -> str:
-        return self._stations.get(slot, f"station {slot}")
+        return self._names.station(slot) if slot in self._names.stations else f"station {slot}"
 
     def _source(self, station: int, segment: int, row: int) -> str:
         return f"{self._paths.get((station, segment), f'segment {segment}')} row {row}" if segment else "carried state"
@@ -245,11 +262,6 @@ def _inferred(delivery: Row) -> str:
 
 def _is_cut(rows: Sequence[Row]) -> bool:
     return bool(rows) and rows[0]["total"] > len(rows)
-
-
-def _findings(rows: Sequence[Row]) -> str:
-    lines = [f"  {row['kind']} ({row['severity']}): {shown(row['witness'])}" for row in rows]
-    return "\n".join(["Findings:", *lines]) if lines else "No findings."
 
 
 def _joined(*paragraphs: str) -> str:

@@ -11,6 +11,7 @@ import pytest
 from roamcast.analytics import cli
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.report import timeline
+from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish
 from roamcast.analytics.report.timeline import Timelines
 from roamcast.analytics.storage.directory import DirectoryOutput
@@ -18,7 +19,7 @@ from tests.unit.analytics.audit_world import A, B, C, World, story
 from tests.unit.analytics.auditing import engine, run_whole
 from tests.unit.analytics.reports import about, skipped
 from tests.unit.analytics.test_failover import resent_broadcast
-from tests.unit.analytics.topic_world import families, topics
+from tests.unit.analytics.topic_world import TOPIC, families, topics
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
@@ -73,6 +74,15 @@ def test_a_topic_message_reaches_its_subscribers_only(tmp_path: Path) -> None:
     assert re.findall(r"(\w+) acknowledges", timelines.of_message(2, 3)) == ["ann"]
 
 
+def test_topics_have_their_names_unless_the_tables_are_older(tmp_path: Path) -> None:
+    night, output = run_whole(topics().segments(size=1000)), DirectoryOutput(tmp_path)
+    publish(output, night, about(WHOLE), names=Names.of(night.report, {TOPIC: "news"}))
+    text = Timelines(engine(), output, WHOLE).of_host("bob")
+    assert "a message on topic news, number 1" in text and "the presence of host ann, online" in text
+    (tmp_path / WHOLE / "tables" / "topics.parquet").unlink()
+    assert "a message on topic 7," in Timelines(engine(), output, WHOLE).of_message(2, 3)
+
+
 def test_a_resent_message_shows_both_entries(tmp_path: Path) -> None:
     world, first, second = resent_broadcast()
     text = published(world, tmp_path).of_message(*first)
@@ -83,6 +93,7 @@ def test_a_resent_message_shows_both_entries(tmp_path: Path) -> None:
 def test_a_lost_message_shows_its_finding(tmp_path: Path) -> None:
     text = published(skipped(story()), tmp_path).of_message(2, 3)
     assert "missing (violation): host ann never acknowledged 2:3" in text and "ann acknowledges" not in text
+    assert "at station station2 marks it" in text
 
 
 def test_a_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
