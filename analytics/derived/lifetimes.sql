@@ -13,8 +13,8 @@ WHERE kind IN ({{ Kind.BIND }}, {{ Kind.JOIN }}) AND client IS NOT NULL
 GROUP BY client
 
 -- table incarnations
--- A host that never had a session is represented by incarnation 0. An incarnation without a JOIN entry is either the
--- first one, or the last one, whose entry has not been ordered yet.
+-- A host that never had a session is represented by incarnation 0. A JOIN entry may be settled, abandoned or not
+-- ordered yet. An incarnation without one follows those that began before it, by the stations' clocks.
 WITH attendance AS (
     SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall,
         min_by(gap, session) AS first_gap,
@@ -26,19 +26,17 @@ known AS (
         coalesce(j.is_bound, false) AS is_bound, c.incarnation = 0 AS is_placeholder
     FROM clients c LEFT JOIN attendance s ON s.client = c.client LEFT JOIN joins j ON j.client = c.client
     WHERE c.incarnation = 0 OR s.client IS NOT NULL),
-hosts AS (
-    SELECT host, bool_or(is_bound) AS has_bound, min(first_wall) AS earliest FROM known WHERE NOT is_placeholder
-    GROUP BY host),
+placed AS (
+    SELECT *, max(join_rank) OVER (PARTITION BY host ORDER BY first_wall) AS rank_so_far,
+        count(*) OVER (PARTITION BY host) AS known_count
+    FROM known),
 ranked AS (
-    SELECT k.*, count(*) OVER (PARTITION BY k.host) AS turns,
-        row_number() OVER (PARTITION BY k.host ORDER BY
-            CASE
-                WHEN k.join_rank <> 0 THEN k.join_rank
-                WHEN if(h.has_bound, k.is_bound, k.first_wall = h.earliest) THEN 0
-                ELSE {{ NEVER }}
-            END, k.first_wall, k.client) AS turn
-    FROM known k LEFT JOIN hosts h ON h.host = k.host
-    WHERE NOT k.is_placeholder OR h.host IS NULL)
+    SELECT *, count(*) OVER (PARTITION BY host) AS turns,
+        row_number() OVER (PARTITION BY host ORDER BY
+            CASE WHEN join_rank <> 0 THEN join_rank WHEN is_bound THEN -1 ELSE rank_so_far END,
+            join_rank = 0, first_wall, client) AS turn
+    FROM placed
+    WHERE NOT is_placeholder OR known_count = 1)
 SELECT *, max(if(turn = 1 OR first_gap, turn, NULL)) OVER (PARTITION BY host ORDER BY turn) AS line
 FROM ranked
 
