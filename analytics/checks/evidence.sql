@@ -12,7 +12,7 @@ UNION SELECT slot FROM handoff_events
 -- check positions_missing if any('position_gaps')
 -- says the order of station {station} has no {positions} in its log
 -- A log begins with the entries that its station has at that moment. Positions may be missing among and after those.
-WITH beginnings AS (SELECT station, min(wall) AS wall FROM orders GROUP BY station)
+WITH beginnings AS (SELECT station, min_by(wall, position) AS wall FROM orders GROUP BY station)
 SELECT 'undecided' AS severity, g.station, g.low + 1 AS place, g.high - 1 AS other_place, high.wall,
     g.high - g.low - 1 AS count,
     if(g.high = g.low + 2, concat('position ', g.low + 1), concat('positions ', g.low + 1, ' to ', g.high - 1))

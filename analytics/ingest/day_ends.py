@@ -1,15 +1,19 @@
-"""The end of a day in the log of a station whose clock has stepped across midnight.
+"""The segments that a night needs of a station or a host whose clock has stepped across midnight.
 
-A night must read a prefix of each log. Normally the dates say where it ends, but after such a step they do not rise.
+A night must read consecutive segments. Normally the dates say which, but after such a step they do not rise.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from roamcast.analytics.model.evidence import FORGED, SegmentFile
 from roamcast.analytics.model.options import MARGIN
+
+Journal = tuple[str, str, int]
+"""(group, host, incarnation)"""
 
 
 def day_ends(files: Iterable[SegmentFile], until: int) -> dict[tuple[int, int], int]:
@@ -30,3 +34,19 @@ def day_ends(files: Iterable[SegmentFile], until: int) -> dict[tuple[int, int], 
             time, seq = min(passes, default=(until, last))
             ends[log] = seq if time < until + MARGIN else last
     return ends
+
+
+def journal_of(header: Mapping[str, Any]) -> Journal | None:
+    """Return the journal to which the segment with this header belongs, if any."""
+    if header.get("writer") != "journal":
+        return None
+    return str(header.get("group")), str(header.get("id")), int(header.get("incarnation") or 0)
+
+
+def journal_spans(files: Iterable[SegmentFile]) -> dict[Journal, range]:
+    """Return the numbers from the first segment up to the last, for each journal that lacks some in between."""
+    numbers: dict[Journal, set[int]] = defaultdict(set)
+    for file in files:
+        if journal := journal_of(file.header):
+            numbers[journal].add(file.header["seq"])
+    return {key: range(min(seqs), max(seqs)) for key, seqs in numbers.items() if max(seqs) - min(seqs) >= len(seqs)}

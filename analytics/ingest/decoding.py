@@ -16,6 +16,7 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.ingest.bounds import chosen, only_possible
+from roamcast.analytics.ingest.day_ends import Journal, journal_of
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT
@@ -75,13 +76,22 @@ class Decoder:
     """Events from this time on are left out; 0 for none."""
     day_ends: Mapping[tuple[int, int], int] = field(default_factory=dict)
     """The last segment before `until` of the logs whose dates do not show it (see day_ends.py)."""
+    journal_spans: Mapping[Journal, range] = field(default_factory=dict)
+    """The segments of journals that precede one of the day, and are read whole whatever their dates."""
 
     def need(self, header: Mapping[str, Any]) -> int:
         """Return what the run needs of the segment with this header."""
+        if self.is_spanned(header):
+            return READ
         need, last = self.wanted(header), self._day_end(header)
         if not last or need not in (READ, PEEK):
             return need
         return READ if header["seq"] <= last else PEEK
+
+    def is_spanned(self, header: Mapping[str, Any]) -> bool:
+        """Return whether the segment with this header is among `journal_spans`."""
+        journal = journal_of(header)
+        return journal is not None and header["seq"] in self.journal_spans.get(journal, ())
 
     def _day_end(self, header: Mapping[str, Any]) -> int:
         return self.day_ends.get((header.get("slot") or 0, header.get("generation") or 0), 0)
@@ -131,7 +141,8 @@ class Decoder:
         return decode(head + stream.read(), path, self.keys)
 
     def _clipped(self, segment: Segment) -> Segment:
-        if not self.until or 0 < segment.header.get("seq", 0) < self._day_end(segment.header):
+        header = segment.header
+        if not self.until or 0 < header.get("seq", 0) < self._day_end(header) or self.is_spanned(header):
             return segment
         events = {}
         for event, columns in segment.events.items():

@@ -13,11 +13,12 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest.day_ends import day_ends
+from roamcast.analytics.ingest.day_ends import day_ends, journal_spans
 from roamcast.analytics.ingest.decoding import (
     PEEK,
     READ,
     SCHEMA,
+    SKIP,
     SUMMARY,
     VERIFY,
     Decoder,
@@ -79,10 +80,13 @@ def load(
     unsettled = source.unsettled(settled or {})
     workspace.say(f"reading {len(unsettled)} files")
     files = _decode(workspace, "events", source, unsettled, decoder)
-    if decoder.until and (ends := day_ends(files, decoder.until)):
-        decoder = replace(decoder, day_ends=ends)
-        workspace.discard("events")
-        files = _decode(workspace, "events", source, [file.file for file in files], decoder)
+    if decoder.until:
+        decoder = replace(decoder, day_ends=day_ends(files, decoder.until), journal_spans=journal_spans(files))
+        skipped = sorted(set(unsettled) - {file.file for file in files})
+        misdated = _spanned(workspace, source, skipped, decoder)
+        if decoder.day_ends or misdated:
+            workspace.discard("events")
+            files = _decode(workspace, "events", source, sorted(file.file for file in files + misdated), decoder)
     ignored = [file for file in files if file.status == FOREIGN]
     files = [file for file in files if file.status != FOREIGN]
     read = [file for file in files if decoder.need(file.header) == READ]
@@ -106,6 +110,14 @@ def _decode(
     workspace.create(name, lambda stored: source.decode(workspace.engine, stored, files, decoder))
     summaries = workspace.rows(f"SELECT file, text FROM {name} WHERE event = {SUMMARY}")
     return sorted((parse_summary(row["file"], row["text"]) for row in summaries), key=lambda file: file.file)
+
+
+def _spanned(workspace: Workspace, source: SegmentSource, files: Sequence[int], decoder: Decoder) -> list[SegmentFile]:
+    """Return those of the files that fill a gap in a journal. Only their headers are read."""
+    if not files or not decoder.journal_spans:
+        return []
+    finder = Decoder(lambda header: PEEK if decoder.is_spanned(header) else SKIP)
+    return _decode(workspace, "misdated_segments", source, files, finder)
 
 
 def _first_of_each_log(files: Iterable[SegmentFile]) -> list[SegmentFile]:

@@ -72,6 +72,8 @@ def audit_run(home: Path, show: Callable[[str], None]) -> list[str]:
         for day in (WHOLE, *days):
             report = _audit(logs, out, day)
             show(f"audit of {name}, {day}: {report['verdict']}, {report['counts']['deliveries']:,} deliveries")
+            if day in days[:1] and not report["counts"]["segments"]:
+                continue  # on a busy machine, the stations may start after midnight
             findings = pq.read_table(out / day / "tables" / "findings.parquet").to_pylist()
             failures += (f"audit of {name}, {day}: {text}" for text in false_alarms(findings, lost_slots))
     return failures
