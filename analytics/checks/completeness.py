@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -54,6 +54,7 @@ def segments(found: pa.Table, before: Before, until: int = 0) -> list[dict[str, 
             lines[row["slot"], row["generation"]][row["seq"]].append(row)
     for (slot, generation), line in sorted(lines.items()):
         made += _chain(slot, line, before.heads.get((slot, generation)))
+    made += _vanished(lines, before)
     made += _heads(rows, lines, before)
     return made + _early(lines, before, until) if until else made
 
@@ -105,16 +106,29 @@ def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | N
         if before and seq <= before[0]:
             continue  # an earlier night has checked it; it is read again for its unsettled entries
         if seq > expected:
-            text = f"segments {expected} to {seq - 1} of station {slot} are missing"
-            text = f"segment {expected} of station {slot} is missing" if seq == expected + 1 else text
-            wall = same[0]["wall_first"]
-            yield _finding("segment_missing", slot, text, place=expected, other_place=seq - 1, wall=wall)
+            yield _missing(slot, expected, seq - 1, same[0]["wall_first"])
         elif ends and not any(row["prev"].hex() in ends for row in same):
             text = f"segment {seq} of station {slot} does not continue segment {seq - 1}"
             yield _finding("chain_broken", slot, text, place=seq, wall=same[0]["wall_first"])
         expected = seq + 1
         # The end of a damaged segment is unknown, and its own finding explains the break.
         ends = {row["end"].hex() for row in same if row["status"] in (CLOSED_STATUS, UNSIGNED_STATUS)}
+
+
+def _vanished(lines: Mapping[tuple[int, int], Collection[int]], before: Before) -> Iterator[dict[str, Any]]:
+    """Yield a finding for the segments that an earlier night has read without settling them, and that are gone."""
+    for log, (head, _) in sorted(before.heads.items()):
+        expected = before.read_from.get(log, head + 1)
+        for seq in [*sorted(seq for seq in lines.get(log, ()) if expected <= seq <= head), head + 1]:
+            if seq > expected:
+                yield _missing(log[0], expected, seq - 1, 0)
+            expected = seq + 1
+
+
+def _missing(slot: int, first: int, last: int, wall: int) -> dict[str, Any]:
+    text = f"segments {first} to {last} of station {slot} are missing"
+    text = f"segment {first} of station {slot} is missing" if first == last else text
+    return _finding("segment_missing", slot, text, place=first, other_place=last, wall=wall)
 
 
 def _heads(

@@ -169,6 +169,15 @@ FROM skipped WHERE fate = 'unverified' AND NOT by_journal
 SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM skipped
 WHERE fate = 'missing' AND by_journal
 
+-- check base_too_low if any('carried_marks')
+-- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
+-- Settled entries yield no claims, so the base alone shows this. A base may leave out a station that has ended.
+SELECT s.client, min_by(s.station, s.session) AS station, min(s.e) AS place, min(s.wall) AS wall,
+    {{ id('m.slot', 'm.n') }} AS message, m.e AS earlier
+FROM logged_sessions s JOIN carried_marks m ON m.client = s.client AND m.e < s.e
+WHERE s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }}
+GROUP BY s.client, m.slot, m.n, m.e
+
 -- table regressions
 -- The sessions whose base is below what the client's sessions so far marked as delivered for good.
 SELECT client, e, slot, marked

@@ -17,10 +17,21 @@ GROUP BY x.client, x.number, x.id
 
 -- check send_lost if any('sends', 'number > previous + 1')
 -- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between
-SELECT {{ lost_send_severity }} AS severity, s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall,
-    s.number - s.previous - 1 AS count
+-- A loss explains nothing that was sent later by a host whose sessions were all at other stations.
+SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s.number - s.previous - 1 AS count,
+{% if lost and not incomplete %}
+    if(v.client IS NULL AND y.wall > (SELECT max(wall) FROM closed_events WHERE heir = 0), 'violation', 'info')
+{% else %}
+    {{ lost_send_severity }}
+{% endif %} AS severity
 FROM sends s JOIN sends b ON b.client = s.client AND b.number = s.previous JOIN entries x ON x.id = s.id
 JOIN clients c ON c.client = s.client
+{% if lost and not incomplete %}
+JOIN entries y ON y.id = b.id
+LEFT JOIN (
+    SELECT client FROM logged_sessions WHERE {{ among('station', lost) }}
+    UNION SELECT client FROM orphaned_sessions WHERE former IS NULL) v ON v.client = s.client
+{% endif %}
 WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
 -- check send_lost if floor

@@ -28,13 +28,17 @@ SELECT client, number, min_by({{ place('e', 'c') }}, log) AS place FROM sent_row
 GROUP BY client, number
 
 -- table journals if any('given_events') or any('sent_events')
--- The clients that are judged by their journals, and the places at which those begin and end.
+-- The clients that are judged by their journals, and the places at which those begin and end. A journal may begin with
+-- settled messages.
 SELECT client, min(first_place) AS first_place, max(last_place) AS last_place
 FROM (
     SELECT client, place AS first_place, place AS last_place FROM journal_rows
     UNION ALL
-    SELECT client, place + 1, 0 FROM journal_sends)
+    SELECT client, place + 1, 0 FROM journal_sends
+    UNION ALL
+    SELECT client, {{ place('e', 'c') }}, NULL FROM given_rows WHERE is_usable) extents
 GROUP BY client
+HAVING count(extents.last_place) > 0
 
 -- query journaled_clients if any('journals')
 SELECT client FROM journals

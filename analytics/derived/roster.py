@@ -32,6 +32,7 @@ FILES = _schema("file", "log", "client", path=pa.string(), is_usable=pa.bool_(),
 SUCCESSION = _schema("slot", "station", "depth")
 """Each station with itself at depth 0, and with its successor, that one's successor and so on."""
 CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
+CARRIED_MARKS = _schema("client", "slot", "n", "e")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +79,7 @@ def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
     workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)
     workspace.put("succession", _succession_rows(roster), SUCCESSION)
     workspace.put("carried_stamps", _stamp_rows(options), CARRIED_STAMPS)
+    workspace.put("carried_marks", _mark_rows(roster, options), CARRIED_MARKS)
     return roster
 
 
@@ -153,3 +155,9 @@ def _stamp_rows(options: Options) -> Iterator[dict[str, int]]:
     for slot, stamp in options.stamps.items():
         for entry, value in stamp.items():
             yield {"slot": slot, "entry": entry, "n": options.floor[slot] - 1, "value": value}
+
+
+def _mark_rows(roster: Roster, options: Options) -> Iterator[dict[str, int]]:
+    for number, client in enumerate(roster.clients):
+        for slot, (n, e) in options.acknowledged.get(client, {}).items():
+            yield {"client": number, "slot": slot, "n": n, "e": e}

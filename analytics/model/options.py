@@ -14,6 +14,9 @@ GRACE = DAY
 Head = tuple[int, str]
 """(seq, chain end in hex) of a segment."""
 
+Mark = tuple[int, int]
+"""(n, e): an entry of some origin, and the session that delivered it."""
+
 Followed = tuple[int, int, int, str]
 """(slot, generation, seq, chain end in hex) of a segment."""
 
@@ -30,6 +33,8 @@ class Before:
     """The stations that were retired. Their logs must be complete, but need not reach the end of the day."""
     followed: frozenset[Followed] = frozenset()
     """The segments that one of a later day continues, so that their logs reach the end of the day."""
+    read_from: Mapping[tuple[int, int], int] = field(default_factory=dict)
+    """(slot, generation) -> the first segment that the run needs. It may precede the head."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +72,8 @@ class Options:
     """Slot -> the vector timestamp of its last settled entry."""
     numbers: Mapping[tuple[int, int], int] = field(default_factory=dict)
     """(host, incarnation) -> its last settled sequence number."""
+    acknowledged: Mapping[tuple[int, int], Mapping[int, Mark]] = field(default_factory=dict)
+    """(host, incarnation) -> slot -> the last settled entry that it has acknowledged."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await."""
     mail_unsure: frozenset[int] = frozenset()

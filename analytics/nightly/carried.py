@@ -17,7 +17,7 @@ import numpy as np
 
 from roamcast.analytics.model.backlog import Backlog, Packed
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.options import Before
+from roamcast.analytics.model.options import Before, Mark
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
@@ -73,10 +73,12 @@ class Carried:
     """The stations whose missing logs are no longer awaited. Findings about their station mail are undecided."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await, if there are any."""
+    acknowledged: dict[tuple[int, int], dict[int, Mark]] = field(default_factory=dict)
+    """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
 
     def before(self) -> Before:
         """Return the starting point of the completeness check."""
-        return Before(self.heads, self.ended)
+        return Before(self.heads, self.ended, read_from=self.read_from)
 
     def segments(self) -> list[Segment]:
         """Return the carried events as one in-memory segment per station."""
@@ -111,6 +113,7 @@ class Carried:
             "left_behind": sorted(self.left_behind), "has_subscriptions": self.has_subscriptions,
             "reported": sorted(self.reported), "mail_unsure": sorted(self.mail_unsure),
             "backlog": {name: table.digest for name, table in self._tables().items()},
+            "acknowledged": [[*client, sorted(marks.items())] for client, marks in sorted(self.acknowledged.items())],
         }  # fmt: skip
         return json.dumps(plain, separators=(",", ":")) + "\n"
 
@@ -143,6 +146,10 @@ class Carried:
             Backlog(*(_table(read, name, plain["backlog"][name]) for name in BACKLOG_FILES))
             if plain.get("backlog")
             else None,
+            {
+                (host, incarnation): {int(slot): (int(n), int(e)) for slot, (n, e) in marks}
+                for host, incarnation, marks in plain.get("acknowledged", ())
+            },
         )
 
 

@@ -140,6 +140,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
         floor=carried.floor,
         stamps=carried.stamps,
         numbers=carried.numbers,
+        acknowledged=carried.acknowledged,
         backlog=carried.backlog,
         mail_unsure=carried.mail_unsure,
         has_subscriptions=carried.has_subscriptions,

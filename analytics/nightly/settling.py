@@ -14,7 +14,7 @@ from roamcast.analytics.model.backlog import OWED, Backlog, Packed, entries_sche
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
-from roamcast.analytics.model.options import Head
+from roamcast.analytics.model.options import Head, Mark
 from roamcast.analytics.nightly.carried import Carried, Log, Row
 from roamcast.middleware.model import delivery_log as events
 
@@ -69,6 +69,7 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
         has_subscriptions=carried.has_subscriptions,
         mail_unsure=carried.mail_unsure | report.incomplete,
         backlog=_backlog(report),
+        acknowledged=_acknowledged(report, carried),
     )
 
 
@@ -105,6 +106,14 @@ def _backlog(report: Report) -> Backlog | None:
         Packed.of(workspace.stream("next_entries", schema), schema),
         Packed.of(workspace.stream("next_owed", OWED), OWED),
     )
+
+
+def _acknowledged(report: Report, carried: Carried) -> dict[Client, dict[int, Mark]]:
+    marks = {client: dict(of) for client, of in carried.acknowledged.items()}
+    for row in report.workspace.fetch("settled_marks"):
+        of = marks.setdefault(report.roster.clients[row["client"]], {})
+        of[row["slot"]] = max(of.get(row["slot"], (0, 0)), (row["n"], row["e"]))
+    return marks
 
 
 def _station_files(report: Report) -> Iterator[SegmentFile]:

@@ -31,6 +31,13 @@ SELECT client, max(number) AS number
 FROM entries WHERE is_sent AND is_within_cut AND n < {{ lookup('slot', settled, 0) }}
 GROUP BY client
 
+-- query settled_marks
+-- A base may cover a resent message by another of its entries.
+SELECT client, {{ slot_of('id') }} AS slot, max({{ n_of('id') }}) AS n, max(e) AS e
+FROM claims {% if any('aliases') %}ANTI JOIN aliases USING (id){% endif %}
+WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
+GROUP BY client, {{ slot_of('id') }}
+
 -- view settled_pending
 SELECT p.client, x.id, x.message FROM pending p JOIN known_entries x ON x.message = p.message
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled

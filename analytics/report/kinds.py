@@ -81,6 +81,9 @@ KINDS: dict[str, Kind] = {
     "base_unearned": Kind(
         "Marked too early", "A session marks a message as delivered that the host received only later.", _REPORT, HOST
     ),
+    "base_too_low": Kind(
+        "Doubled on a later day", "A session repeats messages that the host had acknowledged.", _REPORT, SESSION
+    ),
     "gap_unexplained": Kind(
         "Unexplained gap",
         "A host was notified that messages were discarded, and nothing allowed that.",

@@ -14,11 +14,13 @@ from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.model import backlog
 from roamcast.analytics.nightly.carried import BACKLOG_FILES, Carried
 from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import run_night, run_whole
+from tests.unit.analytics.reports import about
 from tests.unit.analytics.states import load_before, save
 from tests.unit.analytics.stored import store
 from tests.unit.analytics.test_failover import resume
@@ -142,13 +144,39 @@ def test_a_doubled_message_of_the_backlog_is_found(first: Night) -> None:
     assert found(second_night(world, first)) == [("duplicate", "bob", CAUSE)]
 
 
+def test_a_settled_message_that_a_later_session_repeats_is_found(first: Night, tmp_path: Path) -> None:
+    world = bob_sleeps()
+    save(tmp_path, run_night(world.days(2), day(1), first.state).state)
+    world.attach(A, 1)
+    world.change(1, "session", {"host": A, "e": 3}, base=[0, CAUSE[1] - 1, EFFECT[1]])
+    world.ack(A)
+    night = run_night(world.days(AWAY + 1), day(AWAY), load_before(tmp_path, day(2)))
+    assert found(night) == [("base_too_low", "ann", CAUSE)]
+    assert "session 3 of host ann at station station1 begins before 1:4" in summary(night, about(day(AWAY)))["sentence"]
+
+
+def test_a_journal_shows_the_loss_of_the_first_message_of_a_day() -> None:
+    world = begun()
+    world.send(A)
+    world.everybody()
+    state = run_night(world.days(1), day(0), Carried()).state
+    world.now += DAY
+    lost = world.send(A)
+    world.everybody()
+    world.journal[C].pop()
+    world.send(A)
+    world.everybody()
+    journal = [segment for segment in world.segments(1000, (C,)) if not segment.is_station]
+    assert ("claim_not_given", "cid", lost) in found(run_night(world.days(2) + journal, day(1), state))
+
+
 def test_a_backlog_out_of_causal_order_is_proved_from_the_settled_logs(first: Night) -> None:
     world = bob_sleeps()
     replay(world, MAIL, EFFECT, CAUSE, ON_TOPIC)
     assert found(second_night(world, first)) == [("causal", "bob", CAUSE)]
 
     recent = [segment for segment in world.days(AWAY + 1) if segment.header["seq"] > 1]
-    night = run_night(recent, day(AWAY), first.state)
+    night = run_night(recent, day(AWAY), run_night(world.days(2), day(1), first.state).state)
     assert (found(night), night.report.verdict) == ([("below_window", "bob", CAUSE)], "undecided")
 
 

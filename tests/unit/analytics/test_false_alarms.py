@@ -7,6 +7,7 @@ import pytest
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.middleware.model.delivery_log import EXPIRED
@@ -42,11 +43,11 @@ def test_the_end_of_a_repeated_sub_also_ends_the_first_one() -> None:
     assert violations(audit_end_of_second_sub(OTHER)) == {"claim_not_given"}
 
 
-def logs_with_a_third_station(*, joins_late: bool) -> list[Segment]:
+def logs_with_a_third_station(*, joins_late: bool, step: int = STEP) -> list[Segment]:
     """Return logs in which station 3 orders bob's last broadcast, but not ann's 1:5, which precedes it.
 
     If the station joins late, its log begins with the backlog of its snapshot, which has only 1:4 left. Otherwise it
-    has every entry before 1:5.
+    has every entry before 1:5. Its clock advances by `step` before the broadcast.
     """
     world = story()
     last = world.send(B)
@@ -57,13 +58,17 @@ def logs_with_a_third_station(*, joins_late: bool) -> list[Segment]:
     first = [(1, 4)] if joins_late else order[: order.index((1, 5))]
     rows = [(world.now, "order", (order.index(entry) + 1, *world.rows[entry][:-1], [])) for entry in first]
     position = order.index(last) if joins_late else len(first)
-    rows.append((world.now + STEP, "order", (position + 1, *world.rows[last][:-1], [])))
+    rows.append((world.now + step, "order", (position + 1, *world.rows[last][:-1], [])))
     return [*world.segments(size=1000), *audit_events.segments(rows, 1000, slot=3, id="station3")]
 
 
 def test_a_late_station_need_not_order_what_its_snapshot_lacks() -> None:
     assert audit(logs_with_a_third_station(joins_late=True)).verdict == CLEAN
     assert "causal" in violations(audit(logs_with_a_third_station(joins_late=False)))
+
+
+def test_the_log_of_a_late_station_begins_with_its_backlog_although_its_clock_steps_back() -> None:
+    assert audit(logs_with_a_third_station(joins_late=True, step=-90 * STEP)).verdict == CLEAN
 
 
 def test_a_late_station_does_not_keep_a_night_from_settling() -> None:
@@ -144,3 +149,19 @@ def test_a_journal_may_have_a_message_that_only_a_lost_station_had(is_lost: bool
     if is_lost:
         world.log(1, "closed", 2, 0, 4)
     assert violations(audit(world.segments(journals=(C,)))) == (set() if is_lost else {"invented"})
+
+
+@pytest.mark.parametrize("loss_is_earlier", [False, True])
+def test_a_loss_does_not_explain_a_send_that_disappears_later(loss_is_earlier: bool) -> None:
+    world = story()
+    if loss_is_earlier:
+        world.log(1, "closed", 3, 0, 0)
+    world.send(C)
+    if not loss_is_earlier:
+        world.log(1, "closed", 3, 0, 0)
+    world.number[C] += 1
+    world.send(C)
+    world.spread()
+    report = audit(world.segments(), Options(before=Before(ended=frozenset({3}))))
+    found = [(row["kind"], row["severity"]) for row in report.findings.to_pylist()]
+    assert found == [("send_lost", "violation" if loss_is_earlier else "info")]

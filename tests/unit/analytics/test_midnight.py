@@ -7,9 +7,12 @@ from collections.abc import Mapping
 import pytest
 
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.report.basis import basis
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, STEP, A, B, C, World, of_severity, story
-from tests.unit.analytics.midnight import Clock, both_nights, redated
+from tests.unit.analytics.auditing import run_night
+from tests.unit.analytics.midnight import DAYS, Clock, both_nights, redated
 from tests.unit.analytics.test_failover import resume
 
 
@@ -74,3 +77,32 @@ def test_a_clock_may_step_across_midnight_and_return(begin: int, step: int) -> N
         world.ack(C)
     midnight = world.find(1, "order", slot=2, n=3)[0]
     assert doubts(nights(world, midnight, {1: lambda time: step * (begin <= time < begin + 4 * STEP)})) == [[], []]
+
+
+@pytest.mark.parametrize(("begin", "step"), [(2 * STEP, -90 * STEP), (-18 * STEP, DAY), (-18 * STEP, -9_000 * DAY)])
+def test_a_journal_stays_whole_if_its_clock_steps_to_another_day_and_returns(begin: int, step: int) -> None:
+    world = story()
+    for _ in range(12):
+        world.send(A)
+        world.spread()
+        world.ack(C)
+    midnight = world.now - 20 * STEP
+    both = nights(world, midnight, {C: lambda time: step * (begin <= time < begin + 6 * STEP)})
+    assert doubts(both) == [[], []]
+    assert [basis(night.report)["journals"] for night in both] == [1, 1]
+
+
+def test_an_unsettled_segment_that_disappears_overnight_is_missing_evidence() -> None:
+    world = story()
+    world.send(B)
+    world.spread()
+    world.ack(A)
+    segments = [
+        segment
+        for slot, rows in world.logs.items()
+        for segment in redated(rows, world.now - STEP, lambda _: 0, slot=slot, id=f"station{slot}")
+    ]
+    first = run_night(segments, DAYS[0], Carried())
+    second = run_night(segments[1:], DAYS[1], first.state)
+    assert second.report.verdict == "undecided" and second.state.provisional
+    assert "segment 1 of station 1 is missing" in second.report.findings.column("witness").to_pylist()
