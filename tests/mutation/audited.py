@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import argparse
 import itertools
+import re
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,10 +20,10 @@ import pytest
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import VIOLATED
 from roamcast.analytics.report.basis import basis
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Event
-from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
+from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS, Options, draw
 from roamcast.middleware.simulator.scenarios.stations.run import Simulation
 from tests.mutation.patches import MUTANTS
 from tests.mutation.seeds import KILLS
@@ -33,7 +34,28 @@ from tests.unit.analytics.simulated_journals import journaled, names
 NOT_IN_A_STATION = ("mobile_host", "simulator")
 WITHOUT_HOSTS = ("lan_update", "causal_unicast")
 """The packages whose mutants cannot change what a host receives."""
-WITHOUT_FAILOVER = ("topics", "group", "mixed-live", "mixed")
+WITHOUT_FAILOVER = ("topics", "group", "mixed-live", "mixed", "composite")
+
+NEEDS: tuple[tuple[str, Callable[[Options], object]], ...] = (
+    (r"\blive\b|delta_causal", lambda options: options.live),
+    (r"presence|offline|online", lambda options: options.presence),
+    (r"wildcard", lambda options: options.family),
+    (r"retained", lambda options: options.topics and options.retain),
+    (r"revo[kc]|permission", lambda options: options.rights_count),
+    (r"subscri|topic|\bSUB\b", lambda options: options.topics),
+    (r"expir", lambda options: options.expiry),
+    (r"gateway|cluster", lambda options: options.clusters),
+    (r"drain|successor", lambda options: options.retired_count),
+    (r"lost station|lost with", lambda options: options.lost_count),
+    (r"membership", lambda options: options.added_count),
+    (r"\bbod(y|ies)\b", lambda options: options.lean_bytes),
+    (r"incarnation|join", lambda options: options.wipes_count),
+    (r"", lambda options: options.hosts > 2 and options.stations > 1 and not options.clusters),
+)
+"""What a run must have to reach a mutant, by the first pattern that its path or description matches."""
+
+EVENTS_MAX = 40_000
+"""The length of a run that is cut off. Most mutants that reach it keep the stations busy forever."""
 
 AFTERMATH = 3 * SECOND
 """The time for which a run continues after the faults, so that the hosts acknowledge what they have received."""
@@ -41,7 +63,9 @@ AFTERMATH = 3 * SECOND
 OF_DELIVERIES = ("order", "twice", "lost", "never sent", "wrong recipient", "not subscribed", "refused and delivered")
 OF_LIVE_MESSAGES = ("live order", "live twice", "live late", "live wrong recipient")
 OF_RETAINED_MESSAGES = ("retained twice", "not retained", "stale retained message")
-RULES = (*OF_DELIVERIES, *OF_LIVE_MESSAGES, *OF_RETAINED_MESSAGES, "gap without cause", "loss not reported")
+OF_GAPS = ("gap without cause", "loss not reported", "state lost", "acknowledged and lost")
+OF_NOTICES = ("refused wrongly", "refused twice", "refused to another", "false loss report", "ended without cause")
+RULES = (*OF_DELIVERIES, *OF_LIVE_MESSAGES, *OF_RETAINED_MESSAGES, *OF_GAPS, *OF_NOTICES)
 """The simulator's rules about what an application receives."""
 
 Run = tuple[str, int, Mapping[str, Any]]
@@ -80,13 +104,19 @@ def station_mutants() -> list[str]:
 
 
 def runs(mutant: str, failover: bool, count: int) -> Iterator[Run]:
-    """Yield the mutant's pinned runs, and then `count` others with the same options."""
+    """Yield the mutant's pinned runs, and then `count` others with the same options that have what it `NEEDS`."""
     kills = [kill for kill in KILLS if kill.fault == mutant and kill.scenario in SCENARIOS]
     yield from ((k.scenario, k.seed, k.options) for k in kills if (k.scenario == "failover") == failover)
     pinned = [kill.scenario for kill in kills if kill.scenario != "failover"]
     scenarios = itertools.cycle(["failover"] if failover else pinned or WITHOUT_FAILOVER)
-    for seed in range(1, count + 1):
-        yield next(scenarios), seed, kills[0].options if kills else {}
+    subject = f"{MUTANTS[mutant].edits[0].path} {MUTANTS[mutant].description}"
+    suits = next(suits for pattern, suits in NEEDS if re.search(pattern, subject))
+    others = ((next(scenarios), seed, kills[0].options if kills else {}) for seed in range(1, 1_000))
+    yield from itertools.islice((run for run in others if suits(options := draw(*run)) and _is_small(options)), count)
+
+
+def _is_small(options: Options) -> bool:
+    return options.stations <= (5 if options.clusters else 3) and options.heartbeat >= 250 * MS
 
 
 def harm(mutant: str, run: Run) -> Harm | None:
@@ -94,6 +124,7 @@ def harm(mutant: str, run: Run) -> Harm | None:
     scenario, seed, options = run
     broken: list[Violation] = []
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Simulation, "EVENTS_MAX", EVENTS_MAX)
         patch.setattr(Simulation, "run", _continuing(Simulation.run, broken))
         simulation, folders, _ = journaled(scenario, seed, patch, frozenset({mutant}), **options)
     if not broken or broken[0].rule not in RULES:
