@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.failover.device import Device
-from tests.unit.middleware.failover.group import COLLECTED, PROMISED
+from tests.unit.middleware.failover.group import COLLECTED, PROMISED, either, entries, nothing
 
 
 def enrol(net, name):
@@ -52,6 +53,28 @@ def test_a_reinstalled_device_replaces_the_old_one(net):
     net.wait_for(lambda: phone.got == ["StateLost", "job"])
     net.start(1)
     net.drain()
+
+
+def test_a_device_that_two_stations_have_bound_does_not_outrank_its_successor(net):
+    """Station 3 has a fast clock, and stands in without having heard that station 1 has bound the first device."""
+    (office,) = net.attach(office=2)
+    phone = enrol(net, "phone")
+    net.skews[3] = 200 * SECOND
+    net.lose = either(entries(of=1, to=3), entries(of=3, to=1), lambda *flight: set(flight[:2]) == {1, 3})
+    phone.misses = (Welcome, Msg)
+    switch_on(net, phone)
+    net.run(SECOND // 10)
+    phone.misses = ()
+    phone.move(3)
+    net.wait_for(lambda: phone.station == 3, 2 * PROMISED)
+    phone.disk, phone.reach = AgentImage(), {1}
+    phone.boot(1)
+    net.wait_for(lambda: phone.station == 1, 2 * PROMISED)
+    net.lose = nothing
+    net.run(COLLECTED)
+    office.send("job", to="phone")
+    net.run(PROMISED)
+    assert phone.got == ["StateLost", "job"]
 
 
 def test_a_new_device_waits_while_a_station_of_an_earlier_release_remains(net):
