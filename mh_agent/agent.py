@@ -30,7 +30,6 @@ from roamcast.mh_agent.options import (
     check_acknowledge,
     check_limit,
     check_no_secret,
-    check_real_threads,
     check_sync,
     locate_state,
     settings_with,
@@ -47,6 +46,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import CredentialSource, SecretKey, load_credential
+from roamcast.transport.real_threads import check_real_threads
 from roamcast.transport.wire.properties import MessageKey
 
 
@@ -105,7 +105,7 @@ class Agent:
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
-        check_real_threads()
+        check_real_threads("the agent")
         settings = settings_with(settings, ping_idle)
         credential, path = load_credential(file, secret_key)
         check_no_secret("state", state, credential.keys.secret)

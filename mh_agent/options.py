@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-import sys
 from binascii import b2a_base64
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Literal
 
 from roamcast.mh_agent.state_log import StateStore
-from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
@@ -34,20 +32,6 @@ def check_sync(sync: object) -> None:
     """Raise ValueError for an unknown sync mode."""
     if sync not in ("always", "deferred"):
         raise ValueError('sync must be "always" or "deferred"')
-
-
-def check_real_threads() -> None:
-    """Raise LocalProtocolError if threads are greenlets. The agent's would block all others while it polls."""
-    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
-    if gevent is not None and gevent.is_module_patched("threading"):
-        library, remedy = "gevent", "call monkey.patch_all(thread=False)"
-    elif eventlet is not None and eventlet.is_monkey_patched("thread"):
-        library, remedy = "eventlet", "call monkey_patch(thread=False)"
-    else:
-        return
-    raise LocalProtocolError(
-        f"the agent needs real threads, and {library} has replaced them; {remedy}, or use a worker with threads"
-    )
 
 
 def check_limit(limit: object) -> None:

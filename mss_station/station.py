@@ -64,6 +64,7 @@ from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.mss_station.system.wakeup_key import wakeup_key
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
+from roamcast.transport.real_threads import check_real_threads
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.version import package_version
 
@@ -130,6 +131,7 @@ class Station:
         UsageError: `http` is not an address.
         KeyFileError: A file in the directory is missing or invalid.
         StoreError: Another process is using the directory.
+        LocalProtocolError: gevent or eventlet has replaced the threads of this process.
     """
 
     def __init__(
@@ -142,6 +144,7 @@ class Station:
         http: str | None = None,
         on_health: Callable[[Health], object] | None = None,
     ) -> None:
+        check_real_threads("a station")
         self._http = None if http is None else http_endpoint(http)
         if http is not None and self._http is None:
             raise UsageError(f"the HTTP address {http!r} must be {HTTP_WANTED}")

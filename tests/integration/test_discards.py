@@ -230,3 +230,16 @@ def test_a_station_is_lost_with_mail_for_it(start):
     destroy(group, "s1")
     until(lambda: sender.status()["mail"]["lost"], "the operator is told")
     assert json.loads(station_command("messages", sender.directory, "--json")) == {"lost": [1], "to": "s1"}
+
+
+def test_a_lifetime_ends(start):
+    group = start()
+    sender = group.agent("sender")
+    group.agent("absent").close()
+    assert sender.send("absent", "sent in time", ttl=1e-6).wait(TIMEOUT_S) == "stored"
+    sender.suspend()
+    unsent = sender.send("absent", "never sent", ttl=1e-6)
+    sender.resume()
+    assert unsent.wait(TIMEOUT_S) == "expired"
+    store(sender, "absent", "later")
+    assert read(group.agent("absent"), "later") == ["later"]
