@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import dataclasses
 import json
 import logging
@@ -11,12 +12,15 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.mh_agent.key_files import complete_credential, ensure_keys
 from roamcast.middleware.errors import Error
-from roamcast.middleware.mobile_host.settings import DEADLINE_S_MAX, TTL_S_MAX
+from roamcast.middleware.mobile_host.core import TAKEN
+from roamcast.middleware.mobile_host.errors import AgentEnded
+from roamcast.middleware.mobile_host.settings import DEADLINE_S_MAX, TTL_S_MAX, AgentSettings
 from roamcast.transport.command_errors import RedactingParser, redact
 from roamcast.transport.limits import PING_S_MAX
 from roamcast.transport.plain_text import plain
@@ -33,6 +37,7 @@ EXIT_OK = 0
 EXIT_FAILED = 3
 EXIT_UNCONFIRMED = 4
 NEVER_SENT = "never to be sent"
+TAKEN_REMEDY = "; use that state, enrol another host, or pass --take-over to end the device that has it"
 
 EXIT_CODES_HELP = (
     "Exit codes: 0 success; 2 usage error; 3 the command could not run, or the message was refused or dropped; "
@@ -87,6 +92,11 @@ def parser() -> argparse.ArgumentParser:
     )
     for command in (listen, send):
         command.add_argument("file", metavar="FILE", help="credential that `mss-station hosts enrol` wrote")
+        command.add_argument(
+            "--take-over",
+            action="store_true",
+            help="replace a state that this host has elsewhere; without a terminal, a new state always does",
+        )
         command.add_argument(
             "--ping-idle",
             type=seconds_argument,
@@ -175,7 +185,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return {"listen": _listen, "send": _send, "keygen": _keygen, "add-key": _add_key}[options.command](options)
     except (Error, OSError) as error:
-        print(redact(f"mh-agent: {error}"), file=sys.stderr)
+        print(redact(f"mh-agent: {error}{TAKEN_REMEDY if TAKEN in str(error) else ''}"), file=sys.stderr)
         return EXIT_FAILED
 
 
@@ -189,12 +199,27 @@ def _add_key(options: argparse.Namespace) -> int:
     return EXIT_OK
 
 
+def _open(options: argparse.Namespace, **arguments: Any) -> Agent:
+    """Open the agent. A person must ask for a takeover; a script may start without a state in every run."""
+    is_typed = sys.stdin is not None and sys.stdin.isatty()
+    settings = AgentSettings(may_take_over=options.take_over or not is_typed)
+    agent = Agent(Path(options.file), ping_idle=options.ping_idle, settings=settings, **arguments)
+    if options.take_over:
+        with contextlib.suppress(AgentEnded):  # the command's first call reports it
+            agent.rejoin()
+    elif is_typed and options.command == "send":  # a refused command must leave no message for the next one to send
+        started = time.monotonic()
+        agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), options.timeout)
+        options.timeout = max(0.0, options.timeout - (time.monotonic() - started))
+    return agent
+
+
 def _listen(options: argparse.Namespace) -> int:
     signals: list[int] = []
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _: signals.append(received))
     topics = options.topic + [Presence.topic(host) for host in options.presence]
-    with Agent(Path(options.file), journal=options.journal, ping_idle=options.ping_idle) as agent:
+    with _open(options, journal=options.journal) as agent:
         must_subscribe = True
         while not signals:
             if must_subscribe:
@@ -239,7 +264,7 @@ def _format_event(event: Event) -> tuple[str, bool]:
 
 
 def _send(options: argparse.Namespace) -> int:
-    with Agent(Path(options.file), acknowledge="manual", ping_idle=options.ping_idle) as agent:
+    with _open(options, acknowledge="manual") as agent:
         refusal_s = REFUSAL_S
         addressee = options.to or options.topic
         if options.deadline is not None:

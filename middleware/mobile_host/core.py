@@ -70,6 +70,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 
+TAKEN = "this host has attached with another state, which this one would replace"
 FINAL_CODES = ("version", "name", "gone", "revoked")
 """Codes of REFUSED after which no attempt can succeed."""
 
@@ -473,15 +474,17 @@ class AgentCore:
 
     def _welcomed(self, frame: Welcome) -> None:
         attachment = self._attachment
+        joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
+        elif joined and not (self._settings.may_take_over or self._identity.renewed):
+            self._finish("taken", TAKEN)
         elif self._slept_in_epoch == attachment.epoch and frame.lifetimes:
             attachment.failed("frozen while attaching")  # by this old reading of the clock, nothing would have expired
         elif self._session.outbox.is_rolled_back(frame.last_number):
             self._lose_state("the agent's state was rolled back", frame.last_number)
         else:
             attachment.welcomed(frame.stations)
-            joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
             self._session.open(frame, attachment.station, self._leaving, lost=joined and not self._identity.renewed)
             if joined and self._key and not self._identity.renewed:
                 self._effects.report("took-over")

@@ -122,6 +122,9 @@ class AgentSettings:
     """The longest such pause in microseconds."""
     stale_max: int = 3
     """STALE answers (outdated epoch) that are accepted on one connection before the attempt counts as failed."""
+    may_take_over: bool = True
+    """Whether a new state may replace the one with which the host has attached before. If not, the agent ends with the
+    code `taken`, and the other state is unaffected."""
     live_in_hand: int = 1_000
     """Live messages that may wait to be read. Beyond this, the oldest are dropped."""
     live_in_hand_bytes: int = 2 * MIB

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -109,6 +111,24 @@ def test_a_replaced_device_remembers_that_and_can_rejoin_with_its_messages(group
         assert [one.text for one in messages_until(office, "next run")] == ["test", "queued", "next run"]
 
 
+def test_a_command_typed_at_a_terminal_takes_over_only_when_told_to(group, tmp_path):
+    office, credential = enrol(group, "typed")
+    program, copy = Path(sys.executable).with_name("mh-agent"), shutil.copy(credential, tmp_path)
+
+    def typed(*arguments):
+        with ExitStack() as stack:
+            terminal = [stack.enter_context(open(end, "rb", buffering=0)) for end in os.openpty()][1]
+            return subprocess.run([program, *arguments], stdin=terminal, capture_output=True, text=True, timeout=120)
+
+    with Agent(credential) as phone:
+        assert phone.send(office.name, "first").wait(TIMEOUT_S) == "stored"
+        for done in (typed("send", copy, "--to", office.name, "refused"), typed("listen", copy)):
+            assert done.returncode == 3 and "--take-over" in done.stderr
+        assert phone.send(office.name, "unaffected").wait(TIMEOUT_S) == "stored"
+    assert typed("send", copy, "--take-over", "--to", office.name, "told").returncode == 0
+    assert [one.text for one in messages_until(office, "told")] == ["first", "unaffected", "told"]
+
+
 FULL_PHONE = """
 import contextlib, subprocess, sys
 from roamcast.mh_agent import Agent, StateWriteError
@@ -132,7 +152,7 @@ with Agent(credential, state=f"{volume}/state", suspended=True) as phone:
 
 def test_a_phone_with_a_full_disk_receives_and_sends_what_it_has_queued(group, tmp_path):
     if shutil.which(UNSHARE[0]) is None or subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
-        pytest.skip("needs a mount namespace")
+        (pytest.fail if os.environ.get("ROAMCAST_TOOLS") == "required" else pytest.skip)("needs a mount namespace")
     office = group.agent("full-office")
     group.enrol(["full"])
     assert office.send("full", "job").wait(TIMEOUT_S) == "stored"
