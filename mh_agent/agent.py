@@ -561,7 +561,7 @@ class Agent:
         The host becomes a new incarnation, which replaces the other one in turn; so let a person decide. It gets a
         `StateLost` event and must subscribe again. Messages that were never sent are `pending` again, under new keys.
         If this state is a restored backup, the original may have sent them already.
-        This does nothing if the agent was not replaced.
+        It attaches, also if it was suspended. This does nothing if the agent was not replaced.
 
         Raises:
             AgentEnded: The membership has ended for another reason.
@@ -648,8 +648,8 @@ class Agent:
         Args:
             timeout: Seconds to wait for queued messages. By default the wait lasts while the link makes progress,
                 30 s at most, and ends at once if every station refuses the connection.
-            acknowledge: False acknowledges nothing. Pass it in a signal handler or an exit handler, which cannot know
-                whether the last event was finished.
+            acknowledge: False leaves the caller's events unacknowledged; other readers still finish theirs. Pass it in
+                a signal handler or an exit handler, which cannot know whether the last event was finished.
 
         Raises:
             StateWriteError: The final acknowledgements could not be saved. The agent is closed nevertheless.

@@ -511,6 +511,8 @@ class AsyncAgent:
             return events
 
     async def _close(self, request: Request, timeout: float | None, acknowledge: bool) -> None:
+        if self._opening:
+            await asyncio.shield(asyncio.wrap_future(self._opened))
         if self._agent is None or self._runtime.driver.is_inherited:
             return
         runtime = self._runtime

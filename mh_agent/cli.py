@@ -40,7 +40,8 @@ NEVER_SENT = "never to be sent"
 TAKEN_REMEDY = "; use that state, enrol another host, or pass --take-over to end the device that has it"
 
 EXIT_CODES_HELP = (
-    "Exit codes: 0 success; 2 usage error; 3 the command could not run, or the message was refused or dropped; "
+    "Exit codes: 0 success; 2 usage error; 3 the command could not run, or the message was refused or dropped, "
+    "or has expired; "
     "4 no station confirmed the message in time (it stays queued), or a live message found no station."
 )
 
@@ -177,8 +178,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             top.error(f"--ttl must be greater than 0 and at most {TTL_S_MAX} seconds")
     handler = logging.StreamHandler()
     if not options.verbose:  # `listen` reports a takeover as an event
+        is_sender = options.command == "send"
         handler.addFilter(
-            lambda one: one.levelno >= logging.ERROR or (options.command == "send" and hasattr(one, "took_over"))
+            lambda one: one.levelno >= logging.ERROR or (is_sender and getattr(one, "is_for_sender", False))
         )
     level = logging.INFO if options.verbose else logging.WARNING
     logging.basicConfig(level=level, format="mh-agent: %(message)s", handlers=[handler])

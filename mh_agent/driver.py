@@ -344,11 +344,12 @@ class Driver:
 
     def _report(self, report: do.Report) -> None:
         if report.event == "took-over" and not self._ephemeral:
-            _log.warning("%s: %s", self.name, TOOK_OVER, extra={"took_over": True})
+            _log.warning("%s: %s", self.name, TOOK_OVER, extra={"is_for_sender": True})
             return
+        extra = {"is_for_sender": report.event == "deadline-capped"}
         level = logging.WARNING if report.event in _WARNINGS else logging.INFO
         fields = "".join(f" {name}={value}" for name, value in report.fields.items())
-        _log.log(level, "%s: %s%s", self.name, report.event, printable(fields))
+        _log.log(level, "%s: %s%s", self.name, report.event, printable(fields), extra=extra)
 
     def wait_for(self, condition: Callable[[], bool], timeout: float | None = None) -> bool:
         """Wait until `condition` is true, the timeout passes or the agent stops. Return its last result."""

@@ -106,5 +106,6 @@ class Eve(Companion):
 
     def _drain(self, client: ChatClient) -> int:
         """Receive and send everything that is pending, and suspend. Return the number of lines from users."""
-        read = [client.handle(event) for event in client.agent.drain(timeout=10)]
+        with client.agent.reader():
+            read = [client.handle(event) for event in client.agent.drain(timeout=10)]
         return sum(update is not None and update.kind == "chat" and update.person not in NAMES for update in read)

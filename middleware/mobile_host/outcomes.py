@@ -104,8 +104,12 @@ class Outcomes:
         others = [message for message, failure in self._failed.items() if failure.state != "renumbered"]
         earlier = [incarnation32 for incarnation32, _ in (*self._failed, *lost) if incarnation32 != self.incarnation32]
         order = list(dict.fromkeys([*earlier, self.incarnation32]))
-        failed = sorted({*lost, *others}, key=lambda message: (order.index(message[0]), message[1]))
-        return failed[-FAILED_MAX:] + [(self.incarnation32, number) for number in self._outbox.pending()]
+
+        def place(message: Numbered) -> Numbered:
+            return order.index(message[0]), message[1]
+
+        failed = sorted({*lost, *others}, key=place)[-FAILED_MAX:]
+        return sorted([*failed, *((self.incarnation32, number) for number in self._outbox.pending())], key=place)
 
     def _save(self, failure: Failed) -> None:
         if self._failed.get((failure.incarnation32, failure.number)) != failure:  # a refusal is reported twice

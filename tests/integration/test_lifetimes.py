@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import logging
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -162,6 +165,12 @@ def test_a_long_deadline_is_reported_once(group, caplog):
             sender.broadcast("open the door", deadline=deadline_s)
     (warning,) = [record.getMessage() for record in caplog.records]
     assert "a deadline of 600 s exceeds the group's live-delta of 0.5 s" in warning and "pass ttl" in warning
+
+
+def test_the_command_reports_a_long_deadline(group):
+    group.enrol("a12")
+    command = [Path(sys.executable).with_name("mh-agent"), "send", group.credential("a12"), "--deadline", "60", "x"]
+    assert "pass ttl" in subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
 
 
 def test_the_command_reports_a_message_that_expired_offline(group, capsys):

@@ -42,6 +42,18 @@ def test_an_async_agent_is_opened_and_closed_by_calls(credential):
     asyncio.run(main())
 
 
+def test_an_async_agent_that_is_closed_while_it_opens_releases_its_state(credential):
+    async def main():
+        agent = AsyncAgent(credential, suspended=True)
+        opening = asyncio.create_task(agent.open())
+        await asyncio.sleep(0)
+        await agent.close()
+        async with AsyncAgent(credential, suspended=True):
+            await opening
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize(
     ("module", "question", "patched"),
     [("gevent.monkey", "is_module_patched", "threading"), ("eventlet.patcher", "is_monkey_patched", "thread")],

@@ -90,6 +90,14 @@ def test_an_unsent_retained_message_becomes_a_placeholder_that_clears_nothing():
     assert phone.receipts == []
 
 
+def test_an_expired_message_is_listed_at_its_place_among_the_pending_ones():
+    phone = Phone()
+    for ttl in (None, 1, None):
+        phone.send(ttl)
+    phone.tick(after=1)
+    assert [number for _, number in phone.core.session.outcomes.not_stored()] == [1, 2, 3]
+
+
 def test_a_message_that_may_have_been_sent_is_resent_with_what_remains():
     phone = Phone()
     phone.open()
