@@ -27,6 +27,14 @@ JOINS = {**WHOLE, "added_count": 6, "crash_per_effect": 0.03, "stations": 3}
 DRAINS = {**HANDOFF_STORM, "radio_loss": 0.1, "stations": 3, "retired_count": 4, "lost_count": 0, "added_count": 2}
 FOUR_STATIONS = {**WHOLE, "stations": 4, "retired_count": 0, "added_count": 0, "wired_loss": 0.3}
 LOSSES = {**FOUR_STATIONS, **HANDOFF_STORM, "radio_loss": 0.1, "lost_count": 2}
+LATE_RESENDS = {
+    "radio_delay": 1000,
+    "naps_count": 10,
+    "away": 0.6,
+    "expiring": 1.0,
+    "cuts_count": 30,
+    "radio_loss": 0.2,
+}
 
 SLOW_LIVE = {
     "hops_count": 60,
@@ -90,6 +98,10 @@ KILLS = (
     Kill("hand_kept", "mixed", 3, "twice", {**HANDOFFS, "lazy": 1.0}),
     Kill("claim_c_old", "mixed", 1, "state lost", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
     Kill("token_given_ignored", "failover", 1, "order"),
+    Kill("lifetime_ignored", "ttl", 14, "late"),
+    Kill("expired_on_arrival", "ttl", 1, "stalled by an outage"),
+    Kill("lifetime_restarts", "ttl", 17, "late", LATE_RESENDS),
+    Kill("sent_message_expires", "ttl", 1, "expired and delivered"),
     Kill("hole", "mixed", 3, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.

@@ -18,6 +18,7 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
         ("mixed-live", 2),
         ("composite", 1),
         ("failover", 4),
+        ("ttl", 2),
     ],
 )
 def test_guarantees_hold_under_random_seeds(scenario: str, count: int, seed: int) -> None:

@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
-from tests.mutation.patches import failover, mobile_host, protocols, reference, regressions, station_side, topics
+from tests.mutation.patches import (
+    failover,
+    lifetimes,
+    mobile_host,
+    protocols,
+    reference,
+    regressions,
+    station_side,
+    topics,
+)
 
-AREAS = (station_side, failover, topics, mobile_host, protocols, reference, regressions)
+AREAS = (station_side, failover, topics, lifetimes, mobile_host, protocols, reference, regressions)
 MUTANTS = {mutant.name: mutant for area in AREAS for mutant in area.MUTANTS}
