@@ -44,7 +44,6 @@ TIME_TICKS = {
     60_000_000: "1 min",
     600_000_000: "10 min",
     3_600_000_000: "1 h",
-    36_000_000_000: "10 h",
     86_400_000_000: "1 d",
     864_000_000_000: "10 d",
     8_640_000_000_000: "100 d",
@@ -86,7 +85,7 @@ def lines(
     with _chart() as chart:
         axes = chart.axes
         ticks = _time_ticks([value for _, _, values in series for value in values if value is not None])
-        axes.set_yticks([math.log10(tick) for tick in ticks], [TIME_TICKS[tick] for tick in ticks])
+        axes.set_yticks(*_labels(ticks))
         axes.set_ylim(math.log10(ticks[0]), math.log10(ticks[-1]))
         axes.grid(axis="y")
         if days:
@@ -113,8 +112,7 @@ def histogram(bars: Sequence[Sequence[int]], formatter: Formatter, unit: str) ->
         axes = chart.axes
         shortest = _count_axis(axes, max(count for _, _, count in bars), formatter) * VISIBLE_SHARE
         ticks = _time_ticks([edge for begin, end, _ in bars for edge in (begin, end)])
-        labelled = ticks[:: math.ceil(len(ticks) / 7)]
-        axes.set_xticks([math.log10(tick) for tick in labelled], [TIME_TICKS[tick] for tick in labelled])
+        axes.set_xticks(*_labels(ticks))
         axes.set_xlim(math.log10(ticks[0]), math.log10(ticks[-1]))
         for begin, end, count in bars:
             left = _log_position(begin, ticks)
@@ -249,6 +247,12 @@ def _time_ticks(values: Sequence[float]) -> list[int]:
     low = max([i for i, tick in enumerate(ticks[:-1]) if tick <= min(values)], default=0)
     high = min([i for i, tick in enumerate(ticks) if tick >= max(values)], default=len(ticks) - 1)
     return ticks[low : max(high, low + 1) + 1]
+
+
+def _labels(ticks: Sequence[int]) -> tuple[list[float], list[str]]:
+    """Return the positions and texts of as many ticks as have room on an axis."""
+    labelled = ticks[:: math.ceil(len(ticks) / 7)]
+    return [math.log10(tick) for tick in labelled], [TIME_TICKS[tick] for tick in labelled]
 
 
 def _log_position(microseconds: float, ticks: Sequence[int]) -> float:
