@@ -158,9 +158,10 @@ def _message_id(text: str) -> tuple[int, int]:
 
 def _audit(options: argparse.Namespace) -> int:
     from roamcast.analytics.command import Audit, Request
-    from roamcast.analytics.model.verdict import EXIT_CODES, VIOLATED
+    from roamcast.analytics.model.verdict import CLEAN, EXIT_CODES, VIOLATED
     from roamcast.analytics.overview.publish import INDEX
     from roamcast.analytics.progress import Progress
+    from roamcast.analytics.report import retention
     from roamcast.analytics.report.plain import headline, text
     from roamcast.analytics.report.publish import HTML
     from roamcast.analytics.storage.outputs import open_output
@@ -190,8 +191,13 @@ def _audit(options: argparse.Namespace) -> int:
             verdicts.add(report["verdict"])
             days = [each["day"] for each in report["reopened"] if each["new_violations"]] + [report["day"]]
             pages = [output.shown(f"{day}/{HTML}") for day in days]
-            _print(text(report, pages) if len(options.days) == 1 else headline(report))
+            if len(options.days) == 1:
+                _print(text(report, pages))
+            else:
+                _print(headline(report) + ("" if report["verdict"] == CLEAN else f"\n  see {' and '.join(pages)}"))
     if len(options.days) > 1:
+        if settled := retention.sentence(report):
+            _print(f"\n{settled}")
         _print(f"\nwritten:\n  {output.shown(INDEX)}")
     return EXIT_CODES[VIOLATED] if VIOLATED in verdicts else max(EXIT_CODES[verdict] for verdict in verdicts)
 

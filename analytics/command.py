@@ -24,6 +24,7 @@ from roamcast.analytics.overview.publish import publish_overview
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish, publish_deliveries
 from roamcast.analytics.report.reopened import Reopened
+from roamcast.analytics.report.replacing import check_replaceable
 from roamcast.analytics.report.summary import About
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output, PublishError
@@ -99,6 +100,7 @@ class Audit:
                 start = carried.load_before(self._output, day)
                 night, about = self._audit(day, start)
                 with closing(night.report.workspace):
+                    check_replaceable(self._output, night, start)
                     content = self._publish(history, night, replace(about, reopened=reopened), start)
                 reopened = ()
                 yield content

@@ -49,6 +49,8 @@ def parse_day(text: str, now: date) -> str:
         return WHOLE
     if text == "yesterday":
         return (now - timedelta(days=1)).isoformat()
+    if text == "today":
+        text = now.isoformat()
     try:
         day = datetime.strptime(text, "%Y%m%d" if len(text) == 8 and text.isdigit() else "%Y-%m-%d").date()
     except ValueError:
@@ -60,7 +62,7 @@ def parse_day(text: str, now: date) -> str:
 
 def parse_days(text: str, now: date) -> list[str]:
     """Return what `parse_day` accepts as a list of one, or all days of FROM..TO. Raises ValueError."""
-    first, dots, last = text.partition("..")
+    first, dots, last = map(str.strip, text.partition(".."))
     if not dots:
         return [parse_day(text, now)]
     if not (first and last) or WHOLE in (first, last):

@@ -57,6 +57,7 @@ def test_a_range_of_days(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> 
     assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}", f"--metrics={tmp_path}/audit.prom") == 1
     said = capsys.readouterr().out
     assert re.findall(r"(?m)^(\w+): On (\S+)", said) == list(zip(("VIOLATED", "CLEAN", "UNDECIDED"), DAYS, strict=True))
+    assert re.findall(r"  see .*/out/(.*)/report\.html", said) == [DAYS[0], DAYS[2]]
     assert f"{tmp_path}/out/index.html" in said
     text = (tmp_path / "audit.prom").read_text()
     assert text == (tmp_path / "out" / "metrics.prom").read_text()
@@ -72,6 +73,7 @@ def test_a_range_of_days(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> 
         ("2027-01-15..", [], "not a range"),
         ("2027-01-15..all", [], "not a range"),
         ("2027-01-15..2027-01-18", [], "is not over"),
+        ("2027-01-15 .. today", [], "2027-01-18 is not over"),
         ("2027-01-15...2027-01-16", [], "not a valid date"),
         ("2027-01-15..2027-01-16", ["--host=bob"], "from one day"),
         ("all", ["--metrics=audit.prom"], "--date all"),
@@ -92,6 +94,7 @@ def test_the_uploads_that_are_called_settled_may_be_deleted(tmp_path: Path, caps
     upload(world, tmp_path / "logs", days=3)
     assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}") == 0
     settled = report(tmp_path, DAYS[2])["settled"]
+    assert f"uploaded before {settled['before']} are settled" in capsys.readouterr().out
     assert settled["segments"].keys() == {folder.name for folder in (tmp_path / "logs" / "fleet").iterdir()}
     upload(world, tmp_path / "logs", days=4)
     for folder, last in settled["segments"].items():
@@ -102,6 +105,11 @@ def test_the_uploads_that_are_called_settled_may_be_deleted(tmp_path: Path, caps
         patch.setattr(cli, "today", lambda today=cli.today: today().replace(day=19))
         assert audit(tmp_path, "yesterday") == 0
     assert "Segments that were uploaded before 2027-01-19 are settled" in capsys.readouterr().out
+
+    published = {path: path.read_bytes() for path in (tmp_path / "out").rglob("*") if path.is_file()}
+    assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}") == 3, "a backfill without its logs must not replace a day"
+    assert "segment 1 of station north" in capsys.readouterr().err
+    assert {path: path.read_bytes() for path in published} == published
 
 
 # ---- the history and its page ----
