@@ -46,7 +46,7 @@ def test_an_async_agent_that_is_closed_while_it_opens_releases_its_state(credent
     async def main():
         agent = AsyncAgent(credential, suspended=True)
         opening = asyncio.create_task(agent.open())
-        await asyncio.sleep(0)
+        await asyncio.wait([opening], timeout=0)  # lets it begin
         await agent.close()
         async with AsyncAgent(credential, suspended=True):
             await opening
