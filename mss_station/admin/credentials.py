@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import stat
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from functools import lru_cache
 from pathlib import Path
@@ -15,12 +15,13 @@ import tomli_w
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.settings import read_relay_list
 from roamcast.mss_station.config.stored import host_keys, read_part
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.files import StationInfo, dump_toml, read_station, write_new
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import StationAddress, read_keys, read_routes, read_stations
+from roamcast.transport.identity.credential import StationAddress, read_keys, read_relays, read_routes, read_stations
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import SLOT_MAX
@@ -40,6 +41,7 @@ class Issued:
     stations: tuple[StationAddress, ...]
     routes: tuple[tuple[str, str], ...] = ()
     """The routes that were added to an existing file."""
+    relays: tuple[str, ...] = ()
 
     def text(self) -> str:
         """Return the file's text."""
@@ -47,7 +49,7 @@ class Issued:
         identity = dump_toml(
             {"group": self.group, "name": self.name, "public": self.public, **secret, "last": self.last}
         )
-        return with_routes(identity + _stations_text(self.stations), dict(self.routes))
+        return with_routes(identity + relays_text(self.relays) + _stations_text(self.stations), dict(self.routes))
 
     def write(self, path: Path) -> None:
         """Atomically create the file, with mode 0600. Raises KeyFileError, also if it exists."""
@@ -64,6 +66,11 @@ def _stations_text(stations: tuple[StationAddress, ...]) -> str:
     return "stations = [\n" + "".join(f"    {{ {table} }},\n" for table in tables) + "]\n"
 
 
+def relays_text(relays: Sequence[str]) -> str:
+    """Return the part of a credential that lists the relays; nothing if there are none."""
+    return tomli_w.dumps({"relays": list(relays)}) if relays else ""
+
+
 def with_routes(credential: str, routes: Mapping[str, str]) -> str:
     """Return the text of a credential with a table of routes, unless there are none."""
     return f"{credential}\n{tomli_w.dumps({'routes': routes})}" if routes else credential
@@ -75,7 +82,7 @@ def read_issued(path: Path) -> Issued:
     group, name, public = table.name("group"), table.name("name"), table.key("public")
     secret = read_keys(table).secret if "secret" in table.values else None
     last = table.integer("last", 0, SLOT_MAX)
-    return Issued(group, name, public, secret, last, read_stations(table), read_routes(table))
+    return Issued(group, name, public, secret, last, read_stations(table), read_routes(table), read_relays(table))
 
 
 class Issuer:
@@ -83,7 +90,11 @@ class Issuer:
 
     def __init__(self, directory: Path) -> None:
         self.own = own = read_station(directory).info
-        peers = [peer for peer in read_part(directory, [schema.STATIONS]).members() if peer.id != own.id]
+        registry = read_part(directory, [schema.STATIONS, schema.setting_key("relays")])
+        relays = registry.value("relays")
+        self.relays = None if relays is None else read_relay_list(str(relays))
+        """The group's relays, or None if that setting is not set."""
+        peers = [peer for peer in registry.members() if peer.id != own.id]
         addresses = [StationAddress(own.id, own.slot, own.hosts, read_host_keys(directory).public)]
         addresses += [
             StationAddress(peer.id, peer.slot, peer.hosts, peer.key_for_hosts)
@@ -96,9 +107,9 @@ class Issuer:
     def issue(self, name: str, public_key: str | None, slot: int) -> Issued:
         """Return a credential for a host that is enrolled at `slot`, with a new key pair unless it has its own."""
         if public_key is not None:
-            return Issued(self.own.group, name, public_key, None, slot, self.stations)
+            return Issued(self.own.group, name, public_key, None, slot, self.stations, relays=self.relays or ())
         keys = generate()
-        return Issued(self.own.group, name, keys.public, keys.secret, slot, self.stations)
+        return Issued(self.own.group, name, keys.public, keys.secret, slot, self.stations, relays=self.relays or ())
 
     def reuse(self, path: Path, name: str, public_key: str | None, slot: int) -> Issued:
         """Return the credential in the existing file `path`. Raises KeyFileError unless `issue` could have made it."""
@@ -127,7 +138,8 @@ class Issuer:
 def refresh_credential(directory: Path, path: Path) -> Issued:
     """Atomically replace the stations in the credential `path` by those that the station in `directory` knows.
 
-    The file keeps its mode and owner, and a symbolic link is followed.
+    Its relays are replaced too, if the group has that setting. The file keeps its mode and owner, and a symbolic
+    link is followed.
 
     Raises:
         KeyFileError: The file cannot be read or written, or is not the credential of a current host of the group.
@@ -139,6 +151,8 @@ def refresh_credential(directory: Path, path: Path) -> Issued:
     if record is not None and record.state != schema.ACTIVE:
         raise UsageError(f"station {own.id} is {record.state}; use the directory of an active station")
     issued = replace(read_issued(path), stations=issuer.stations)
+    if issuer.relays is not None:
+        issued = replace(issued, relays=issuer.relays)
     if (mismatch := _mismatch(own, read_part(directory, host_keys([issued.name])), issued)) is not None:
         raise KeyFileError(f"{path} is unchanged: {mismatch}")
 

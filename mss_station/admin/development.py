@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 from collections.abc import Iterable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Final
 
 from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.credentials import refresh_credential
 from roamcast.mss_station.admin.init import create_first_store
 from roamcast.mss_station.config.host_updates import check_host, was_revoked
 from roamcast.mss_station.errors import UsageError
@@ -17,6 +19,7 @@ from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import CURVE_FILE, STATION_FILE, create_station, read_station, replace_file
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort, loopback_endpoint
+from roamcast.transport.errors import KeyFileError
 
 NAME: Final = "dev"
 """The id of the station, and the name of its group."""
@@ -96,6 +99,23 @@ def _foreign(directory: Path) -> UsageError:
         f"{directory} holds a station that `mss-station dev` did not create, and is left unchanged; choose a new "
         f"directory, or start this station with: mss-station run {directory}"
     )
+
+
+def relay_port(directory: Path, reservations: ExitStack) -> int:
+    """Return the port that the relay had in the last run, or else a free one."""
+    last = re.fullmatch(rf"ws://{re.escape(LOOPBACK)}:(\d+)", Admin(directory).settings.get("relays").text)
+    return int(last[1]) if last else reservations.enter_context(closing(ReservedPort())).number
+
+
+def announce_relay(directory: Path, port: int) -> str:
+    """Put the URL of the relay at `port` into the settings and the credentials in `directory`, and return it."""
+    admin, url = Admin(directory), f"ws://{LOOPBACK}:{port}"
+    if admin.settings.get("relays").text != url:
+        admin.settings.set("relays", url)
+        for host in admin.hosts.list():
+            with suppress(KeyFileError):  # the file was moved to a device, or the host was revoked
+                refresh_credential(directory, directory / f"{host.name}.toml")
+    return url
 
 
 def provide(directory: Path, hosts: Iterable[str], topics: Iterable[str]) -> list[str]:

@@ -20,6 +20,7 @@ from roamcast.mss_station.cli import (
     mail,
     output,
     plan,
+    relay,
     run,
     setup,
     stations,
@@ -67,7 +68,7 @@ def parser() -> argparse.ArgumentParser:
     version = f"mss-station {package_version()}"
     top.add_argument("--version", action="version", version=version, help="Print the version.")
     commands = top.add_subparsers(title="commands", metavar="COMMAND", required=True)
-    for module in (dev, setup, run, status, hosts, stations, mail, topics, config, backup, logs, plan):
+    for module in (dev, setup, run, relay, status, hosts, stations, mail, topics, config, backup, logs, plan):
         module.add_parsers(commands)
     return top
 

@@ -22,6 +22,7 @@ from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.files import read_station
+from roamcast.mss_station.system.ports import loopback_endpoint
 from roamcast.transport.limits import PORT_MAX
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import choice_argument, count_argument
@@ -63,6 +64,15 @@ def add_parsers(commands: Commands) -> None:
     )
     parser.add_argument("--port", type=_port_argument, help="Port for hosts, at the first run (default: a free one).")
     parser.add_argument(
+        "--relay",
+        type=_port_argument,
+        nargs="?",
+        const=0,
+        metavar="PORT",
+        help="Also run a relay for WebSockets, and write its URL into the credentials (default: the port of the "
+        "last run, or a free one).",
+    )
+    parser.add_argument(
         "--http", type=run.http_argument, metavar="PORT", help="Serve the live page and the metrics at this port."
     )
     parser.add_argument(
@@ -89,13 +99,17 @@ def dev(options: argparse.Namespace) -> int | str:
     with ExitStack() as reservations, suppress(KeyboardInterrupt):
         with _uninterrupted():
             development.prepare(directory, options.port, reservations)
+        relay = None
+        if options.relay is not None and Admin(directory).health().reason is Reason.STOPPED:
+            relay = _start_relay(directory, options.relay, reservations)
         for warning in development.provide(directory, options.enrol, options.topic):
             print(printable(f"warning: {warning}"), file=sys.stderr)
         if Admin(directory).health().reason is not Reason.STOPPED:
-            hint = "" if options.http is None else " Restart it to apply --http."
+            unapplied = [f"--{name}" for name in ("http", "relay") if getattr(options, name) is not None]
+            hint = f" Restart it to apply {' and '.join(unapplied)}." if unapplied else ""
             description = _describe(directory, options.enrol, None)
             return f"The station is already running in another process.{hint}\n{description}"
-        description = _describe(directory, options.enrol, options.http)
+        description = _describe(directory, options.enrol, options.http, relay)
         ends_on_hangup = signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN  # nohup ignores it
 
         def on_open(station: Station) -> None:
@@ -106,6 +120,17 @@ def dev(options: argparse.Namespace) -> int | str:
 
         return run.run(options, on_open)
     return ExitCode.OK
+
+
+def _start_relay(directory: Path, port: int, stack: ExitStack) -> str:
+    """Run a relay until `stack` is closed, and return its URL. With `port` 0, one is chosen."""
+    from roamcast.mss_station.relay.process import in_thread
+    from roamcast.mss_station.relay.stations import Stations
+
+    port = port or development.relay_port(directory, stack)
+    stations = Stations(None, {development.NAME: read_station(directory).bind_hosts})
+    stack.enter_context(in_thread(stations.find, loopback_endpoint(port), "--relay"))
+    return development.announce_relay(directory, port)
 
 
 @contextmanager
@@ -125,7 +150,7 @@ def _announce(station: Station, text: str) -> None:
         output.flush()
 
 
-def _describe(directory: Path, named: Sequence[str], http: str | None) -> str:
+def _describe(directory: Path, named: Sequence[str], http: str | None, relay: str | None = None) -> str:
     """Return the station's address, hosts and topics, and commands to try. The hosts in `named` come first."""
     admin = Admin(directory)
     enrolled = dict.fromkeys(host.name for host in admin.hosts.list() if not host.revoked)
@@ -137,6 +162,8 @@ def _describe(directory: Path, named: Sequence[str], http: str | None) -> str:
         "Credentials": _some([file.name for file in files.values()]),
         "Topics": _some([topic.name for topic in admin.topics.list()]),
     }
+    if relay is not None:
+        facts["Relay"] = relay
     if http is not None:
         facts["Live page"] = http.replace("tcp://", "http://")
     lines = ["", *(f"  {label + ':':<12} {value}" for label, value in facts.items())]

@@ -21,6 +21,7 @@ from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MIB, MS, SECOND
 from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
 from roamcast.mss_station.config.host_lists import HOSTS_WANTED, NOBODY, read_hosts
 from roamcast.mss_station.errors import SchemaError
+from roamcast.transport.identity.relay_urls import RELAYS_WANTED, relay_urls
 from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX, SLOT_MAX
 from roamcast.transport.values import (
     DURATION_UNITS,
@@ -36,12 +37,13 @@ from roamcast.transport.values import (
 )
 
 Plain = int | str
-"""The value of a setting: integer microseconds, bytes or a count; a keyword; or the text of clusters or names."""
+"""The value of a setting: integer microseconds, bytes or a count; a keyword; or the text of clusters, names or URLs."""
 
 KIB: Final = 1 << 10
 GIB: Final = 1 << 30
 YEAR: Final = 366 * DAY
 AUTO: Final = "auto"
+NONE: Final = "none"
 FAILOVER_HEARTBEAT: Final = SECOND
 FAILOVER_MISSED_HEARTBEATS: Final = 3
 """With failover on, a peer is down after this many heartbeats. Send windows and gateways wait for it until then."""
@@ -60,6 +62,7 @@ class Kind(Enum):
     WORD = "word"
     CLUSTERS = "clusters"
     HOSTS = "hosts"
+    URLS = "urls"
 
 
 UNITS: Final = {Kind.DURATION: DURATIONS, Kind.BYTES: SIZES}
@@ -97,6 +100,8 @@ class Setting:
             return f"{FLAT}, or NAME: STATIONS / NAME: STATIONS / standbys: STATIONS (such as {FORM})"
         if self.kind is Kind.HOSTS:
             return HOSTS_WANTED
+        if self.kind is Kind.URLS:
+            return f"{RELAYS_WANTED}, or {NONE}"
         least = self.show(self.least)
         most = self.show(self.most)
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
@@ -108,7 +113,7 @@ class Setting:
         """Return `value` if it is valid for this setting. Raises SchemaError."""
         if self.kind is Kind.WORD or value in self.words:
             valid = value in self.words
-        elif self.kind in (Kind.CLUSTERS, Kind.HOSTS):
+        elif self.kind in (Kind.CLUSTERS, Kind.HOSTS, Kind.URLS):
             valid = isinstance(value, str)
             if valid:
                 self.read(value)
@@ -128,6 +133,8 @@ class Setting:
             return str(read_clusters(text))
         if self.kind is Kind.HOSTS:
             return " ".join(read_hosts(self.name, text)) or NOBODY
+        if self.kind is Kind.URLS:
+            return " ".join(read_relay_list(text)) or NONE
         if self.name in OPTIONAL_LIMITS and read_switch(text) is False:
             return 0
         bare = read_count(text)
@@ -153,6 +160,15 @@ class Setting:
         if self.kind is Kind.CLUSTERS:
             return str(value) or FLAT
         return str(value) if units is None or isinstance(value, str) else format_number(value, units)
+
+
+def read_relay_list(text: str) -> tuple[str, ...]:
+    """Return the URLs in the value of the setting `relays`. Raises SchemaError."""
+    if read_choice(text, (NONE, NOBODY)):
+        return ()
+    if not (urls := relay_urls(text.replace(",", " ").split())):
+        raise SchemaError(f"relays must be {RELAYS_WANTED}, or {NONE}")
+    return urls
 
 
 def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_MAX, *, field: str = "") -> Setting:
@@ -412,6 +428,14 @@ SETTINGS: Final = {
             "info",
             words=("debug", "info", "warning", "error"),
             effect=f"{AT_ONCE}, unless `run --log-level` overrides it",
+        ),
+        Setting(
+            "relays",
+            Kind.URLS,
+            "Public URLs of the group's relays, through which hosts reach the stations if direct TCP fails. See "
+            "`mss-station relay`.",
+            NONE,
+            effect="is written into each credential by `hosts enrol`, `hosts rekey` and `hosts refresh`",
         ),
         Setting(
             "clusters",

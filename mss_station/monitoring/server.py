@@ -36,6 +36,8 @@ REQUEST_BYTES_MAX: Final = 16 << 10
 ACCEPT_PAUSE_S: Final = 0.01
 """The minimum time between two new connections."""
 
+STATION_OPTION: Final = "--http or the key http in station.toml"
+
 HEADERS: Final = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": (
@@ -69,15 +71,16 @@ class HttpServer(socketserver.BaseServer):
     Args:
         endpoint: The address to listen on, as `tcp://HOST:PORT`.
         get: Returns the resource at a path. It is called from several threads.
+        option: How the operator chooses the address, for the error message.
 
     Raises:
         CannotBind: The address cannot be bound.
     """
 
-    def __init__(self, endpoint: str, get: Callable[[str], Response]) -> None:
+    def __init__(self, endpoint: str, get: Callable[[str], Response], option: str = STATION_OPTION) -> None:
         super().__init__(endpoint, _Handler)
         self.get = get
-        self._listeners = _listen(endpoint)
+        self._listeners = listen(endpoint, option)
         self._is_loopback = all(ipaddress.ip_address(each.getsockname()[0]).is_loopback for each in self._listeners)
         self._own_names = {"localhost", host_of(endpoint).lower().rstrip("."), socket.gethostname().lower()}
         self._wakeup = Wakeup()
@@ -212,7 +215,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Log no requests."""
 
 
-def _listen(endpoint: str) -> list[socket.socket]:
+def listen(endpoint: str, option: str) -> list[socket.socket]:
     """Return a listening socket for each address of `endpoint` that this machine has. Raises CannotBind."""
     host, port = host_of(endpoint), int(endpoint.rpartition(":")[2])
     if host == "*":
@@ -239,5 +242,5 @@ def _listen(endpoint: str) -> list[socket.socket]:
         cause = (error.strerror or "").partition(" (while")[0]
         remedy = "Stop the program that listens there, or choose" if error.errno == errno.EADDRINUSE else "Choose"
         text = f"{endpoint.removeprefix('tcp://')} for HTTP: {cause}. {remedy} another address"
-        raise CannotBind(printable(f"{text} with --http or the key http in station.toml")) from error
+        raise CannotBind(printable(f"{text} with {option}")) from error
     return listeners

@@ -26,7 +26,7 @@ class Notifier:
         """Whether a service manager expects notifications."""
         return bool(self._address)
 
-    def report(self, health: Health) -> None:
+    def report(self, health: Health | str) -> None:
         """Report that the loop runs, with `health` as the unit's status line.
 
         The start is complete even if the station accepts no messages yet. It may wait for a peer for any length of

@@ -4,7 +4,8 @@ The package needs the `station` extra and no test framework. Only the names in `
 """
 
 from roamcast.mss_station.testing.group import LocalGroup
+from roamcast.mss_station.testing.local_relay import LocalRelay
 from roamcast.mss_station.testing.local_station import LocalStation
 from roamcast.mss_station.testing.waiting import GroupError, wait_for
 
-__all__ = ["GroupError", "LocalGroup", "LocalStation", "wait_for"]
+__all__ = ["GroupError", "LocalGroup", "LocalRelay", "LocalStation", "wait_for"]

@@ -8,7 +8,7 @@ import os
 import signal
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Self
@@ -16,6 +16,7 @@ from typing import Any, Self
 from roamcast.mh_agent import Agent, AgentClosed
 from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.credentials import relays_text
 from roamcast.mss_station.admin.entries import as_names
 from roamcast.mss_station.config.schema import LOGS
 from roamcast.mss_station.config.settings import PUBLISH_PEERS
@@ -24,6 +25,7 @@ from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import write_new
 from roamcast.mss_station.testing.founding import found_group
 from roamcast.mss_station.testing.links import Links
+from roamcast.mss_station.testing.local_relay import LocalRelay
 from roamcast.mss_station.testing.local_station import LocalStation
 from roamcast.mss_station.testing.relay import Relay
 from roamcast.mss_station.testing.waiting import TIMEOUT_S, GroupError, poll, wait_for
@@ -54,6 +56,7 @@ class LocalGroup:
         settings: Values by name, as for `Admin.settings.set`. All others have the defaults of production.
         directory: A directory for the files, which is kept. By default they go into a temporary one.
         proxies: Pass every link through a proxy, which `cut` needs. Turn this off to measure speed.
+        relay: Also run a relay, and list it in the credentials. `agent(name, via="relay")` then uses it.
 
     Raises:
         UsageError: An argument is invalid, or `directory` holds an earlier group.
@@ -71,6 +74,7 @@ class LocalGroup:
         settings: Mapping[str, str | int | bool | timedelta | Iterable[str]] | None = None,
         directory: str | os.PathLike[str] | None = None,
         proxies: bool = True,
+        relay: bool = False,
     ) -> None:
         if type(stations) is not int or not 1 <= stations <= SLOT_MAX:
             raise UsageError(f"stations must be a number from 1 to {SLOT_MAX}, not {stations!r}")
@@ -86,12 +90,13 @@ class LocalGroup:
             if (self.directory / "s1").exists():
                 raise UsageError(f"{self.directory} holds an earlier group; remove it, or choose another directory")
             (self.directory / "hosts").mkdir(parents=True, exist_ok=True)
-            relay = cleanup.enter_context(Relay())
+            faults = cleanup.enter_context(Relay())
             planned = self._plan_stations(stations)
             self.stations: Sequence[LocalStation] = planned[:stations]
             """The stations, in the order of their ids."""
             cleanup.callback(lambda: _stop_all({*planned, *self.stations}))
-            self.links = Links(relay, planned, proxies)
+            self._relay = cleanup.enter_context(closing(LocalRelay(self.directory))) if relay else None
+            self.links = Links(faults, planned, proxies, self._relay)
             self._found(as_names(topics), settings or {})
             self.enrol(hosts)
             self._cleanup = cleanup.pop_all()
@@ -127,7 +132,7 @@ class LocalGroup:
     # ---- stations ----
 
     def start(self) -> None:
-        """Start all stations that are not running, and wait as `sync` does.
+        """Start all stations that are not running and any relay, and wait as `sync` does.
 
         Raises:
             GroupError: A station did not start. The message ends with its log.
@@ -138,7 +143,16 @@ class LocalGroup:
                 station.spawn()
         for station in self._members():
             station.wait_ready()
+        if self._relay is not None:
+            self._relay.start()
         self.sync()
+
+    @property
+    def relay(self) -> LocalRelay:
+        """The group's relay, in order to kill or start it. Raises `UsageError` if there is none."""
+        if self._relay is None:
+            raise UsageError("this group has no relay; create it with relay=True")
+        return self._relay
 
     def station(self, name: str) -> LocalStation:
         """Return the station with this id, in order to stop, kill or start it. Raises `UsageError`."""
@@ -220,7 +234,10 @@ class LocalGroup:
     def route(self, credential: str) -> str:
         """Return the text of a credential from `Admin` with the routes that `cut` needs. Raises `KeyFileError`."""
         table = parse_table(credential.encode(), "the credential")
-        return credential if "routes" in table.values else self.links.route_host(table.name("name"), credential)
+        if "routes" in table.values:
+            return credential
+        routed = self.links.route_host(table.name("name"), credential)
+        return routed if "relays" in table.values else relays_text(self.links.relays_of(table.name("name"))) + routed
 
     def agent(self, name: str, station: str | None = None, *, wait: bool = True, **options: Any) -> Agent:
         """Open a host's agent, which the group closes at its end. A new host is enrolled first.
@@ -261,6 +278,7 @@ class LocalGroup:
         |--|--|
         | `cut("ada")` | From a host to all stations. |
         | `cut("ada", "s1")` | From a host to one station. |
+        | `cut("ada", "relay")` | From a host to the relay. |
         | `cut("s1", "s2")` | Between two stations. |
         | `cut("s1")` | From a station to all other stations. Its hosts stay attached. |
 

@@ -4,21 +4,33 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Sequence
+from typing import Final
 
 from roamcast.mss_station.admin.credentials import with_routes
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.testing.local_relay import LocalRelay
 from roamcast.mss_station.testing.local_station import LocalStation
 from roamcast.mss_station.testing.relay import Proxy, Relay
 
+RELAY: Final = "relay"
+"""The name of the group's relay as the end of a link."""
+
 
 class Links:
-    """The proxies between the hosts and `stations`, and among those. If not `enabled`, there are none."""
+    """The proxies between the hosts and `stations`, and among those. If not `enabled`, there are none.
 
-    def __init__(self, relay: Relay, stations: Sequence[LocalStation], enabled: bool) -> None:
+    A host reaches `web`, the relay for WebSockets, through one proxy, and from there its usual proxy to each station.
+    """
+
+    def __init__(
+        self, relay: Relay, stations: Sequence[LocalStation], enabled: bool, web: LocalRelay | None = None
+    ) -> None:
         self.relay = relay
+        self._web = web
+        self._all_stations = list(stations)
         self._stations = list(stations) if enabled else []
         self.of_hosts: dict[tuple[str, str], Proxy] = {}
-        """The proxy from each host to each station."""
+        """The proxy from each host to each station, and to `RELAY`."""
         self.of_stations = {
             (source.id, target.id): self._proxy(target, target.stations)
             for source, target in itertools.permutations(self._stations, 2)
@@ -26,9 +38,10 @@ class Links:
         """The proxy on the connection that the first station opens to the second."""
         for station in self._stations:
             station.routes = {to: proxy.endpoint for (of, to), proxy in self.of_stations.items() if of == station.id}
+        self._route_relay()
 
-    def _proxy(self, station: LocalStation, endpoint: str) -> Proxy:
-        station.proxies.append(proxy := self.relay.proxy(endpoint))
+    def _proxy(self, target: LocalStation | LocalRelay, endpoint: str) -> Proxy:
+        target.proxies.append(proxy := self.relay.proxy(endpoint))
         return proxy
 
     def route_host(self, name: str, credential: str) -> str:
@@ -38,11 +51,26 @@ class Links:
                 self.of_hosts[name, station.id] = self._proxy(station, station.hosts)
         return with_routes(credential, {each.hosts: self.of_hosts[name, each.id].endpoint for each in self._stations})
 
+    def relays_of(self, name: str) -> list[str]:
+        """Return the relays for the credential of a host that has its routes."""
+        if self._web is None or not self._stations:
+            return [] if self._web is None else [self._web.url]
+        if (name, RELAY) not in self.of_hosts:
+            self.of_hosts[name, RELAY] = self._proxy(self._web, self._web.endpoint)
+        self._route_relay()
+        return [f"{self.of_hosts[name, RELAY].endpoint.replace('tcp://', 'ws://')}/{name}"]
+
+    def _route_relay(self) -> None:
+        if self._web is not None:
+            routes = {f"/{host}/{to}": proxy.endpoint for (host, to), proxy in self.of_hosts.items() if to != RELAY}
+            self._web.route(routes | {f"/{station.id}": station.hosts for station in self._all_stations})
+
     def rename(self, old: str, new: str) -> None:
         """Give the links of the station `old` to the station `new`, which has replaced it at the same addresses."""
         for links in (self.of_hosts, self.of_stations):
             for one, other in [ends for ends in links if old in ends]:
                 links[new if one == old else one, new if other == old else other] = links.pop((one, other))
+        self._route_relay()
 
     def select(self, one: str | None, other: str | None) -> list[Proxy]:
         """Return the proxies that `LocalGroup.cut` means by these names; all of them for None. Raises UsageError."""

@@ -126,7 +126,7 @@ def base_requirements(metadata: str, **platform: str) -> list[Requirement]:
 
 def test_declares_its_licence_and_dependencies(metadata, contents):
     assert re.search(r"^License(-Expression)?: Apache-2\.0$", metadata, re.MULTILINE)
-    assert sorted(each.name for each in base_requirements(metadata)) == ["cbor2", "pyzmq"]
+    assert sorted(each.name for each in base_requirements(metadata)) == ["cbor2", "pyzmq", "websockets"]
     assert any(name.endswith("/LICENSE") for name in contents)
 
 
@@ -146,9 +146,10 @@ def test_base_install_resolves_for_android_from_wheels_alone(metadata, tmp_path)
     target = ["--platform", "android_24_arm64_v8a", "--python-version", "3.13", "--only-binary", ":all:"]
     wanted = [f"{each.name}{each.specifier}" for each in android]
     check(sys.executable, "-m", "pip", "download", "--quiet", *target, *wanted, cwd=tmp_path)
-    cbor2, pyzmq = sorted(file.name for file in tmp_path.iterdir())
+    cbor2, certifi, pyzmq, websockets = sorted(file.name for file in tmp_path.iterdir())
     assert re.fullmatch(r"cbor2-5\..*-py3-none-any\.whl", cbor2)
     assert re.fullmatch(r"pyzmq-.*-cp313-android_24_arm64_v8a\.whl", pyzmq)
+    assert certifi.startswith("certifi-") and websockets.startswith("websockets-")
 
 
 def test_agent_works_with_the_base_install(bare_python):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys, generate, is_key
+from roamcast.transport.identity.relay_urls import RELAYS_WANTED, relay_urls
 from roamcast.transport.identity.toml_files import ENDPOINT, ENDPOINT_WANTED, Table, parse_table, read_table
 from roamcast.transport.limits import SLOT_MAX
 from roamcast.transport.text_files import decode_text
@@ -45,6 +46,8 @@ class Credential:
     stations: tuple[StationAddress, ...]
     routes: tuple[tuple[str, str], ...] = ()
     """Pairs of a station's endpoint and the one that this host connects to instead, such as a forwarded port."""
+    relays: tuple[str, ...] = ()
+    """The URLs of the relays through which the stations can be reached too."""
 
 
 def read_keys(table: Table) -> CurveKeys:
@@ -168,10 +171,19 @@ def read_routes(table: Table) -> tuple[tuple[str, str], ...]:
     return tuple(routes.items())
 
 
+def read_relays(table: Table) -> tuple[str, ...]:
+    """Return the relays of a credential, if it has any. Raises KeyFileError."""
+    listed = table.values.get("relays", [])
+    if not isinstance(listed, list) or (relays := relay_urls(listed)) is None:
+        raise table.wrong("relays", f"a list of {RELAYS_WANTED}")
+    return relays
+
+
 def _credential_of(table: Table, secret: SecretKey | None = None) -> Credential:
     stations = read_stations(table)
     if secret is None and "secret" not in table.values:
         raise table.wrong("secret", "present: add the device's secret key with `mh-agent add-key`, or pass secret_key=")
     group, name = table.name("group"), table.name("name")
     keys = read_keys(table) if secret is None else _keys_with(table, secret)
-    return Credential(group, name, keys, table.integer("last", 0, SLOT_MAX), stations, read_routes(table))
+    last = table.integer("last", 0, SLOT_MAX)
+    return Credential(group, name, keys, last, stations, read_routes(table), read_relays(table))

@@ -76,18 +76,23 @@ def seed_ids() -> None:
     ctypes.CDLL(None).srand(ctypes.c_uint(secrets.randbits(32)))
 
 
+def raise_file_limit(wanted: int) -> int:
+    """Raise the limit on open files towards `wanted`, as far as allowed, and return the number that may be used."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    files = wanted if hard == resource.RLIM_INFINITY else min(hard, wanted)
+    if soft == resource.RLIM_INFINITY or soft >= files:
+        return soft if soft != resource.RLIM_INFINITY else wanted
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
+    return files
+
+
 def raise_limits(context: zmq.Context[zmq.Socket[bytes]]) -> int:
     """Raise the limits on open files and ZeroMQ sockets as far as allowed. Call this before creating a socket.
 
     Returns:
         The number of file descriptors that the process may use. Refuse new hosts before it is reached.
     """
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    files = FILES_MAX if hard == resource.RLIM_INFINITY else min(hard, FILES_MAX)
-    if soft == resource.RLIM_INFINITY or soft >= files:
-        files = soft if soft != resource.RLIM_INFINITY else FILES_MAX
-    else:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
+    files = raise_file_limit(FILES_MAX)
     context.set(zmq.MAX_SOCKETS, min(files, context.get(zmq.SOCKET_LIMIT)))
     return files
 

@@ -10,8 +10,17 @@ import sys
 LIBRARIES = {
     "middleware": set(),
     "transport": {"zmq", "cbor2", "cryptography"},
-    "mh_agent": {"zmq", "cbor2"},
-    "mss_station": {"zmq", "cryptography", "fsspec", "prometheus_client", "standardwebhooks", "tabulate", "tomli_w"},
+    "mh_agent": {"zmq", "cbor2", "websockets", "certifi"},
+    "mss_station": {
+        "zmq",
+        "cryptography",
+        "fsspec",
+        "prometheus_client",
+        "standardwebhooks",
+        "tabulate",
+        "tomli_w",
+        "websockets",
+    },
     "analytics": {
         "pyspark",
         "duckdb",

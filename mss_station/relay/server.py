@@ -1,0 +1,164 @@
+"""`RelayServer`: accept WebSockets, check their openings, and forward each to the station that it names."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import ssl
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
+from functools import partial
+from http import HTTPStatus
+from typing import Any, Final, cast
+
+from websockets.asyncio.server import ServerConnection, serve
+from websockets.exceptions import ConnectionClosed
+from websockets.http11 import Request, Response
+from websockets.typing import Subprotocol
+
+from roamcast.mss_station.relay.client import WAITING_MAX, Client, Clients
+from roamcast.mss_station.relay.forwarding import Traffic, Unreachable, forward
+from roamcast.transport.plain_text import printable
+from roamcast.transport.web_link import KERNEL_BUFFER_BYTES, SUBPROTOCOL, UP_BYTES_MAX, Close, read_opening
+
+CONNECTIONS_MAX: Final = 10_000
+REQUEST_S: Final = 10.0
+"""The time for a client's request, and again for its TLS handshake."""
+CLOSE_S: Final = 2.0
+BACKLOG: Final = 4_096
+ACCEPTS_PER_TURN: Final = 32
+"""Few enough that a crowd of clients waits in the kernel's backlog, instead of displacing each other."""
+LOG_INTERVAL_S: Final = 60.0
+
+Find = Callable[[str], str | None]
+"""Returns the endpoint of the station that the path of a URL names, or None."""
+
+_log = logging.getLogger("roamcast.relay")
+_library_log = logging.getLogger("roamcast.relay.websockets")
+_library_log.setLevel(logging.CRITICAL)  # it would write lines, and tracebacks, for whatever any client sends
+
+
+class RelayServer:
+    """A relay. It connects only to addresses that `find` returns, never to one that a client names.
+
+    Args:
+        find: The source of the stations' addresses.
+        connections_max: The most connections to forward at once.
+        waiting_max: The most connections that are not being forwarded.
+        origins: The web sites whose pages may connect, in lower case. Empty allows all. Other clients send no origin.
+        tls: The context with the certificate, or None for plain HTTP.
+    """
+
+    def __init__(
+        self,
+        find: Find,
+        *,
+        connections_max: int = CONNECTIONS_MAX,
+        waiting_max: int = WAITING_MAX,
+        origins: Sequence[str] = (),
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        self.connections = 0
+        """The connections that are being forwarded, including their handshakes."""
+        self.connections_max = connections_max
+        self.clients = Clients(waiting_max)
+        self.traffic = Traffic()
+        self._find = find
+        self._origins = origins
+        self._tls = tls
+        self._logged_at: dict[str, float] = {}
+
+    def health(self) -> tuple[HTTPStatus, str]:
+        """Return whether a load balancer should send further clients here, with a line of text."""
+        if self.connections >= self.connections_max:
+            return HTTPStatus.SERVICE_UNAVAILABLE, f"full: {self.connections} connections"
+        return HTTPStatus.OK, "ok"
+
+    async def run(self, listeners: Sequence[socket.socket], until: Callable[[], Awaitable[object]]) -> None:
+        """Serve the listening sockets until the call `until` returns. Then close them, and all connections."""
+        async with AsyncExitStack() as servers:
+            for listener in listeners:
+                listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
+                    listener.setsockopt(socket.SOL_SOCKET, option, KERNEL_BUFFER_BYTES)
+                server = await serve(
+                    self._handle,
+                    sock=listener,
+                    ssl=self._tls,
+                    backlog=ACCEPTS_PER_TURN,
+                    create_connection=cast(Any, partial(Client, self.clients)),
+                    process_request=self._screen,
+                    subprotocols=[Subprotocol(SUBPROTOCOL)],
+                    compression=None,
+                    server_header=None,
+                    open_timeout=REQUEST_S,
+                    close_timeout=CLOSE_S,
+                    ping_interval=None,
+                    max_size=UP_BYTES_MAX,
+                    max_queue=4,
+                    write_limit=UP_BYTES_MAX,
+                    logger=_library_log,
+                )
+                servers.callback(server.close)
+                listener.listen(BACKLOG)  # asyncio takes one number for both purposes
+            await until()
+        # The handlers send their close codes now. Those that wait for a client or a station are not awaited.
+        end = time.monotonic() + CLOSE_S
+        while self.connections and time.monotonic() < end:
+            await asyncio.sleep(0.01)
+
+    def _screen(self, connection: ServerConnection, request: Request) -> Response | None:
+        """Answer the requests that are not to become WebSockets."""
+        client = cast(Client, connection)
+        if request.path == "/healthz":
+            client.outcome = "health"
+            status, text = self.health()
+            return client.respond(status, f"{text}\n")
+        if self._origins and any(each.lower() not in self._origins for each in request.headers.get_all("Origin")):
+            client.outcome = "bad_origin"
+            return client.respond(HTTPStatus.FORBIDDEN, "this origin is not allowed; see the relay's --origin\n")
+        return None
+
+    async def _handle(self, connection: ServerConnection) -> None:
+        client = cast(Client, connection)
+        client.is_handled = True
+        try:
+            code = await self._forward(client)
+        except ConnectionClosed as closed:
+            is_ours = closed.sent is not None and not closed.rcvd_then_sent and closed.sent.code in list(Close)
+            code = Close(closed.sent.code) if closed.sent is not None and is_ours else Close.ENDED
+        except Exception:
+            _log.exception("connection_failed: an internal error has ended a connection")
+            code = Close.INTERNAL_ERROR
+        self.clients.ended[client.outcome or code.name.lower()] += 1
+        await client.close(code)
+
+    async def _forward(self, client: Client) -> Close:
+        assert client.request is not None
+        path, _, query = client.request.path.partition("?")
+        client.request.headers.clear()  # a browser's may be as large as all else that a connection takes
+        if (opening := read_opening(query)) is None:
+            return Close.BAD_OPENING
+        if (endpoint := self._find(path)) is None:
+            return Close.UNKNOWN_STATION
+        if self.connections >= self.connections_max:
+            self._warn("full", f"{self.connections} connections are open; raise --connections-max, or add a relay")
+            return Close.FULL
+        self.clients.waiting.pop(client, None)
+        self.connections += 1
+        try:
+            return await forward(client, endpoint, opening, self.traffic)
+        except Unreachable as error:
+            self._warn("station_unreachable", f"{endpoint}: {error}", endpoint)
+            return Close.UNREACHABLE
+        finally:
+            self.connections -= 1
+
+    def _warn(self, event: str, text: str, subject: str = "") -> None:
+        """Log a line, but only one per minute for each event and subject."""
+        key, now = event + subject, time.monotonic()
+        if key not in self._logged_at or now >= self._logged_at[key] + LOG_INTERVAL_S:
+            self._logged_at[key] = now
+            _log.warning("%s: %s", event, printable(text))
