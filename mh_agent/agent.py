@@ -9,13 +9,14 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Self, cast
+from typing import TYPE_CHECKING, Self, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Request
 from roamcast.mh_agent.content import Body, Headers, key_to_answer, payload_of, payloads_of
+from roamcast.mh_agent.dialling import Via, dialling_of
 from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import POLL_S, finite
 from roamcast.mh_agent.errors import AgentClosed
@@ -40,7 +41,6 @@ from roamcast.mh_agent.runtime import Runtime
 from roamcast.mh_agent.sending import is_live
 from roamcast.mh_agent.stack_walk import guess_reader, in_signal_handler
 from roamcast.mh_agent.status import Status
-from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
@@ -48,6 +48,9 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import CredentialSource, SecretKey, load_credential
 from roamcast.transport.real_threads import check_real_threads
 from roamcast.transport.wire.properties import MessageKey
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
 
 class Agent:
@@ -75,6 +78,12 @@ class Agent:
         secret_key: The secret key from `generate_keys`, for a credential that was issued for its public key. The key
             can then stay in a keystore: the agent writes it nowhere, and the credential need not be private.
         suspended: Open the state without using the network, until `resume` or `drain`.
+        via: `"direct"` connects to stations by TCP, and `"relay"` by a WebSocket through a relay. `"auto"` tries TCP
+            first, and each relay a second later; the one that works goes first until `network_changed`.
+        relays: The URLs of relays, such as `wss://example.org/roamcast`. They replace those in the credential.
+        proxy: The URL of an HTTP proxy through which to reach relays. True takes it from `HTTPS_PROXY` and
+            `NO_PROXY`, or from the system's settings; False uses none.
+        ssl: The TLS context for `wss` relays, for example with a private authority.
 
     Attributes:
         name (str): The host's name.
@@ -86,7 +95,7 @@ class Agent:
         OSError: The state file or the journal folder cannot be opened.
         LocalProtocolError: gevent or eventlet has replaced the threads of this process.
         TypeError: An argument has the wrong type.
-        ValueError: `acknowledge`, `ping_idle` or `sync` is invalid.
+        ValueError: `acknowledge`, `ping_idle`, `sync`, `via`, `relays` or `proxy` is invalid.
     """
 
     def __init__(
@@ -102,6 +111,10 @@ class Agent:
         sync: Sync = "always",
         secret_key: SecretKey | None = None,
         suspended: bool = False,
+        via: Via = "auto",
+        relays: Sequence[str] | None = None,
+        proxy: str | bool = True,
+        ssl: SSLContext | None = None,
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
@@ -110,10 +123,13 @@ class Agent:
         credential, path = load_credential(file, secret_key)
         check_no_secret("state", state, credential.keys.secret)
         check_no_secret("journal", journal, credential.keys.secret)
+        dialling = dialling_of(via, relays, proxy, ssl, credential.relays)
         folder = None if journal is None else Path(journal).absolute()
         auto, deferred = acknowledge == "auto", sync == "deferred"
         self.name = credential.name
-        self._runtime = Runtime(credential, locate_state(state, path), settings, folder, auto=auto, deferred=deferred)
+        self._runtime = Runtime(
+            credential, locate_state(state, path), settings, folder, auto=auto, deferred=deferred, dialling=dialling
+        )
         self._driver = self._runtime.driver
         self._runtime.start(on_status, suspended)
 
@@ -537,7 +553,7 @@ class Agent:
         Raises:
             AgentClosed: The agent is closed.
         """
-        self._driver.tick(AgentCore.network_changed)
+        self._driver.network_changed()
 
     def expect_messages(self, seconds: float) -> None:
         """Test the link every few seconds for this long, so that a silent station is noticed while you await a reply.
@@ -599,6 +615,7 @@ class Agent:
         | `name` | The host's name. |
         | `state` | `off` (suspended), `attaching`, `paused` (between attempts), `open` or `ended`. |
         | `station`, `stations` | The id of the current station or None; the ids of all known stations. |
+        | `via` | `direct` or `relay` while a connection is established, or None. |
         | `problem` | The reason why the last attempt failed or the session is stalled, or None. |
         | `waiting` | `reason`, `station` and `since` (Unix microseconds) while a station asks to wait, or None. |
         | `outbox` | Messages that no station has stored yet. |

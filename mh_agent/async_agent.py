@@ -20,13 +20,14 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import Context
-from typing import Any, NamedTuple, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeVar, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Request
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.coroutine_method import coroutine_method
+from roamcast.mh_agent.dialling import Via
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.driver import POLL_S
 from roamcast.mh_agent.errors import AgentClosed, NotOpen
@@ -57,6 +58,9 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.identity.credential import CredentialSource, SecretKey
 from roamcast.transport.wire.properties import MessageKey
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
 T = TypeVar("T")
 
@@ -99,6 +103,10 @@ class AsyncAgent:
         sync: Sync = "always",
         secret_key: SecretKey | None = None,
         suspended: bool = False,
+        via: Via = "auto",
+        relays: Sequence[str] | None = None,
+        proxy: str | bool = True,
+        ssl: SSLContext | None = None,
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
@@ -114,6 +122,10 @@ class AsyncAgent:
             sync=sync,
             secret_key=secret_key,
             suspended=suspended,
+            via=via,
+            relays=relays,
+            proxy=proxy,
+            ssl=ssl,
         )
         self._agent: Agent | None = None
         self._opening = False

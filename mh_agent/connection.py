@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
-from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, LinkMonitor
+from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY, LinkMonitor
 from roamcast.transport.sockets.resolver import Lookup
 
 NEXT_ADDRESS_S: Final = 0.25
@@ -17,6 +17,8 @@ NEXT_ADDRESS_S: Final = 0.25
 
 HOST_KEY_REFUSED: Final = "unknown key: this host's key was revoked, or the station does not know it yet"
 """The monitor's `UNKNOWN_KEY`, which stations also use, worded for a host."""
+
+DAMAGED: Final = "connection lost: a frame was changed, repeated or reordered on its way"
 
 Monitored = tuple[zmq.Socket[bytes], LinkMonitor]
 
@@ -111,6 +113,8 @@ class Connection:
                     self._error = HOST_KEY_REFUSED if change == UNKNOWN_KEY else change
                 self._close_socket(monitored)
                 return
+        if dealer is self.dealer and monitor.reason == WRONG_KEY:
+            self.failure = DAMAGED  # after a frame that it cannot decrypt, libzmq may stop reading without closing
 
     def _close_socket(self, monitored: Monitored, linger_ms: int = 0) -> None:
         self._sockets.remove(monitored)

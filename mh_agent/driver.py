@@ -31,6 +31,7 @@ import cbor2
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.callbacks import ReceiptCallbacks, StatusCallback
+from roamcast.mh_agent.dialling import Dialling
 from roamcast.mh_agent.errors import AgentClosed, StateOpenError, StateWriteError
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback, Receipts, ReceiptState
 from roamcast.mh_agent.state_file import NoRoom, StateFile
@@ -85,6 +86,7 @@ class Driver:
         settings: AgentSettings,
         journal: Path | None,
         deferred: bool,
+        dialling: Dialling,
         problem: Callable[[], str | None],
     ) -> None:
         # These load pyzmq and the codecs, which a program needs only once it creates an agent.
@@ -121,7 +123,7 @@ class Driver:
             self._resources.callback(self.state.close)
             self.core = self._make_core(credential, settings, journal, _boot_of(state))
             self._linger = Linger(self.core)
-            self._link = Link(credential.keys, credential.routes)
+            self._link = Link(credential, dialling)
             undo.callback(self._link.close)
             self._undo_opening = undo.pop_all()
 
@@ -311,6 +313,12 @@ class Driver:
         """Return whether another live message may wait for the link."""
         return self._todo.live.has_room(payload)
 
+    def network_changed(self) -> None:
+        """Reconnect now, and try direct TCP first again."""
+        with self.lock:
+            self._link.dialler.network_changed()
+            self.tick(AgentCore.network_changed)
+
     def disconnect(self) -> None:
         """Detach, and wait until the thread has closed the sockets."""
         self.tick(AgentCore.detach)
@@ -364,7 +372,7 @@ class Driver:
 
     def status(self) -> Status:
         """Return the status. The caller holds the lock."""
-        status = cast(Status, self.core.status() | {"name": self.name})
+        status = cast(Status, self.core.status() | {"name": self.name, "via": self._link.via})
         if self.state.error is not None:
             status["problem"] = _write_problem(self.state.error)
         status["problem"] = status["problem"] or self._problem()

@@ -12,11 +12,13 @@ import contextlib
 import math
 import socket
 from collections.abc import Container
-from typing import cast
+from typing import Literal, cast
 
 import zmq
 
-from roamcast.mh_agent.connection import Connection, Monitored
+from roamcast.mh_agent.connection import Connection
+from roamcast.mh_agent.dialler import Dialler, Race, via_of
+from roamcast.mh_agent.dialling import Dialling
 from roamcast.mh_agent.uplink_queue import UplinkQueue
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, SendLive, SendUp
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
@@ -29,11 +31,8 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.runs import coalesce
 from roamcast.transport.errors import DecodeError, UnknownKind
-from roamcast.transport.identity.curve import CurveKeys
-from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.context import new_context
+from roamcast.transport.identity.credential import Credential
 from roamcast.transport.sockets.monitor import NO_HANDSHAKE
-from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.wire.host import decode_down, encode_up
 
 FRAMES_PER_READ = 512
@@ -48,14 +47,11 @@ class Link:
     Frames are sent on the current connection only, and wait in `queue` until it is established.
     """
 
-    def __init__(self, keys: CurveKeys, routes: tuple[tuple[str, str], ...] = ()) -> None:
-        self._keys = keys
-        self._routes = dict(routes)
-        self._context: zmq.Context[zmq.Socket[bytes]] | None = None
-        self._connections: dict[int, Connection] = {}
+    def __init__(self, credential: Credential, dialling: Dialling) -> None:
+        self.dialler = Dialler(credential, dialling, self.wake)
+        self._connections: dict[int, Connection | Race] = {}
         self._reported: dict[int, ConnectionEvent] = {}
-        self._lookups: dict[str, Lookup] = {}
-        self._open: Connection | None = None
+        self._open: Connection | Race | None = None
         self.queue = UplinkQueue()
         self._has_work = False
         """The socket has frames to read, or room for waiting ones, and its descriptor will not signal that."""
@@ -68,6 +64,11 @@ class Link:
         self._wakeup_reader, self._wakeup_writer = socket.socketpair()
         self._wakeup_reader.setblocking(False)
         self._wakeup_writer.setblocking(False)
+
+    @property
+    def via(self) -> Literal["direct", "relay"] | None:
+        """How the current connection reaches its station; None unless it is established."""
+        return via_of(self._open)
 
     def wake(self) -> None:
         """End the current or the next `wait`."""
@@ -140,7 +141,7 @@ class Link:
                 self._close_except((effect.connection, *effect.keep))
                 if effect.connection not in self._connections:
                     key = effect.key.decode(errors="replace")
-                    self._connections[effect.connection] = self.connect(effect.endpoint, key)
+                    self._connections[effect.connection] = self.dialler.connect(effect.station, effect.endpoint, key)
                 self._select(self._connections[effect.connection])
             elif isinstance(effect, Disconnect):
                 self._close_except(effect.keep, POLITE_MS if effect.polite else 0)
@@ -157,19 +158,6 @@ class Link:
             self._push()
         frames.clear()
 
-    def connect(self, endpoint: str, key: str) -> Connection:
-        """Return a new connection to the station with this CURVE key. A running lookup of its name is shared."""
-        endpoint = self._routes.get(endpoint, endpoint)
-        self._lookups = {name: lookup for name, lookup in self._lookups.items() if not lookup.done}
-        if endpoint not in self._lookups:
-            self._lookups[endpoint] = Lookup(endpoint, self.wake)
-
-        def open_socket(address: str) -> Monitored:
-            self._context = self._context or new_context()
-            return connect_host(self._context, address, self._keys, key)
-
-        return Connection(self._lookups[endpoint], open_socket)
-
     def _encode(self, frame: UpFrame) -> list[bytes]:
         """Return the encoded frame, or its fragments."""
         data = encode_up(frame)
@@ -180,10 +168,7 @@ class Link:
     def release_sockets(self) -> None:
         """Close all connections and the context: a suspended application may lose its sockets."""
         self._close_except(())
-        self._lookups.clear()
-        if self._context is not None:
-            self._context.term()
-            self._context = None
+        self.dialler.release()
 
     def close(self) -> None:
         """Close everything."""
@@ -243,7 +228,7 @@ class Link:
             self.queue.add_live(effect)
             self._push()
 
-    def _select(self, connection: Connection | None) -> None:
+    def _select(self, connection: Connection | Race | None) -> None:
         if connection is not self._open:
             self._open = connection
             self.queue.clear()

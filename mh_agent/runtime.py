@@ -14,6 +14,7 @@ from typing import Final
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.dialling import Dialling
 from roamcast.mh_agent.driver import POLL_S, Driver
 from roamcast.mh_agent.life_cycle import LifeCycle
 from roamcast.mh_agent.readers import Blocks
@@ -44,10 +45,11 @@ class Runtime:
         *,
         auto: bool,
         deferred: bool,
+        dialling: Dialling,
     ) -> None:
         self.blocks = Blocks()
         self._acks = Acknowledgements(credential.name)
-        self.driver = Driver(credential, state, settings, journal, deferred, self._acks.problem)
+        self.driver = Driver(credential, state, settings, journal, deferred, dialling, self._acks.problem)
         self.sender = Sender(self.driver)
         self.receiver = Receiver(self.driver, self._acks, auto)
         self.life_cycle = LifeCycle(self.driver, self.sender, self.receiver)

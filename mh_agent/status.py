@@ -37,6 +37,7 @@ class Status(TypedDict):
     state: AgentState
     station: str | None
     stations: list[str]
+    via: Literal["direct", "relay"] | None
     problem: str | None
     waiting: Waiting | None
     outbox: int

@@ -306,8 +306,8 @@ class Attachment:
             self._emit_connect(self._current)
 
     def _emit_connect(self, handshake: Handshake) -> None:
-        _, slot, endpoint, key = handshake.station
-        self._effects.emit(Connect(slot, endpoint, key, handshake.connection, tuple(self._handshakes.unused)))
+        name, slot, endpoint, key = handshake.station
+        self._effects.emit(Connect(slot, endpoint, key, handshake.connection, tuple(self._handshakes.unused), name))
 
     def _move_on(self, reason: str) -> None:
         self.problem = reason

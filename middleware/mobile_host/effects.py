@@ -38,6 +38,8 @@ class Connect:
     """CURVE public key, Z85."""
     connection: int = field(default=0, compare=False)
     keep: tuple[int, ...] = field(default=(), compare=False)
+    station: str = field(default="", compare=False)
+    """The station's id, by which a relay finds it."""
 
 
 @dataclass(slots=True)

@@ -19,9 +19,15 @@ HOST_QUEUE_FRAMES: Final = 128
 
 
 def connect_host(
-    context: zmq.Context[zmq.Socket[bytes]], endpoint: str, keys: CurveKeys, station_key: str
+    context: zmq.Context[zmq.Socket[bytes]],
+    endpoint: str,
+    keys: CurveKeys,
+    station_key: str,
+    buffer_bytes: int | None = None,
 ) -> tuple[zmq.Socket[bytes], LinkMonitor]:
     """Connect a DEALER to a numeric address for one session; it never reconnects. Close the monitor first.
+
+    `buffer_bytes` fixes the size of the kernel's buffers, which otherwise grow with the speed of the link.
 
     Raises:
         zmq.ZMQError: the address or the key is invalid. Nothing is left open.
@@ -35,6 +41,9 @@ def connect_host(
         socket.setsockopt(zmq.RECONNECT_IVL, -1)
         socket.setsockopt(zmq.SNDHWM, HOST_QUEUE_FRAMES)
         socket.setsockopt(zmq.MAXMSGSIZE, DOWN_FRAME_BYTES_MAX + CURVE_OVERHEAD_BYTES)
+        if buffer_bytes is not None:
+            socket.setsockopt(zmq.SNDBUF, buffer_bytes)
+            socket.setsockopt(zmq.RCVBUF, buffer_bytes)
         socket.connect(endpoint)
     except zmq.ZMQError:
         monitor.close()

@@ -1,0 +1,219 @@
+"""Open connections to stations, directly and through relays.
+
+Each way to a station is a *carrier*: direct TCP, or one relay. If there are several, they race, and each has a head
+start over the next. The first handshake wins, and its carrier goes first from then on.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+import time
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final, Literal
+
+import zmq
+
+from roamcast.mh_agent.connection import HOST_KEY_REFUSED, Connection, Descriptors, Monitored
+from roamcast.mh_agent.dialling import Dialling
+from roamcast.transport.identity.credential import Credential
+from roamcast.transport.sockets.agent import connect_host
+from roamcast.transport.sockets.context import new_context
+from roamcast.transport.sockets.monitor import NO_HANDSHAKE, NOT_NOW
+from roamcast.transport.sockets.resolver import Lookup
+from roamcast.transport.web_link import KERNEL_BUFFER_BYTES
+
+if TYPE_CHECKING:
+    from roamcast.mh_agent.tunnel import Tunnel
+
+HEAD_START_S: Final = 1.0
+DIRECT: Final = "direct"
+"""The name of the carrier TCP. Each other carrier is named by its relay's URL."""
+REFUSALS: Final = (HOST_KEY_REFUSED, NOT_NOW)
+"""The station's own answers, which do not depend on the carrier."""
+
+
+class NoCarrier(Exception):
+    """This process cannot dial a relay. The text says why."""
+
+
+class Tunnelled(Connection):
+    """A connection through a relay. Its reasons are the tunnel's, because libzmq sees only a loopback port."""
+
+    def __init__(self, relay: str, tunnel: Tunnel, connect: Callable[[str], Monitored]) -> None:
+        super().__init__(Lookup(tunnel.endpoint), connect)
+        self._relay = relay
+        self._tunnel = tunnel
+
+    @property
+    def pending_reason(self) -> str:
+        """The reason why the connection is not established yet, for the status."""
+        return NO_HANDSHAKE if self._tunnel.is_accepted else f"relay {self._relay}: no answer"
+
+    def advance(self) -> None:
+        """Process the socket's events."""
+        if self.failure is None:
+            super().advance()
+            if self.dealer is None and self.failure is not None and self.failure not in REFUSALS:
+                self.failure = f"relay {self._relay}: {self._tunnel.failure or self.failure}"
+
+    def close(self, linger_ms: int = 0) -> None:
+        """Close the connection. Frames already sent may take `linger_ms` to leave."""
+        super().close(linger_ms)
+        self._tunnel.close(0 if self.dealer is None else linger_ms / 1_000)
+
+
+class Race:
+    """The connections to one station on several carriers, with the interface of a single `Connection`.
+
+    Args:
+        carriers: Their names, in the order in which to start them.
+        start: Opens the connection on a carrier. Raises NoCarrier.
+        on_won: Called with the carrier whose handshake has succeeded.
+    """
+
+    def __init__(
+        self, carriers: Sequence[str], start: Callable[[str], Connection], on_won: Callable[[str], None]
+    ) -> None:
+        self.dealer: zmq.Socket[bytes] | None = None
+        self.descriptors: Descriptors | None = None
+        self.failure: str | None = None
+        self.carrier: str | None = None
+        """The winner."""
+        self._untried = list(carriers)
+        self._start = start
+        self._on_won = on_won
+        self._running: dict[str, Connection] = {}
+        self._failures: list[str] = []
+        self._next_at = 0.0
+
+    @property
+    def pending_reason(self) -> str:
+        """The reason why the connection is not established yet, for the status."""
+        reasons = [connection.pending_reason for connection in self._running.values()]
+        return NO_HANDSHAKE if NO_HANDSHAKE in reasons else _joined([*self._failures, *reasons])
+
+    def register(self, poller: zmq.Poller) -> float:
+        """Watch the monitors. Return the seconds after which `advance` is due even without an event."""
+        due = [connection.register(poller) for connection in self._running.values()]
+        return min(*due, math.inf, max(0.0, self._next_at - time.monotonic()) if self._untried else math.inf)
+
+    def advance(self) -> None:
+        """Advance the connections, and start the next one when it is due, or when all others have failed."""
+        for carrier in list(self._running):
+            if carrier in self._running:
+                self._advance(carrier)
+        while self._untried and (not self._running or time.monotonic() >= self._next_at):
+            carrier = self._untried.pop(0)
+            try:
+                self._running[carrier] = self._start(carrier)
+            except NoCarrier as error:
+                self._failures.append(f"relay {carrier}: {error}")
+            else:
+                self._next_at = time.monotonic() + HEAD_START_S
+                self._advance(carrier)
+        if not self._running:
+            self.failure = _joined(self._failures)
+
+    def close(self, linger_ms: int = 0) -> None:
+        """Close all connections. Frames already sent may take `linger_ms` to leave."""
+        self._untried.clear()
+        while self._running:
+            self._running.popitem()[1].close(linger_ms)
+
+    def _advance(self, carrier: str) -> None:
+        connection = self._running[carrier]
+        connection.advance()
+        if connection.dealer is not None:
+            if self.carrier is None:
+                del self._running[carrier]
+                self.close()
+                self._running[carrier] = connection
+                self.carrier, self.dealer, self.descriptors = carrier, connection.dealer, connection.descriptors
+                self._on_won(carrier)
+            self.failure = connection.failure
+        elif connection.failure is not None:
+            self._running.pop(carrier).close()
+            self._failures.append(connection.failure)
+
+
+def _joined(reasons: Sequence[str]) -> str:
+    return next((reason for reason in reasons if reason in REFUSALS), "; ".join(dict.fromkeys(reasons)))
+
+
+class Dialler:
+    """The source of an agent's connections. It owns their ZeroMQ context, name lookups and tunnels.
+
+    Args:
+        wake: Called from other threads when a connection should be advanced.
+    """
+
+    def __init__(self, credential: Credential, dialling: Dialling, wake: Callable[[], None]) -> None:
+        self._keys = credential.keys
+        self._routes = dict(credential.routes)
+        self._dialling = dialling
+        self._wake = wake
+        self._carriers = [
+            *([] if dialling.via == "relay" else [DIRECT]),
+            *([] if dialling.via == "direct" else dialling.relays),
+        ]
+        self._winner: str | None = None
+        self._context: zmq.Context[zmq.Socket[bytes]] | None = None
+        self._lookups: dict[str, Lookup] = {}
+        self._tunnels: list[Tunnel] = []
+
+    def connect(self, station: str, endpoint: str, key: str) -> Connection | Race:
+        """Return a new connection to the station with this id, endpoint and CURVE key."""
+        if self._carriers == [DIRECT]:
+            return self._start(station, endpoint, key, DIRECT)
+        carriers = sorted(self._carriers, key=lambda carrier: carrier != self._winner)
+        return Race(carriers, functools.partial(self._start, station, endpoint, key), self._prefer)
+
+    def network_changed(self) -> None:
+        """Return to the original order of the carriers."""
+        self._winner = None
+
+    def release(self) -> None:
+        """Wait until the closed connections have sent their last frames, and free their threads and descriptors."""
+        self._lookups.clear()
+        if self._context is not None:
+            self._context.term()
+            self._context = None
+        while self._tunnels:
+            self._tunnels.pop().thread.join()
+
+    def _prefer(self, carrier: str) -> None:
+        self._winner = carrier
+
+    def _start(self, station: str, endpoint: str, key: str, carrier: str) -> Connection:
+        def open_socket(address: str) -> Monitored:
+            self._context = self._context or new_context()
+            buffer_bytes = None if carrier == DIRECT else KERNEL_BUFFER_BYTES
+            return connect_host(self._context, address, self._keys, key, buffer_bytes)
+
+        if carrier != DIRECT:
+            return Tunnelled(carrier, self._open_tunnel(carrier, station), open_socket)
+        endpoint = self._routes.get(endpoint, endpoint)
+        self._lookups = {name: lookup for name, lookup in self._lookups.items() if not lookup.done}
+        if endpoint not in self._lookups:  # a running lookup of the name is shared
+            self._lookups[endpoint] = Lookup(endpoint, self._wake)
+        return Connection(self._lookups[endpoint], open_socket)
+
+    def _open_tunnel(self, relay: str, station: str) -> Tunnel:
+        try:
+            from roamcast.mh_agent.tunnel import Tunnel
+
+            tunnel = Tunnel(relay, station, self._dialling, self._wake)
+        except ImportError as error:
+            raise NoCarrier(f"a dependency is missing ({error}): pip install websockets") from error
+        except (OSError, RuntimeError) as error:
+            raise NoCarrier(f"no connection: {error}") from error
+        self._tunnels = [*(each for each in self._tunnels if each.thread.is_alive()), tunnel]
+        return tunnel
+
+
+def via_of(connection: Connection | Race | None) -> Literal["direct", "relay"] | None:
+    """Return how a connection reaches its station, or None unless it is established."""
+    if connection is None or connection.dealer is None:
+        return None
+    return "relay" if isinstance(connection, Race) and connection.carrier != DIRECT else "direct"

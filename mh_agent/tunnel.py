@@ -1,0 +1,236 @@
+"""Carry one connection of libzmq through a relay.
+
+libzmq connects to a loopback port as if that were the station, and performs CURVE itself. The tunnel passes the
+encrypted bytes on in a WebSocket. It has one thread with an event loop, so that it can be stopped at any step.
+
+This module loads `websockets`, and is imported only when a relay is dialled.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import ipaddress
+import logging
+import selectors
+import socket
+import ssl
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import ExitStack, suppress
+from typing import Any, Final, Literal
+from urllib.parse import urlsplit
+
+from websockets.asyncio.client import ClientConnection, connect
+from websockets.exceptions import ConnectionClosed, InvalidProxy, InvalidProxyStatus, InvalidStatus
+from websockets.protocol import State
+from websockets.typing import Subprotocol
+
+from roamcast.mh_agent.dialling import Dialling
+from roamcast.transport import web_link
+from roamcast.transport.forks import Uninherited
+from roamcast.transport.plain_text import printable
+from roamcast.transport.url_secrets import shown
+from roamcast.transport.web_link import Close
+
+NEXT_ADDRESS_S: Final = 0.25
+TEXT_CHARS_MAX: Final = 200
+REASONS: Final[dict[int, str]] = {
+    Close.STOPPING: "it is stopping",
+    Close.BAD_OPENING: "it did not understand the request; a proxy in front of it must pass on the URL's query",
+    Close.TOO_SLOW: "the handshake took too long",
+    Close.FULL: "it has too many connections",
+    Close.UNKNOWN_STATION: "it does not know this station",
+    Close.UNREACHABLE: "it cannot reach this station",
+    Close.WRONG_KEY: "authentication failed: wrong station key configured here, or the relay reaches another station",
+}
+
+
+class _Muted(logging.LoggerAdapter[logging.Logger]):
+    """The library's logger. Its debug lines would show a proxy's password, and the agent reports each failure."""
+
+    def isEnabledFor(self, level: int) -> bool:
+        return False
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    """An event loop that shares no kernel state with a forked child, and that no name lookup can keep from ending."""
+
+    def __init__(self) -> None:
+        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        found: Future[Any] = Future()
+        found.set_running_or_notify_cancel()
+
+        def resolve() -> None:
+            try:
+                found.set_result(socket.getaddrinfo(host, port, **options))
+            except (OSError, ValueError) as error:
+                found.set_exception(OSError(f"name lookup failed for {host!r}: {error}"))
+
+        threading.Thread(target=resolve, name="roamcast lookup", daemon=True).start()
+        return await asyncio.wrap_future(found)
+
+
+class Tunnel:
+    """A tunnel that runs from its construction until either side ends it, or until `close`.
+
+    Args:
+        relay: The relay's URL.
+        station: The station's id.
+        dialling: The options for the proxy and for TLS.
+        on_change: Called in the tunnel's thread when `is_accepted` changes.
+
+    Raises:
+        OSError, RuntimeError: The process has no descriptor or no thread to spare.
+    """
+
+    def __init__(self, relay: str, station: str, dialling: Dialling, on_change: Callable[[], None]) -> None:
+        self.is_accepted = False
+        """Whether the relay has accepted the WebSocket."""
+        self.failure: str | None = None
+        """Why the tunnel has ended, if it knows more than libzmq. It is set before libzmq sees the end."""
+        self._relay = relay
+        self._station = station
+        self._dialling = dialling
+        self._on_change = on_change
+        self._stop: Future[float] = Future()
+        self._stop.set_running_or_notify_cancel()
+        with ExitStack() as undo:
+            self._listener = undo.enter_context(socket.create_server(("127.0.0.1", 0), backlog=1))
+            self._listener.setblocking(False)
+            for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
+                self._listener.setsockopt(socket.SOL_SOCKET, option, web_link.KERNEL_BUFFER_BYTES)
+            self.endpoint = f"tcp://127.0.0.1:{self._listener.getsockname()[1]}"
+            """The endpoint for libzmq, which accepts one connection."""
+            self._loop = _Loop()
+            undo.callback(self._loop.close)
+            self.thread = threading.Thread(target=self._run, name="roamcast tunnel", daemon=True)
+            self.thread.start()
+            undo.pop_all()
+
+    def close(self, linger_s: float = 0.0) -> None:
+        """Make the thread end, after at most `linger_s` in which it forwards libzmq's last bytes. Does not wait."""
+        if not self._stop.done():
+            self._stop.set_result(linger_s)
+
+    def _run(self) -> None:
+        with self._listener, asyncio.Runner(loop_factory=lambda: self._loop) as runner:
+            runner.run(self._work_until_closed())
+
+    async def _work_until_closed(self) -> None:
+        work, stop = asyncio.create_task(self._work()), asyncio.wrap_future(self._stop)
+        either: list[asyncio.Future[Any]] = [work, stop]
+        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        if stop.done() and stop.result():
+            await asyncio.wait([work], timeout=stop.result())
+        stop.cancel()
+        work.cancel()
+        await asyncio.wait([work])
+
+    async def _work(self) -> None:
+        with ExitStack() as ending:
+            try:
+                await self._connect_and_forward(ending)
+            except Exception as error:  # whatever the network, a proxy or the library raises fails only this attempt
+                self.failure = self._explain(error)
+
+    async def _connect_and_forward(self, ending: ExitStack) -> None:
+        with self._listener:
+            local, _ = await self._loop.sock_accept(self._listener)
+        ending.enter_context(local)
+        ending.callback(Uninherited(local.fileno()).cancel)
+        local.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await self._loop.sock_sendall(local, web_link.GREETING)  # in the station's place, so that HELLO follows at once
+        web = await self._dial(await self._read(local, web_link.OPENING_BYTES))
+        ending.callback(_abort, web)
+        ending.callback(Uninherited(web.transport.get_extra_info("socket").fileno()).cancel)
+        self.is_accepted = True
+        self._on_change()
+        await self._loop.sock_sendall(local, (await web.recv(decode=False))[len(web_link.GREETING) :])
+        head = await self._read(local, 9)
+        await web.send(head + await self._read(local, min(int.from_bytes(head[1:]), web_link.UP_BYTES_MAX)))
+        up = asyncio.create_task(self._upward(local, web))
+        try:
+            while True:
+                data = await web.recv(decode=False)
+                with suppress(OSError):  # libzmq has closed, and `_upward` still forwards its last bytes
+                    await self._loop.sock_sendall(local, data)
+        finally:
+            up.cancel()
+            await asyncio.wait([up])
+
+    async def _upward(self, local: socket.socket, web: ClientConnection) -> None:
+        with suppress(OSError, ConnectionClosed):
+            while data := await self._loop.sock_recv(local, web_link.UP_BYTES_MAX):
+                await web.send(data)
+        await web.close()
+
+    async def _read(self, local: socket.socket, size: int) -> bytes:
+        data = b""
+        while len(data) < size:
+            if not (more := await self._loop.sock_recv(local, size - len(data))):
+                raise EOFError
+            data += more
+        return data
+
+    async def _dial(self, opening: bytes) -> ClientConnection:
+        url, chosen = urlsplit(self._relay), self._dialling.proxy
+        proxy: str | Literal[True] | None = None if chosen is True and _is_local(url.hostname) else chosen or None
+        return await connect(
+            web_link.dial_url(self._relay, self._station, opening),
+            ssl=(self._dialling.tls or _default_tls()) if url.scheme == "wss" else None,
+            proxy=proxy,
+            happy_eyeballs_delay=NEXT_ADDRESS_S,
+            subprotocols=[Subprotocol(web_link.SUBPROTOCOL)],
+            compression=None,
+            user_agent_header=None,
+            open_timeout=None,  # libzmq and the core time the handshake
+            ping_interval=None,
+            max_size=web_link.DOWN_BYTES_MAX,
+            max_queue=4,
+            write_limit=web_link.UP_BYTES_MAX,
+            logger=_Muted(logging.getLogger("roamcast.mh_agent.agent")),
+        )
+
+    def _explain(self, error: Exception) -> str | None:
+        if isinstance(error, EOFError):  # libzmq has ended the handshake, and knows why
+            return None
+        if isinstance(error, ConnectionClosed):
+            return None if error.rcvd is None else REASONS.get(error.rcvd.code)
+        if isinstance(error, InvalidProxyStatus):
+            return f"the HTTP proxy answered {error.response.status_code}"
+        if isinstance(error, InvalidProxy):  # its text has the URL, whose password may be anywhere
+            return "the HTTP proxy's URL is invalid"
+        if isinstance(error, InvalidStatus):
+            return f"HTTP status {error.response.status_code} instead of a WebSocket; check the URL and the web server"
+        if isinstance(error, ssl.SSLCertVerificationError):
+            return f"its certificate is not trusted ({error.verify_message}); for a private authority, pass ssl="
+        return printable(shown(str(error) or type(error).__name__))[:TEXT_CHARS_MAX]
+
+
+def _abort(web: ClientConnection) -> None:
+    if web.state is not State.CLOSED:
+        web.transport.abort()
+
+
+def _is_local(host: str | None) -> bool:
+    """Return whether `host` is this machine, which a proxy from the environment could not reach."""
+    try:
+        return ipaddress.ip_address(host or "").is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+@functools.cache
+def _default_tls() -> ssl.SSLContext:
+    """Return a context that trusts the system's authorities, or certifi's where Python finds none, as on phones."""
+    context, paths = ssl.create_default_context(), ssl.get_default_verify_paths()
+    if not (paths.cafile or paths.capath or context.cert_store_stats()["x509_ca"]):
+        with suppress(ImportError):
+            import certifi
+
+            context.load_verify_locations(certifi.where())
+    return context
