@@ -30,7 +30,7 @@ PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {"--links": ["mosquitto"], "--failover": ["nats-server"], "--peers": ["mosquitto", "nats-server"]}
 """The programs and Debian packages that a benchmark compares with, by option."""
-TEST_PROGRAMS = ("mosquitto", "promtool", "systemd-analyze")
+TEST_PROGRAMS = ("mosquitto", "nginx", "promtool", "systemd-analyze")
 """The programs beside a browser that tests need. They are unpacked into `.venv`, which starts no service."""
 SYSTEM_PACKAGES_FLAG = "--install-system-packages"
 

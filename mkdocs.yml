@@ -75,6 +75,7 @@ nav:
   - Operations:
       - operations/deployment.md
       - operations/addresses.md
+      - operations/proxies.md
       - operations/configuration.md
       - operations/stations.md
       - operations/failover.md
@@ -99,6 +100,7 @@ nav:
       - reference/settings.md
       - station.toml: reference/station-toml.md
       - reference/host-link.md
+      - reference/web-link.md
       - reference/writing-an-agent.md
       - reference/station-link.md
       - reference/delivery-log.md

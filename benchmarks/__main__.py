@@ -43,6 +43,7 @@ from benchmarks import (
     topic_costs,
     topic_fan,
     topic_tables,
+    web_relay,
 )
 from benchmarks.child import ChildFailed, Json
 from benchmarks.peers import options as peer_options
@@ -65,9 +66,9 @@ exit codes:
   0  success
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
-     8 + 2 x stations bytes; stations did not converge; the audit exceeded a limit; the
-     agent's import cost more than paho's; or a live flood more than doubled the latency
-     of durable messages
+     8 + 2 x stations bytes; stations did not converge; the audit or the relay exceeded
+     a limit; the agent's import cost more than paho's; or a live flood more than doubled
+     the latency of durable messages
   2  usage error
   3  the benchmark could not run
 """
@@ -110,6 +111,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--clusters": "load per station in a flat group and in composite clusters",
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
         "--restart": "the return of 3,000 hosts to a restarted station that gets a tenth of a core",
+        "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",
         "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
     }.items():
         modes.add_argument(flag, action="store_true", help=description)
@@ -203,6 +205,9 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
     if args.restart:
         hosts = restart.QUICK_HOSTS if args.quick else restart.HOSTS
         return lambda workdir, plan: restart.measure(workdir, hosts), restart.report, restart.passed
+    if args.relay:
+        connections = web_relay.QUICK_HOSTS if args.quick else web_relay.HOSTS
+        return lambda workdir, plan: web_relay.measure(workdir, connections), web_relay.report, web_relay.passed
     if args.startup:
         return lambda workdir, plan: startup.measure(workdir), startup.report, lambda results: True
     if args.audit is not None:

@@ -69,6 +69,13 @@ def parse_options(arguments: list[str]) -> tuple[Options, Path | None]:
         "agents keep their default settings (default: unshaped loopback)",
     )
     parser.add_argument(
+        "--via",
+        choices=("direct", "relay"),
+        default="direct",
+        help="how hosts reach the stations: by TCP, or by WebSockets through a relay, which is killed once too "
+        "(default %(default)s)",
+    )
+    parser.add_argument(
         "--clusters",
         action="store_true",
         help="split the stations into two clusters, joined by a gateway with a standby, and kill the gateway "
@@ -102,7 +109,7 @@ def parse_options(arguments: list[str]) -> tuple[Options, Path | None]:
     seed = random.SystemRandom().randrange(1_000_000) if parsed.seed is None else parsed.seed
     sizes = {"stations": parsed.stations, "hosts": parsed.hosts, "seconds": parsed.seconds}
     return Options(
-        seed=seed, audit=parsed.audit, clusters=parsed.clusters, network=parsed.network, **sizes
+        seed=seed, audit=parsed.audit, clusters=parsed.clusters, network=parsed.network, via=parsed.via, **sizes
     ), parsed.keep
 
 

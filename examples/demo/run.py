@@ -20,6 +20,7 @@ from examples.support import interrupts
 from examples.support.cluster import Cluster, Station
 from examples.support.link_profiles import PROFILES, LinkProfile
 from roamcast.mh_agent import Presence
+from roamcast.mss_station.testing.links import RELAY
 from roamcast.mss_station.testing.relay import Proxy
 
 WORKERS = 3
@@ -71,6 +72,8 @@ class Options:
     """Whether the stations form two sites, joined by a gateway with a standby."""
     network: str | None = None
     """The profile of all links between hosts and stations, or None for unshaped links."""
+    via: str = "direct"
+    """How hosts reach the stations: "direct" or "relay"."""
 
     @property
     def failover(self) -> bool:
@@ -134,7 +137,7 @@ class Run:
         self.sleeper = self.names[-1]
         self.revoked_host = self.names[1]
         """The host whose permission is revoked. It is not in the process that is killed, so it sees its refusals."""
-        self.cluster = Cluster(home, 1, later=options.stations - 1)
+        self.cluster = Cluster(home, 1, later=options.stations - 1, relay=options.via == "relay")
         self.relay = self.cluster.links.relay
         self.workers = [Worker(home, f"w{i}") for i in range(1, min(WORKERS, options.hosts) + 1)]
         self.faults = Faults()
@@ -215,14 +218,15 @@ class Run:
         self.cluster.enrol(self.names)
         if options.network:
             self.show(f"network {options.network}: {self._network}")
-            for proxy in self.cluster.links.of_hosts.values():
-                proxy.shape(self._network, seed=self.rng.getrandbits(32))
+            for (_, end), proxy in self.cluster.links.of_hosts.items():
+                if (end == RELAY) == (options.via == "relay"):
+                    proxy.shape(self._network, seed=self.rng.getrandbits(32))
         for worker in self.workers:
             worker.start()
         for i, name in enumerate(self.names):
             worker = self._worker(i)
             journal = {"journal": str(self._journals() / name)} if options.audit else {}
-            worker.open(name, self.cluster.credentials[name], seed=options.seed, **journal)
+            worker.open(name, self.cluster.credentials[name], seed=options.seed, via=options.via, **journal)
         if options.network:
             self._wait_attached()
         others = f", and {len(joined)} more joined by invitation" if joined else ""
@@ -256,6 +260,8 @@ class Run:
         self.schedule.add(begun + 0.10 * seconds, early)
         self.schedule.add(begun + 0.30 * seconds, lambda: self._when_at_rest(late))
         self.schedule.add(begun + 0.60 * seconds, self._kill_agents)
+        if self.options.via == "relay":
+            self.schedule.add(begun + 0.45 * seconds, self._kill_relay)
         self._plan_fault(begun + 1.0, end)
         self._follow(lambda: time.monotonic() >= end)
         # The operator's steps wait for each other, and a black hole can delay one. Give them time to catch up.
@@ -402,6 +408,11 @@ class Run:
             self.faults.slowed += 1
             proxy.slow(delay_s=self.rng.uniform(0.05, 0.5))
         self.schedule.add(min(end, time.monotonic() + self.rng.uniform(1, 4)), proxy.heal)
+
+    def _kill_relay(self) -> None:
+        self.cluster.relay.kill()
+        self._report("the relay is killed, and starts again")
+        self.cluster.relay.start()
 
     def _kill_station(self) -> None:
         sites = self.sites

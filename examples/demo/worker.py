@@ -3,7 +3,7 @@
 Usage: ``python worker.py LOG``. Each line on stdin is a command, ``{"id": 1, "do": NAME, "host": HOST, ...}``, and is
 answered by one line on stdout. At the end of stdin the process closes all agents and exits.
 
-    open        Open the agent with the credential `file`. Optional: `seed`, `journal`, `settings` (fields of
+    open        Open the agent with the credential `file`. Optional: `seed`, `via`, `journal`, `settings` (fields of
                 `AgentSettings`), `ack_every`, the most messages that one acknowledgement covers, and `poll_s`.
     close       Acknowledge all delivered messages and close the agent.
     send        Send `count` messages of `size` bytes to `to` (null: broadcast), as fast as the agent accepts them.
@@ -143,6 +143,7 @@ class Host(threading.Thread):
             agent = Agent(
                 command["file"],
                 acknowledge="manual",
+                via=command.get("via", "auto"),
                 on_status=self._on_status,
                 journal=command.get("journal"),
                 settings=AgentSettings(**command.get("settings", {})),

@@ -85,7 +85,7 @@ class Cluster(LocalGroup):
         later: the number of stations that can be added with `join`.
         proxies: puts a proxy on every link, also on those of stations that join later.
         launch: starts the stations' processes.
-        topics, settings: as for `LocalGroup`.
+        topics, settings, relay: as for `LocalGroup`.
     """
 
     stations: list[Station]
@@ -100,11 +100,12 @@ class Cluster(LocalGroup):
         launch: Launch = fork_command,
         topics: Iterable[str] = (),
         settings: Mapping[str, str] | None = None,
+        relay: bool = False,
     ) -> None:
         self._planned = [Station(home.absolute(), slot, launch) for slot in range(1, count + later + 1)]
         self.spares = self._planned[count:]
         """The stations that have not joined yet."""
-        super().__init__(count, directory=home, proxies=proxies, topics=topics, settings=settings)
+        super().__init__(count, directory=home, proxies=proxies, topics=topics, settings=settings, relay=relay)
 
     def _plan_stations(self, count: int) -> Sequence[Station]:
         return self._planned

@@ -147,3 +147,16 @@ def test_a_port_that_is_taken_or_differs_is_reported(tmp_path):
     assert not taken.stdout
     differs = run_forked("mss-station", "dev", tmp_path, "--port", port - 1)
     assert differs.returncode == 2 and "omit --port" in differs.stderr
+
+
+def test_a_relay_is_added_to_existing_credentials_and_keeps_its_port(start, tmp_path):
+    directory, relays = tmp_path / "demo", set()
+    create(directory, "ada")
+    for name in ("ada", "bob"):
+        process, log = start(directory, "--relay", "--enrol", name)
+        relays |= {line for line in log.read_text().splitlines() if "Relay:" in line}
+        with Agent(directory / f"{name}.toml", via="relay") as agent:
+            assert agent.send(name, "hello").wait(TIMEOUT_S) == "stored"
+        process.send_signal(signal.SIGINT)
+        assert process.wait(TIMEOUT_S) == 0 and "Traceback" not in log.read_text()
+    assert len(relays) == 1

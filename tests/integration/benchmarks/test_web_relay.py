@@ -1,0 +1,17 @@
+"""The benchmark of the relay runs."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from benchmarks import web_relay
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_a_small_fleet_is_measured(tmp_path):
+    results = web_relay.measure(tmp_path, hosts=10)
+    assert "10 of 10 messages" in web_relay.report(results)
+    assert web_relay.passed(results | {"kib_per_connection": 40})
+    assert not web_relay.passed(results | {"kib_per_connection": 41})
