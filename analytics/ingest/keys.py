@@ -1,9 +1,9 @@
 """Trusted signing keys, from the uploaded keys.json files or from a pinned key file.
 
-A station's key is trusted if its own keys.json lists it and, in a group of several, another station's file does too.
-A disagreement between the files makes the audit undecided. Folders may be copied and renamed: of a station's files,
-those closest to where it uploads count, and the others must add no key. A file in another station's folder never
-counts. See docs/reference/delivery-log.md.
+A station's key is trusted if its own keys.json lists it and, in a group of several, another station's file does too or
+one of its trusted keys has endorsed it. A disagreement between the files makes the audit undecided. Folders may be
+copied and renamed: of a station's files, those closest to where it uploads count, and the others must add no key. A
+file in another station's folder never counts. See docs/reference/delivery-log.md.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from roamcast.analytics.ingest.folders import LogFolder, printable
 from roamcast.analytics.ingest.reading import Verify, no_keys
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment.keys import FILE_BYTES_MAX, KeysFile, SignedBy, publics, read_keys
+from roamcast.transport.segment.keys import FILE_BYTES_MAX, KeysFile, SignedBy, endorses, publics, read_keys
 
 Finding = dict[str, Any]
 
@@ -93,6 +93,7 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     own: dict[Station, set[str]] = defaultdict(set)
     vouched: dict[Station, dict[str, str]] = defaultdict(dict)
     speakers: dict[str, set[str]] = defaultdict(set)
+    endorsements: dict[Station, dict[str, str]] = defaultdict(dict)
     topics: dict[str, dict[int, str]] = {}
     for file in said:
         speakers[file.group].add(file.station)
@@ -101,11 +102,14 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
             station = (file.group, each.id, each.slot)
             if each.id == file.station:
                 own[station] |= set(each.keys)
+                endorsements[station] |= {key: file.endorsements[key] for key in file.endorsements.keys() & each.keys}
             else:
                 vouched[station] |= dict.fromkeys(each.keys, file.station)
     for earlier, later in combinations(sorted(own, key=lambda station: (station[0], station[2])), 2):
         if earlier[0] == later[0]:  # a station that was restored alone keeps the key of the one it replaces
             vouched[later] |= dict.fromkeys(own[earlier] & own[later], earlier[1])
+    for station, keys in own.items():
+        vouched[station] |= dict.fromkeys(_endorsed(keys & vouched[station].keys(), endorsements[station]), station[1])
     for station in sorted(own.keys() | vouched.keys()):
         if station[1] in speakers[station[0]]:
             found += _judged(station, own.get(station, set()), vouched[station], len(speakers[station[0]]) > 1)
@@ -114,6 +118,14 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
         others = len(speakers[station[0]]) > 1
         known[station] = tuple(sorted(keys & vouched[station].keys() if others else keys))
     return Keys(known, frozenset(own.keys() | vouched.keys()), topics), found
+
+
+def _endorsed(trusted: set[str], endorsements: Mapping[str, str]) -> list[str]:
+    """Return the further keys to which a chain of endorsements leads from the `trusted` ones."""
+    chain = sorted(trusted)
+    for earlier in chain:  # the list grows meanwhile
+        chain += [key for key, signed in endorsements.items() if key not in chain and endorses(earlier, key, signed)]
+    return chain[len(trusted) :]
 
 
 def _statements(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], list[Finding]]:

@@ -6,7 +6,8 @@ hosts (hosts.key). Until the first rotation there is no hosts.key, and curve.key
 **Link and signing keys.** A listening socket has one key, and peers connect to a key that they know, so every peer must
 learn the new key before it is used. Each step is durable before the next:
 
-1. `begin` saves the pair that hosts know in hosts.key, and the new pairs in next.key.
+1. `begin` saves the pair that hosts know in hosts.key, and the new pairs in next.key. The old signing key endorses
+   the new one, so that the audit trusts it even if no peer is left to vouch for it.
 2. The station publishes its record with the keys [new, old], signed with the old key (see `announced`). A peer that has
    this record accepts connections and signatures under both.
 3. The station waits until every active member accepts the new CURVE key, which it tests by connecting with that key
@@ -41,6 +42,7 @@ from roamcast.mss_station.system.files import (
     StationInfo,
     dump_toml,
     pair_text,
+    read_signing_key,
     replace_file,
     signing_text,
     write_new,
@@ -50,9 +52,11 @@ from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import read_keys
 from roamcast.transport.identity.curve import CurveKeys, generate
 from roamcast.transport.identity.toml_files import Table, read_table
+from roamcast.transport.segment.keys import endorsed_bytes
 
 HOSTS_FILE: Final = "hosts.key"
 NEXT_FILE: Final = "next.key"
+ENDORSEMENTS_FILE: Final = "endorsements"
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,9 +97,25 @@ def begin(directory: Path, record: StationRecord) -> NextKeys:
     keep_host_keys(directory)
     curve = generate()
     signing = Ed25519PrivateKey.generate()
+    upcoming = NextKeys(curve, signing)
+    _endorse(directory, upcoming.signing_key)
     secrets = {"secret": curve.secret, "signing": signing.private_bytes_raw().hex()}
     write_new(directory / NEXT_FILE, dump_toml({"public": curve.public, **secrets}), 0o600)
-    return NextKeys(curve, signing)
+    return upcoming
+
+
+def _endorse(directory: Path, key: str) -> None:
+    signed = endorsements(directory) | {key: read_signing_key(directory).sign(endorsed_bytes(key)).hex()}
+    replace_file(directory / ENDORSEMENTS_FILE, "".join(f"{key} {signature}\n" for key, signature in signed.items()))
+
+
+def endorsements(directory: Path) -> dict[str, str]:
+    """Return the signature of each rotated signing key by its predecessor. Unreadable ones stop no upload."""
+    try:
+        text = (directory / ENDORSEMENTS_FILE).read_text("ascii", "replace")
+    except OSError:
+        return {}
+    return {key: signature for key, _, signature in (line.partition(" ") for line in text.splitlines())}
 
 
 def pending(directory: Path) -> NextKeys | None:

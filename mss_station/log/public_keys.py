@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from roamcast.mss_station.config.keys import endorsements
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.system.files import StationInfo
@@ -22,4 +23,5 @@ def keys_json_text(path: Path, info: StationInfo, registry: ConfigRegistry, wall
     peers = [station for station in recorded if station.id != info.id]
     stations = sorted([own, *peers], key=lambda station: (station.slot, station.id))
     names = list((registry.topics().names() | past_topics(path)).items())[:TOPICS_MAX]  # the current ones first
-    return keys_text(KeysFile(info.group, info.id, wall, tuple(stations), dict(sorted(names))))
+    signed = {key: signature for key, signature in endorsements(path).items() if key in own.keys}
+    return keys_text(KeysFile(info.group, info.id, wall, tuple(stations), dict(sorted(names)), signed))

@@ -31,6 +31,7 @@ TOPICS_MAX: Final = 20_000
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 HEX32: Final = re.compile(r"[0-9a-f]{64}")
+HEX64: Final = re.compile(r"[0-9a-f]{128}")
 
 
 class KeysError(DecodeError):
@@ -82,6 +83,19 @@ class KeysFile:
     stations: tuple[StationKeys, ...]
     topics: Mapping[int, str] = field(default_factory=dict)
     """The names of topics and families by number, which segments do not contain. Older stations write none."""
+    endorsements: Mapping[str, str] = field(default_factory=dict)
+    """A rotated key of the writer -> its predecessor's signature of `endorsed_bytes`, both in hexadecimal."""
+
+
+def endorsed_bytes(key: str) -> bytes:
+    """Return what a signing key signs to endorse its successor `key`. No segment or record begins like this."""
+    return b"RCKEY1" + bytes.fromhex(key)
+
+
+def endorses(earlier: str, key: str, signature: str) -> bool:
+    """Return whether `signature` is the endorsement of `key` by the key `earlier`. All are hexadecimal."""
+    public = bytes.fromhex(earlier)
+    return SignedBy([public])(key_id(public), endorsed_bytes(key), bytes.fromhex(signature))
 
 
 def keys_text(file: KeysFile) -> str:
@@ -106,7 +120,14 @@ def read_keys(data: bytes) -> KeysFile:
     if len({each.id for each in stations}) < len(stations) or len({each.slot for each in stations}) < len(stations):
         raise KeysError("a station or a slot is named twice")
     written = _integer(plain, "written", INT64_MAX)
-    return KeysFile(_name(plain, "group"), _name(plain, "station"), written, stations, _topics(plain.get("topics", {})))
+    topics, endorsements = _topics(plain.get("topics", {})), _endorsements(plain.get("endorsements", {}))
+    return KeysFile(_name(plain, "group"), _name(plain, "station"), written, stations, topics, endorsements)
+
+
+def _endorsements(plain: Any) -> dict[str, str]:
+    """Return the well-formed endorsements. A key without one can still be vouched for by another station."""
+    signed = plain.items() if isinstance(plain, dict) else ()
+    return {key: text for key, text in signed if _is_key(key) and isinstance(text, str) and HEX64.fullmatch(text)}
 
 
 def _topics(plain: Any) -> dict[int, str]:

@@ -19,7 +19,7 @@ from roamcast.analytics.ingest.reading import decode, no_keys
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.transport.segment.format import SegmentHeader, key_id
-from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
+from roamcast.transport.segment.keys import KeysFile, StationKeys, endorsed_bytes, keys_text
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_night, run_whole
 from tests.unit.analytics.test_files import DAY, MIDNIGHT, encode
@@ -177,6 +177,21 @@ def test_a_restored_station_is_trusted_with_the_key_of_the_one_it_replaces(key: 
     trusted, findings = keys.from_uploads({f"g/{f.station}-{0:016}/keys.json": keys_text(f).encode() for f in files})
     assert [finding["kind"] for finding in findings] == found
     assert trusted.known["g", "s1.2", 2] == (() if found else (key,))
+
+
+@pytest.mark.parametrize(
+    ("signers", "trusted"), [({2: 1, 3: 2}, (1, 2, 3)), ({2: 1}, (1, 2)), ({3: 2}, (1,)), ({2: 3, 3: 2}, (1,))]
+)
+def test_a_station_whose_peers_have_ended_may_rotate_its_key(signers: dict[int, int], trusted: tuple[int, ...]) -> None:
+    signed = {PUBLICS[key]: SECRETS[by].sign(endorsed_bytes(PUBLICS[key])).hex() for key, by in signers.items()}
+    ended = StationKeys("s2", 2, (OTHER,))
+    files = (
+        KeysFile("g", "s1", 6, (StationKeys("s1", 1, tuple(PUBLICS.values())), ended), {}, signed | {OTHER: "no"}),
+        KeysFile("g", "s2", 5, (StationKeys("s1", 1, (PUBLICS[1],)), ended)),
+    )
+    known, findings = keys.from_uploads({f"g/{f.station}-{0:016}/keys.json": keys_text(f).encode() for f in files})
+    assert set(known.known["g", "s1", 1]) == {PUBLICS[key] for key in trusted}
+    assert [finding["kind"] for finding in findings] == ["key_unvouched"] * (len(PUBLICS) - len(trusted))
 
 
 def test_with_pinned_keys_nothing_else_counts(logs: Path, tmp_path_factory: pytest.TempPathFactory) -> None:

@@ -5,9 +5,13 @@ from __future__ import annotations
 import stat
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
+
+from roamcast.mss_station.config.keys import endorsements
+from roamcast.transport.segment.keys import endorses
 
 pytest.importorskip("cryptography", reason="stations need the extra [station]")
 
@@ -87,6 +91,15 @@ def test_after_the_switch_only_the_old_signing_key_stays_in_the_record(rotating:
     secrets = [rotating.first.keys.secret]
     found = [path.name for path in rotating.directory.iterdir() if any(s in path.read_text() for s in secrets)]
     assert found == ["hosts.key"], "for hosts the old pair is in use"
+
+
+def test_each_signing_key_endorses_the_next(rotating: Rotating) -> None:
+    signing = [rotating.first.info.signing_key]
+    for _ in range(2):
+        signing.append(begin(rotating.directory, rotating.record).signing_key)
+        switch(rotating.directory)
+    signed = endorsements(rotating.directory)
+    assert all(endorses(earlier, key, signed[key]) for earlier, key in pairwise(signing))
 
 
 def test_a_rotation_keeps_the_key_for_hosts(rotating: Rotating) -> None:
