@@ -1,6 +1,7 @@
-"""The segments that a night needs of a station or a host whose clock has stepped across midnight.
+"""The segments that a night needs although their dates say otherwise.
 
-A night must read consecutive segments. Normally the dates say which, but after such a step they do not rise.
+A night must read consecutive segments. After a clock has stepped across midnight their dates do not rise, and a segment
+is opened only when its first events are written, which can be on a later day.
 """
 
 from __future__ import annotations
@@ -34,6 +35,11 @@ def day_ends(files: Iterable[SegmentFile], until: int) -> dict[tuple[int, int], 
             time, seq = min(passes, default=(until, last))
             ends[log] = seq if time < until + MARGIN else last
     return ends
+
+
+def opened_late(later: Iterable[SegmentFile], until: int) -> dict[tuple[int, int], int]:
+    """Return the number of the day's last segment, for each log whose first `later` one has events of the day."""
+    return {file.log: file.header["seq"] for file in later if file.readable and 0 < file.wall_first < until}
 
 
 def journal_of(header: Mapping[str, Any]) -> Journal | None:

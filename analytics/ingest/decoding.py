@@ -23,7 +23,7 @@ from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT
 from roamcast.transport.segment.format import MAGIC
 
 SKIP, READ, PEEK, VERIFY = range(4)
-"""The part of a segment that a run needs: nothing, its events, its header, or its header and status."""
+"""The part of a segment that a run needs: nothing, its events, its header, or its summary without the events."""
 
 Wanted = Callable[[Mapping[str, Any]], int]
 """Returns what a run needs of the segment with a header, which is empty if the file has none."""
@@ -119,9 +119,10 @@ class Decoder:
         need = self.need(segment.header)
         if need == SKIP:
             return
-        segment = only_possible(self._clipped(segment)) if need == READ else replace(segment, events={})
+        if need != VERIFY:
+            segment = only_possible(self._clipped(segment)) if need == READ else replace(segment, events={})
         yield _batch(1, {"file": file, "event": SUMMARY, "text": pa.array([_summary(segment)])})
-        if segment.readable:
+        if segment.readable and need == READ:
             yield from event_batches(file, segment, min(max(1, int(segment.header.get("seq") or 0)), SEQ_MAX))
 
     def _read(self, stream: BinaryIO, path: str) -> Segment | None:

@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest.day_ends import day_ends, journal_spans
+from roamcast.analytics.ingest.day_ends import day_ends, journal_spans, opened_late
 from roamcast.analytics.ingest.decoding import (
     PEEK,
     READ,
@@ -80,20 +80,20 @@ def load(
     unsettled = source.unsettled(settled or {})
     workspace.say(f"reading {len(unsettled)} files")
     files = _decode(workspace, "events", source, unsettled, decoder)
+    later: list[SegmentFile] = []
     if decoder.until:
-        decoder = replace(decoder, day_ends=day_ends(files, decoder.until), journal_spans=journal_spans(files))
+        later = _later(workspace, source, files, decoder)
+        ends = opened_late(later, decoder.until) | day_ends(files, decoder.until)
+        decoder = replace(decoder, day_ends=ends, journal_spans=journal_spans(files))
         skipped = sorted(set(unsettled) - {file.file for file in files})
         misdated = _spanned(workspace, source, skipped, decoder)
         if decoder.day_ends or misdated:
-            workspace.discard("events")
+            workspace.discard("events", "later_segments")
             files = _decode(workspace, "events", source, sorted(file.file for file in files + misdated), decoder)
+            later = _later(workspace, source, files, decoder)
     ignored = [file for file in files if file.status == FOREIGN]
     files = [file for file in files if file.status != FOREIGN]
     read = [file for file in files if decoder.need(file.header) == READ]
-    later = _first_of_each_log(file for file in files if decoder.need(file.header) == PEEK)
-    if later:
-        verifier = replace(decoder, wanted=lambda _: VERIFY)
-        later = _decode(workspace, "later_segments", source, [file.file for file in later], verifier)
 
     group = _group_of([*read, *later])
     strangers = [file for file in (*read, *later) if group and file.header.get("group", group) != group]
@@ -110,6 +110,16 @@ def _decode(
     workspace.create(name, lambda stored: source.decode(workspace.engine, stored, files, decoder))
     summaries = workspace.rows(f"SELECT file, text FROM {name} WHERE event = {SUMMARY}")
     return sorted((parse_summary(row["file"], row["text"]) for row in summaries), key=lambda file: file.file)
+
+
+def _later(
+    workspace: Workspace, source: SegmentSource, files: Sequence[SegmentFile], decoder: Decoder
+) -> list[SegmentFile]:
+    """Return the first segment of each log that begins after the run's period, with its status."""
+    peeked = (file for file in files if file.status != FOREIGN and decoder.need(file.header) == PEEK)
+    firsts = [file.file for file in _first_of_each_log(peeked)]
+    verifier = replace(decoder, wanted=lambda _: VERIFY)
+    return _decode(workspace, "later_segments", source, firsts, verifier) if firsts else []
 
 
 def _spanned(workspace: Workspace, source: SegmentSource, files: Sequence[int], decoder: Decoder) -> list[SegmentFile]:

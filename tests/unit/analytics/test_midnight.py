@@ -10,9 +10,10 @@ from roamcast.analytics.model.days import DAY
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report.figures import Figures
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, STEP, A, B, C, World, of_severity, story
 from tests.unit.analytics.auditing import run_night
-from tests.unit.analytics.midnight import DAYS, Clock, both_nights, redated
+from tests.unit.analytics.midnight import DAYS, MIDNIGHT, Clock, both_nights, redated
 from tests.unit.analytics.test_failover import resume
 
 
@@ -90,6 +91,21 @@ def test_a_journal_stays_whole_if_its_clock_steps_to_another_day_and_returns(beg
     both = nights(world, midnight, {C: lambda time: step * (begin <= time < begin + 6 * STEP)})
     assert doubts(both) == [[], []]
     assert [basis(night.report)["journals"] for night in both] == [1, 1]
+
+
+@pytest.mark.parametrize("delay", [1, DAY + 1])
+def test_events_belong_to_their_day_although_their_segment_is_opened_later(delay: int) -> None:
+    world = story()
+    segments = [
+        segment
+        for slot, rows in world.logs.items()
+        for segment in redated(rows, world.now + 1, lambda _: 0, slot=slot, id=f"station{slot}")
+    ]
+    segments[0].header["opened"] = MIDNIGHT + delay  # type: ignore[index]
+    both = both_nights(segments)
+    assert doubts(both) == [[], []]
+    given = sum(event == "given" for journal in world.journal.values() for _, event, _ in journal)
+    assert [Figures(night.report).latency()["deliveries"] for night in both] == [given, 0]
 
 
 def test_an_unsettled_segment_that_disappears_overnight_is_missing_evidence() -> None:
