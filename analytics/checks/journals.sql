@@ -31,7 +31,7 @@ WHERE c.log < c.latest
 -- says {host} received {message} as number {journaled} of its sender, the stations say {logged}
 SELECT g.client, g.id AS message, x.wall, g.number AS journaled, x.number AS logged
 FROM journal_rows g JOIN known_entries x ON x.id = g.id
-WHERE g.number <> x.number AND x.client IS NOT NULL
+WHERE g.message IS NOT NULL AND g.number <> x.number AND x.client IS NOT NULL
 
 -- check taken_differs if any('journals')
 -- says {host} had received {other_place:place} when it sent {message}; station {station} says {place:place}

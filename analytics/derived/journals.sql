@@ -12,11 +12,22 @@ SELECT f.client, f.log + s.off AS log, s.number, s.e, s.c, s.addressee, s.wall, 
 FROM sent_events s JOIN files f ON f.file = s.file
 WHERE f.client IS NOT NULL
 
+-- table reused_ids if any('given_events') and (lost or incomplete)
+-- The rows whose id stands for another message in the logs. A station that starts from an old copy assigns ids again until
+-- it notices, and then counts as lost. If its log is missing, so may be the record of that loss.
+SELECT g.client, g.log, x.id
+FROM given_rows g JOIN known_entries x ON x.id = {{ id('g.slot', 'g.n') }} LEFT JOIN clients s ON s.client = x.client
+WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', incomplete) }} AND NOT x.has_origin))
+    AND (x.scope = {{ TO_NOBODY }} OR g.number <> x.number
+        OR (x.is_sent AND (s.incarnation & {{ 2 ** 32 - 1 }}) <> g.host32))
+
 -- table journal_rows if any('given_events')
 -- The rows are in the order of delivery whatever they say about positions, so `place` never decreases.
 WITH unsettled AS (
     SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
-    FROM given_rows g LEFT JOIN known_entries x ON x.id = {{ id('g.slot', 'g.n') }}
+    FROM given_rows g
+    {% if any('reused_ids') %}LEFT JOIN reused_ids r ON r.client = g.client AND r.log = g.log{% endif %}
+    LEFT JOIN known_entries x ON x.id = {{ id('g.slot', 'g.n') }} {{ 'AND r.id IS NULL' if any('reused_ids') }}
     {% if any('carried_owed') %}LEFT JOIN backlog b ON b.client = g.client AND b.id = x.id{% endif %}
     WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
         AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_owed') }}))
@@ -104,6 +115,7 @@ SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journa
         (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ edge }}))
         OR x.kind = {{ Kind.REFUSED }} {% if any('orphans') %}OR r.client IS NOT NULL{% endif %}
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
+        {% if any('reused_ids') %}OR u.client IS NOT NULL{% endif %}
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM timed_claims c
 JOIN journals j ON j.client = c.client
@@ -115,6 +127,9 @@ LEFT JOIN (SELECT DISTINCT k.client, k.place FROM claims k JOIN holes o ON o.cli
 {% endif %}
 {% if any('orphans') %}
 LEFT JOIN orphans r ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
+{% endif %}
+{% if any('reused_ids') %}
+LEFT JOIN (SELECT DISTINCT client, id FROM reused_ids) u ON u.client = c.client AND u.id = c.id
 {% endif %}
 {% if any('withheld') %}
 LEFT JOIN (SELECT DISTINCT client, e, message FROM withheld) w ON w.client = c.client AND w.e = c.e

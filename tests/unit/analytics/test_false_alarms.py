@@ -151,6 +151,26 @@ def test_a_journal_may_have_a_message_that_only_a_lost_station_had(is_lost: bool
     assert violations(audit(world.segments(journals=(C,)))) == (set() if is_lost else {"invented"})
 
 
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("to", [0, A])
+def test_a_lost_station_may_have_assigned_an_id_again_after_a_rollback(to: int, is_lost: bool) -> None:
+    world = story()
+    slot, n = world.send(B, to=to)
+    world.spread()
+    world.journal[C].append([world.now, "given", [world.e[C], world.acked[C], slot, n, 77, 99]])
+    given = list(world.journal[C])
+    world.ack(C)
+    world.journal[C] = given
+    if is_lost:
+        world.log(1, "closed", slot, 0, n)
+    report = audit(world.segments(journals=(C,)))
+    if is_lost:
+        assert [row["kind"] for row in of_severity(report, "violation", "undecided")] == ["invented"]
+        assert report.verdict == UNDECIDED
+    else:
+        assert "journal_facts_differ" in violations(report)
+
+
 @pytest.mark.parametrize("loss_is_earlier", [False, True])
 def test_a_loss_does_not_explain_a_send_that_disappears_later(loss_is_earlier: bool) -> None:
     world = story()
