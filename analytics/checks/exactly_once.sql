@@ -200,7 +200,8 @@ GROUP BY d.client, d.id, d.e, d.place, d.wall
 -- table gap_notices if any('logged_sessions', 'gap AND seen')
 -- Each gap of which a host was notified must follow from an expiry, a new incarnation or the loss of a station. An
 -- expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit. A loss is logged
--- after its notices, so just before midnight the next night decides.
+-- after its notices, so just before midnight the next night decides. It no longer explains a gap once the host has had
+-- a session without one, a grace period later.
 WITH inherited AS (
     SELECT DISTINCT l.client
     FROM lifetimes l JOIN incarnations a ON a.host = l.host AND a.turn < l.turn JOIN members m ON m.client = a.client
@@ -211,13 +212,20 @@ notices AS (
         s.session = l.first_session AND (
             l.join_rank <> 0 OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
         row_number() OVER (PARTITION BY s.client ORDER BY s.session) AS turn
+        {% if lost %}, p.e IS NULL AS may_follow_loss{% endif %}
     FROM logged_sessions s JOIN lifetimes l ON l.client = s.client LEFT JOIN inherited i ON i.client = s.client
+    {% if lost %}
+    LEFT JOIN (
+        SELECT DISTINCT client, e FROM logged_sessions
+        WHERE NOT gap AND wall > (SELECT max(wall) FROM closed_events WHERE heir = 0) + {{ grace }}) p
+        ON p.client = s.client AND p.e = s.le
+    {% endif %}
     WHERE s.gap AND s.seen)
 SELECT n.client, n.station, n.place, n.wall, if(n.turn = 1, coalesce(u.given_up, 0), 0) AS given_up,
     CASE
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
-        {% if lost %}ELSE 'a station was lost'{% endif %}
+        {% if lost %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
 LEFT JOIN (SELECT client, count(*) AS given_up FROM undelivered WHERE fate = 'given up' AND NOT by_journal
@@ -230,4 +238,6 @@ SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM gap_notices WH
 
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
-SELECT client, station, place, wall FROM gap_notices WHERE reason IS NULL AND wall < {{ edge }}
+-- A group reports a loss only once all its stations are upgraded, which no log shows.
+SELECT '{{ 'undecided' if lost else 'violation' }}' AS severity, client, station, place, wall
+FROM gap_notices WHERE reason IS NULL AND wall < {{ edge }}

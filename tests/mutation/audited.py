@@ -172,8 +172,16 @@ def judge(found: Harm) -> Judgement:
             return Judgement(outcome, sorted({row["kind"] for row in rows if row["severity"] == "violation"}))
         if outcome == BY_LOGS and "Only a journal shows" not in basis(report)["sentence"]:
             break
-    is_stated = found.is_retained and "retained messages" in basis(report)["sentence"]
-    return Judgement(STATED if is_stated else MISSED, [report.verdict])
+    return Judgement(STATED if _is_stated(found, basis(report)) else MISSED, [report.verdict])
+
+
+def _is_stated(found: Harm, evidence: Mapping[str, Any]) -> bool:
+    """Return whether the verdict names the very kind of event that has harmed the application as not judged."""
+    if found.rule == "state lost":
+        return found.witness.split()[0] in evidence["state_lost"]
+    if found.rule == "acknowledged and lost":
+        return bool(evidence["stations_lost"])
+    return found.is_retained and "retained messages" in evidence["sentence"]
 
 
 def main(argv: Sequence[str]) -> int:

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from tests.mutation.audited import BY_JOURNALS, BY_LOGS, harm, judge, runs, station_mutants
+from tests.mutation.audited import BY_JOURNALS, BY_LOGS, STATED, harm, judge, runs, station_mutants
 
 
 @pytest.mark.parametrize(
     ("mutant", "failover", "outcome"),
-    [("token_given_ignored", True, BY_LOGS), ("no_acked", False, BY_LOGS), ("sub_local", False, BY_JOURNALS)],
+    [
+        ("token_given_ignored", True, BY_LOGS),
+        ("no_acked", False, BY_LOGS),
+        ("sub_local", False, BY_JOURNALS),
+        ("save:open", False, STATED),
+    ],
 )
 def test_the_audit_finds_what_an_application_has_suffered(mutant: str, failover: bool, outcome: str) -> None:
     assert mutant in station_mutants()

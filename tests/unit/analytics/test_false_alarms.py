@@ -7,9 +7,10 @@ import pytest
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.options import Before, Options
+from roamcast.analytics.model.options import GRACE, Before, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.report.basis import basis
 from roamcast.middleware.model.delivery_log import EXPIRED
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
@@ -100,6 +101,26 @@ def audit_gap_after_a_join(*, join_arrives_first: bool) -> Report:
 def test_an_expiry_that_races_with_a_join_explains_a_gap_of_the_new_incarnation() -> None:
     assert audit_gap_after_a_join(join_arrives_first=False).verdict == CLEAN
     assert violations(audit_gap_after_a_join(join_arrives_first=True)) == {"gap_unexplained"}
+
+
+@pytest.mark.parametrize(("pause", "kind"), [(STEP, "discontinuity"), (2 * GRACE, "gap_unexplained")])
+def test_a_loss_does_not_explain_gaps_for_ever(pause: int, kind: str) -> None:
+    world = story()
+    world.log(1, "closed", 3, 0, 0)
+    world.now += pause
+    world.attach(C, 1)
+    world.attach(C, 1, gap=True)
+    report = audit(world.segments(), Options(before=Before(ended=frozenset({3}))))
+    assert report.findings.column("kind").to_pylist() == [kind]
+    evidence = basis(report)
+    assert (evidence["stations_lost"], evidence["gaps_after_loss"]) == ([3], int(kind == "discontinuity"))
+    assert "1 station was lost; no log shows whether" in evidence["sentence"]
+
+
+def test_the_verdict_says_that_it_cannot_judge_a_lost_state() -> None:
+    evidence = basis(audit_gap_after_a_join(join_arrives_first=False))
+    assert evidence["state_lost"] == ["cid"] and "began anew with StateLost (cid)" in evidence["sentence"]
+    assert basis(audit(story().segments()))["state_lost"] == []
 
 
 def test_a_new_device_may_inherit_acknowledgements_from_a_missing_log() -> None:
