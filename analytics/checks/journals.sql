@@ -38,3 +38,19 @@ WHERE g.message IS NOT NULL AND g.number <> x.number AND x.client IS NOT NULL
 SELECT x.client, x.slot AS station, x.id AS message, x.place, s.place AS other_place, x.wall
 FROM journal_sends s JOIN entries x ON x.client = s.client AND x.number = s.number AND x.is_sent
 WHERE x.place < s.place
+
+-- check skipped_early if any('skips')
+-- says host {host} skipped {message} as expired at {place:place}, but {reason}
+-- An agent goes by its station's clock, which may have stepped back since, so the host's own clock must agree. If
+-- another station logged the acknowledgement, its clock may be behind by the margin.
+WITH latest AS (
+    SELECT k.client, k.id, k.place, k.wall,
+        max(if(c.wall > 0, greatest(c.wall, k.wall) + if(a.client IS NULL, {{ margin }}, {{ SECOND }}), NULL)) AS skipped_by
+    FROM skips k
+    LEFT JOIN claims c ON c.client = k.client AND c.message = k.message AND c.acked
+    LEFT JOIN acks a ON a.client = c.client AND a.e = c.e AND a.station = c.station AND a.wall = c.wall
+    GROUP BY k.client, k.id, k.place, k.wall)
+SELECT k.client, k.id AS message, k.place, k.wall,
+    if(x.id IS NULL, 'it has no lifetime', 'its lifetime had not ended') AS reason
+FROM latest k LEFT JOIN deadlines x ON x.id = k.id
+WHERE x.id IS NULL OR k.skipped_by < x.expires

@@ -68,6 +68,7 @@ def _define_options(workspace: Workspace, options: Options) -> None:
         since=options.since,
         until=options.until,
         edge=options.until - options.margin if options.until else CONSTANTS["NEVER"],
+        margin=options.margin,
         grace=options.grace,
         floor=options.floor,
         has_subscriptions=options.has_subscriptions,

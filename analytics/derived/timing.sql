@@ -5,8 +5,7 @@
 WITH timed AS (
     SELECT client, station, CAST(floor(wall / {{ HOUR }}) AS BIGINT) AS hour,
         {{ histogram_bucket('wall - sent_at') }} AS bucket
-    FROM timed_claims
-    WHERE acked AND message IS NOT NULL AND wall >= {{ [since, 1] | max }})
+    FROM counted_claims WHERE NOT is_expired)
 SELECT CASE WHEN client IS NOT NULL THEN 'client' WHEN hour IS NOT NULL THEN 'hour' ELSE 'home' END AS subject,
     coalesce(client, hour, station) AS id, bucket, count(*) AS count
 FROM timed

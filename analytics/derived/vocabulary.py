@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from roamcast.analytics.ingest.bounds import TIME_MAX
 from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
 from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
@@ -19,6 +20,7 @@ from roamcast.middleware.model.rows import (
     TOPIC_KINDS,
     Kind,
 )
+from roamcast.middleware.model.settings import SECOND
 
 CONSTANTS: dict[str, Any] = {
     # Encodings
@@ -31,6 +33,8 @@ CONSTANTS: dict[str, Any] = {
     "PLACE_ZERO": PLACE_ZERO,
     "NEVER": NEVER,
     "FAMILIES_FROM": FAMILIES_FROM,
+    "TIME_MAX": TIME_MAX,
+    "SECOND": SECOND,
     "HOUR": HOUR,
     "NEGATIVE": NEGATIVE,
     "PER_DECADE": PER_DECADE,

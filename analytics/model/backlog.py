@@ -19,8 +19,8 @@ ROW_GROUP = 131_072
 
 
 def entries_schema(slots: Sequence[int]) -> pa.Schema:
-    """Return the columns of an entry: its facts, its position and time at each station, and its vector timestamp."""
-    names = ("id", "wall", *FACTS, *(f"{vector}{slot}" for slot in slots for vector in "pwt"))
+    """Return the columns of an entry: its facts and expiry, its position and time at each station, and its stamp."""
+    names = ("id", "wall", *FACTS, "expires", *(f"{vector}{slot}" for slot in slots for vector in "pwt"))
     return pa.schema([("has_origin", pa.bool_()), *((name, pa.int64()) for name in names)])
 
 

@@ -53,8 +53,10 @@ SELECT DISTINCT client FROM settled_pending SEMI JOIN exposed_clients USING (cli
 SELECT c.host, c.incarnation, b.id FROM next_backlog b JOIN clients c ON c.client = b.client ORDER BY b.client, b.id
 
 -- query next_entries
-SELECT f.has_origin, f.id, f.wall, {% for fact in FACTS %}f.{{ fact }}, {% endfor %}{{ each('f.p#, f.w#, t.t#') }}
+SELECT f.has_origin, f.id, f.wall, {% for fact in FACTS %}f.{{ fact }}, {% endfor %}
+    {{ 'x.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires, {{ each('f.p#, f.w#, t.t#') }}
 FROM facts f SEMI JOIN next_backlog b ON b.id = f.id JOIN known_stamps t ON t.id = f.id
+{% if any('deadlines') %}LEFT JOIN deadlines x ON x.id = f.id{% endif %}
 ORDER BY f.id
 
 -- query active_clients

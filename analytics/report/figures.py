@@ -66,6 +66,10 @@ class Figures:
             name: sum(row["count"] for row in self._messages if row["kind"] in kinds) for name, kinds in KINDS.items()
         }
 
+    def expired(self) -> int:
+        """Return how often a host has skipped a message because it had expired."""
+        return sum(int(row["count"]) for row in self._report.workspace.fetch("expired_count"))
+
     def handoffs(self) -> int:
         """Return the number of sessions that continued one at another station."""
         return _totals(self._moves, "hour").total()

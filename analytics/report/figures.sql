@@ -7,6 +7,9 @@ FROM messages
 WHERE {{ among('kind', DELIVERED_KINDS) }} AND first_wall >= {{ since }} AND first_wall < {{ NEVER }}
 GROUP BY ALL
 
+-- query expired_count if any('deadlines')
+SELECT count(*) AS count FROM counted_claims WHERE is_expired
+
 -- table moves
 -- The sessions that a host saw after another one. It is a handoff if the station differs.
 SELECT client, former, station, CAST(floor(wall / {{ HOUR }}) AS BIGINT) % 24 AS hour

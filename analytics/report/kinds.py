@@ -178,6 +178,12 @@ KINDS: dict[str, Kind] = {
     "claim_not_given": Kind(
         "Claimed, not received", "A station marks a message as delivered that the host's journal lacks.", _REPORT, HOST
     ),
+    "skipped_early": Kind(
+        "Skipped without having expired",
+        "An agent skipped a message that had no lifetime, or whose lifetime had not ended.",
+        _LIVE,
+        HOST,
+    ),
     "claim_order_differs": Kind(
         "Journal and station differ in order",
         "A host's journal has another order than its stations' logs.",

@@ -28,6 +28,7 @@ WORDS = (
     ("Message 2:17", "The 17th message that the station with slot 2 brought into the group. That station is its "
      "origin. The table of stations has each slot before the name."),
     ("Delivery", "A message that a host has acknowledged. It counts in the hour of the acknowledgement."),
+    ("Expired", "A message whose lifetime had ended, so that its host skipped it. It is no delivery and no fault."),
     ("Latency", "The time from a message's acceptance at its origin to its acknowledgement at the host's station, so "
      "it spans two clocks. p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
     ("Past deadline", "The share of the live messages for a station's hosts that missed their deadline there."),
@@ -95,6 +96,7 @@ def _facts(summary: Mapping[str, Any]) -> str:
     shown_facts = [
         ("violations", count(sum(counts["findings"][VIOLATION].values()) + late)),
         ("deliveries", count(counts["deliveries"])),
+        *([("expired", count(counts["expired"]))] if counts["expired"] else []),
         ("new messages", count(sum(counts["messages"].values()))),
         ("hosts active", f"{count(counts['hosts_active'])} of {count(counts['hosts'])}"),
         ("stations", count(counts["stations"])),

@@ -88,6 +88,7 @@ def summary(
         "counts": {
             "messages": figures.messages(),
             "deliveries": latency["deliveries"],
+            "expired": figures.expired(),
             "hosts": report.hosts.num_rows,
             "hosts_active": hosts["active"],
             "stations": len(stations),
@@ -205,8 +206,10 @@ def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names:
         f"{counted(counts['deliveries'], 'delivery', 'deliveries')} to {counted(counts['hosts_active'], 'host')} at "
         f"{counted(counts['stations'], 'station')}; {counted(sent, 'new message')}"
     )
+    if counts["expired"]:
+        traffic += f"; {counted(counts['expired'], 'delivery', 'deliveries')} expired"
     if made["verdict"] == CLEAN:
-        if not counts["deliveries"] and not sent:
+        if not (counts["deliveries"] or counts["expired"] or sent):
             return f"{when} nothing was sent or delivered, and nothing is wrong."
         return f"{when} nothing was lost, doubled or out of order: {traffic}."
     if made["verdict"] == VIOLATED:

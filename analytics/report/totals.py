@@ -20,6 +20,7 @@ class Totals:
     undecided: int
     messages: int
     deliveries: int
+    expired: int = 0
     pending: int
     hosts_active: int
     stations: int
@@ -45,6 +46,7 @@ class Totals:
             undecided=sum(counts["findings"][UNDECIDED].values()),
             messages=sum(counts["messages"].values()),
             **{name: counts[name] for name in ("deliveries", "pending", "hosts_active", "stations", "handoffs")},
+            expired=counts.get("expired", 0),
             latency_p50_us=report["latency"]["p50_us"],
             latency_p99_us=report["latency"]["p99_us"],
         )

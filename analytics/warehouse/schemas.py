@@ -13,12 +13,12 @@ def _schema(**columns: pa.DataType) -> pa.Schema:
 
 MESSAGES = _schema(
     message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
-    sent_at=_TIME,
+    sent_at=_TIME, expires_at=_TIME,
 )  # fmt: skip
 
 DELIVERIES = _schema(
     message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
-    station=_TEXT, sent_at=_TIME, delivered_at=_TIME, latency_us=_INTEGER,
+    station=_TEXT, sent_at=_TIME, delivered_at=_TIME, latency_us=_INTEGER, expired=pa.bool_(),
 )  # fmt: skip
 
 FINDINGS = _schema(
@@ -28,6 +28,6 @@ FINDINGS = _schema(
 
 DAILY = _schema(
     verdict=_TEXT, provisional=pa.bool_(), violations=_INTEGER, undecided=_INTEGER, messages=_INTEGER,
-    deliveries=_INTEGER, pending=_INTEGER, hosts_active=_INTEGER, stations=_INTEGER, handoffs=_INTEGER,
-    latency_p50_us=_INTEGER, latency_p99_us=_INTEGER,
+    deliveries=_INTEGER, expired=_INTEGER, pending=_INTEGER, hosts_active=_INTEGER, stations=_INTEGER,
+    handoffs=_INTEGER, latency_p50_us=_INTEGER, latency_p99_us=_INTEGER,
 )  # fmt: skip

@@ -26,17 +26,19 @@ LEFT JOIN labels topic_label ON topic_label.id = coalesce({{ wildcard_of('x.addr
 LEFT JOIN labels host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
 
 -- query warehouse_messages if any('order_events')
-SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at
+SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at,
+    {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at
 FROM labelled_entries x
+{% if any('deadlines') %}LEFT JOIN deadlines y ON y.id = x.id{% endif %}
 SEMI JOIN messages m ON m.message = x.id
     AND {{ among('m.kind', DELIVERED_KINDS) }} AND m.first_wall >= {{ since }} AND m.first_wall < {{ NEVER }}
 
 -- query warehouse_deliveries if any('session_events')
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name AS recipient,
-    coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at, d.wall AS delivered_at,
-    d.wall - d.sent_at AS latency_us
-FROM timed_claims d
+    coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at,
+    if(d.is_expired, NULL, d.wall) AS delivered_at, if(d.is_expired, NULL, d.wall - d.sent_at) AS latency_us,
+    d.is_expired AS expired
+FROM counted_claims d
 JOIN labelled_entries x ON x.id = d.id
 JOIN clients c ON c.client = d.client
 LEFT JOIN labels station_label ON station_label.id = -d.station
-WHERE d.acked AND d.message IS NOT NULL AND d.wall >= {{ [since, 1] | max }}
