@@ -19,7 +19,7 @@ from roamcast.analytics.ingest.bounds import chosen, only_possible
 from roamcast.analytics.ingest.day_ends import Journal, journal_of
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, LIVE_EVENTS, TEXT
 from roamcast.transport.segment.format import MAGIC
 
 SKIP, READ, PEEK, VERIFY = range(4)
@@ -146,10 +146,20 @@ class Decoder:
         if not self.until or 0 < header.get("seq", 0) < self._day_end(header) or self.is_spanned(header):
             return segment
         events = {}
+        end = _first_from(segment, self.until) if 0 < header.get("seq", 0) == self._day_end(header) else None
         for event, columns in segment.events.items():
             is_early = np.asarray(columns["wall"]) < self.until
+            if end is not None and event not in LIVE_EVENTS:  # the clock may have stepped back after that event
+                is_early &= _numbers(columns, "seq") < end
             events[event] = columns if is_early.all() else chosen(columns, is_early)
         return replace(segment, events=events)
+
+
+def _first_from(segment: Segment, time: int) -> int | None:
+    """Return the number of the segment's first event that is not dated before `time`, if there is one."""
+    numbered = (columns for columns in segment.events.values() if columns.get("seq") is not None)
+    late = (_numbers(columns, "seq")[np.asarray(columns["wall"]) >= time] for columns in numbered)
+    return min((int(numbers.min()) for numbers in late if len(numbers)), default=None)
 
 
 def unreadable(path: str, error: OSError) -> EngineError:

@@ -108,6 +108,21 @@ def test_events_belong_to_their_day_although_their_segment_is_opened_later(delay
     assert [Figures(night.report).latency()["deliveries"] for night in both] == [given, 0]
 
 
+def test_the_day_ends_once_although_the_clock_steps_back_within_the_next_segment() -> None:
+    world = story()
+    midnight = world.now + 1
+    for _ in range(3):
+        world.send(A)
+        world.spread()
+    segments = [
+        segment
+        for slot, rows in world.logs.items()
+        for segment in redated(rows, midnight, lambda _: 0, slot=slot, id=f"station{slot}")
+    ]
+    segments[1].events["order"]["wall"][-1] = MIDNIGHT - 1
+    assert doubts(both_nights(segments)) == [[], []]
+
+
 def test_an_unsettled_segment_that_disappears_overnight_is_missing_evidence() -> None:
     world = story()
     world.send(B)
