@@ -20,12 +20,13 @@ from roamcast.analytics.engines.spark.engine import SparkEngine, ddl
 from roamcast.analytics.engines.steps import Step, all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.summary import summary
 from roamcast.analytics.warehouse.partitions import define_labels
 from tests.integration.analytics.histories import DAYS, eventful
-from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.audit_world import C, story
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.reports import about
 
@@ -83,10 +84,20 @@ def _without_run(sql: str) -> str:
     return re.sub(r"audit_[0-9a-f]{8}_", "mirror_", sql)
 
 
+def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngine) -> None:
+    world = story()
+    world.log(1, "closed", 3, 0, 0)
+    world.attach(C, 1, gap=True)
+    for _ in range(2):
+        world.log(1, "expiry", *world.send(C), world.now)
+        world.number[C] += 1
+    world.spread()
+    night = run_whole(world.segments(), Options(before=Before(ended=frozenset({3}))), engine=Mirrored(spark))
+    assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
+
+
 def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Mirrored(spark)
-    summary(run_whole(story().segments(), engine=engine), about())
-
     segments = eventful()
     state = run_night(segments, DAYS[0], Carried(), margin=DAY // 6).state
     assert state.floor
