@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,10 @@ from roamcast.analytics.model.histograms import NEGATIVE
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.report.basis import basis
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.payloads import join
+from roamcast.middleware.model.rows import Item, Kind
+from roamcast.transport.wire.host_fast import encode_item
+from roamcast.transport.wire.properties import encode_properties
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
 from tests.unit.analytics.auditing import audit, deliveries
@@ -314,6 +318,18 @@ def test_a_duplicate_with_other_content_is_a_violation() -> None:
     for station in world.logs:
         world.change(station, "order", {"slot": slot, "n": n}, size=41)
     assert "sent_twice" in kinds(audit(world.segments()), "violation")
+
+
+@pytest.mark.parametrize("headers", [{}, {"a": "b"}])
+@pytest.mark.parametrize("topic", ["", "news"])
+def test_a_duplicate_may_lack_the_time_because_an_older_station_has_accepted_it(headers, topic) -> None:
+    body = join(encode_properties(headers, None), b"x") if headers else b"x"
+    untimed = Item(1, 1, "bob", 1, 1, Kind.TOPIC if topic else Kind.BROADCAST, body, topic)
+    growth = len(encode_item(replace(untimed, time=1 << 50))) - len(encode_item(untimed))
+    world, _, (slot, n) = resent_broadcast()
+    for station in world.logs:
+        world.change(station, "order", {"slot": slot, "n": n}, size=40 + growth)
+    assert growth and kinds(audit(world.segments()), "violation") == set()
 
 
 @pytest.mark.parametrize(("growth", "is_violation"), [(1, False), (2, True)])
