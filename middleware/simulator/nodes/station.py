@@ -459,7 +459,7 @@ class StationNode:
         assert self.core is not None
         station = self.core.station
         record = station.channels.get(channel)
-        if record is None or not record.features.lifetimes or not any(item.expires for _, item in frame.entries):
+        if record is None or not any(item.expires for _, item in frame.entries) or not record.features.lifetimes:
             return frame
         return replace(frame, entries=tuple((at, item.as_of(station.wall)) for at, item in frame.entries))
 

@@ -24,7 +24,7 @@ class ReleasedAgent:
     """The released `AgentCore` with the current interface. Frames and facts cross in their real encodings."""
 
     def __init__(self, *, image: state.AgentImage, settings: AgentSettings, **arguments: Any) -> None:
-        del arguments["version"]  # the release always offers 1.1
+        del arguments["version"], arguments["opened"]  # the release always offers 1.1, and has no lifetimes
         self._state = released("middleware.mobile_host.state")
         self._codec = released("transport.codec")
         own_image = self._state.AgentImage()

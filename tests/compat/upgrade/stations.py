@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from roamcast.middleware.model import effects
+from roamcast.middleware.model import effects, rows
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import UpFrame
 from roamcast.middleware.model.settings import AUTO_COPIES, Settings
@@ -27,7 +27,7 @@ class ReleasedStation:
 
     has_flushed = True
 
-    def __init__(self, *, settings: Settings, placement: object, **arguments: Any) -> None:
+    def __init__(self, *, settings: Settings, placement: object, encode_item: Any, **arguments: Any) -> None:
         own_settings = settings_like(
             settings,
             released("middleware.settings").Settings,
@@ -37,7 +37,9 @@ class ReleasedStation:
             custody_retry_max=4 * settings.handoff_retry_max,
         )
         self._codec = released("transport.codec")
-        self._core = released("middleware.station.core").StationCore(settings=own_settings, **arguments)
+        self._core = released("middleware.station.core").StationCore(
+            settings=own_settings, encode_item=lambda item: encode_item(namesake(item, rows)), **arguments
+        )
         self.station = self._core.ledger
         self.joining_station = self._core.newcomer
         self.drain = self._core.heir
