@@ -101,7 +101,9 @@ def test_the_warehouse_shows_a_message_that_expired_in_a_backlog(tmp_path: Path)
     assert (late["message"], late["delivered_at"], late["latency_us"]) == (sent["message"], None, None)
     assert {row["day"]: row["expired"] for row in daily} == dict(zip(uploads.DAYS, (0, 0, 1), strict=True))
     assert sum(row["deliveries"] for row in daily) == len(deliveries) - 1
-    assert uploads.report(tmp_path, late["day"])["sentence"].endswith("; 1 delivery expired.")
+    report = uploads.report(tmp_path, late["day"])
+    assert report["sentence"].endswith("; 1 delivery expired.")
+    assert "no log has the ttl" in report["evidence"]["sentence"]
 
 
 @pytest.mark.seeded
