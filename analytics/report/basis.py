@@ -22,8 +22,7 @@ def basis(report: Report) -> dict[str, Any]:
         text += " Only a journal shows a message that is lost, doubled or swapped between a station and an application."
         if report.workspace.any("deadlines"):
             text += " Without one, a message counts as expired if it was acknowledged after its lifetime."
-    if report.workspace.any("deadlines"):
-        text += " Each expiry is the one that a station logged; no log has the ttl that the sender asked for."
+    text += " No log shows whether a station took a sender's ttl correctly."
     if report.workspace.any("changes"):
         text += " The retained messages that come with a subscription are in no log or journal."
     if unverified:
