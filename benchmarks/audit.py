@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -21,7 +22,7 @@ from benchmarks import synthetic_logs
 from benchmarks.child import ChildFailed, Json
 from benchmarks.cpu import watch
 from benchmarks.plan import Plan
-from benchmarks.release import RELEASE, export
+from benchmarks.release import RELEASE, ROOT, export
 from benchmarks.synthetic_logs import Shape
 
 SPARK = "spark"
@@ -35,25 +36,26 @@ SMALL = "small"
 LARGE = "large"
 FEW_HOSTS = "100 hosts"
 MANY_HOSTS = "3,000 hosts"
-FEW_LISTENERS = "100 hosts, shared"
-MANY_LISTENERS = "3,000 hosts, shared"
-WITH_ROWS = "3,000 hosts, shared, with a row per delivery"
+WITH_ROWS = "3,000 hosts, with a row per delivery"
+SMALL_NIGHT = "night of 200 messages"
 NIGHTS = {2: "night 2", 30: "night 30"}
 BUSY_HOST = "one host has half"
 MANY_STATIONS = "50 stations"
 CHOSEN = "chosen size"
 RELEASED = "large, version 0.1.0"
 
+SMALL_NIGHTS = Shape(400, stations=3, hosts=10, moves=2, direct=0.7, topical=0.1, days=2, sleepers=1)
+"""The second of these nights has a carried state and a backlog."""
+JOBS_MAX = 100
+
 
 def shapes(order_events: int) -> dict[str, Shape]:
     """Return the cases. The largest ones have `order_events`."""
     return {
+        FEW_HOSTS: Shape(order_events // 50, hosts=100, direct=0.98, topical=0.01, days=1),
+        MANY_HOSTS: Shape(order_events // 50, hosts=3_000, direct=0.98, topical=0.01, days=1),
         SMALL: Shape(order_events // 100),
         LARGE: Shape(order_events // 10),
-        FEW_HOSTS: Shape(order_events // 50, hosts=100, direct=1.0),
-        MANY_HOSTS: Shape(order_events // 50, hosts=3_000, direct=1.0),
-        FEW_LISTENERS: Shape(order_events // 50, hosts=100, direct=0.98, topical=0.01, days=1),
-        MANY_LISTENERS: Shape(order_events // 50, hosts=3_000, direct=0.98, topical=0.01, days=1),
         BUSY_HOST: Shape(order_events // 10, busiest=0.5),
         MANY_STATIONS: Shape(order_events // 50, stations=50),
     }
@@ -72,14 +74,16 @@ def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", r
     its warehouse gets a row per delivery.
     """
     out, printed = _output_of(logs), logs.with_name(f"{logs.name}-{engine}.txt")
-    command = [sys.executable, "-m", "roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
+    counts_jobs = engine == SPARK and not code
+    module = "benchmarks.audit_jobs" if counts_jobs else "roamcast.analytics.cli"
+    command = [sys.executable, "-m", module, f"--logs={logs}", f"--out={out}", f"--date={day}"]
     command += [] if rows or code else [NO_ROWS]
     command += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
     variables = {"PYSPARK_SUBMIT_ARGS": SUBMIT_ARGUMENTS} | ({"PYTHONPATH": str(code)} if code else {})
     begin = time.monotonic()
     with (
         printed.open("wb") as output,
-        subprocess.Popen(command, env=os.environ | variables, stdout=output, stderr=output) as process,
+        subprocess.Popen(command, cwd=ROOT, env=os.environ | variables, stdout=output, stderr=output) as process,
     ):
         try:
             used = watch(process)
@@ -96,6 +100,7 @@ def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", r
         "deliveries": report["counts"]["deliveries"],
         "delivery_rows": sum(pq.read_metadata(path).num_rows for path in out.glob(f"warehouse/deliveries/*={day}/*")),
         "pending": report["counts"]["pending"],
+        "jobs": int(re.findall(r"(?m)^\d+$", printed.read_text())[-1]) if counts_jobs else None,
         "wall_s": wall_s,
         "cpu_s": driver.cpu_s + sum(each.cpu_s for each in used.values()),
         "driver_cpu_s": driver.cpu_s,
@@ -143,25 +148,32 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
             cases[name][engine] = audit(logs, engine, code, day, rows)
             plan.progress(f"{name} on {engine}: {cases[name][engine]['wall_s']:.0f} s")
 
+    def run_nights(shape: Shape, names: dict[int, str], rows: bool = False) -> None:
+        for number, day in enumerate(uploads(shape, logs), 1):
+            if number in names:
+                run(names[number], shape, day=day, rows=rows)
+            else:
+                audit(logs, LOCAL, day=day)
+        clear()
+
+    def clear() -> None:
+        shutil.rmtree(logs)
+        shutil.rmtree(_output_of(logs), ignore_errors=True)
+
+    if not order_events:
+        run_nights(SMALL_NIGHTS, {2: SMALL_NIGHT}, rows=True)
+        run_nights(fleet(plan.audit_order_events), NIGHTS)
     chosen = {CHOSEN: shapes(order_events)[LARGE]} if order_events else shapes(plan.audit_order_events)
     for name, shape in chosen.items():
         _write(shape, logs)
         day = synthetic_logs.FIRST_DAY if shape.days else "all"  # only a day has a warehouse
         run(name, shape, day=day)
-        if name == MANY_LISTENERS:
+        if name == MANY_HOSTS:
             run(WITH_ROWS, shape, day=day, rows=True)
         if name == LARGE:
             try:
                 run(RELEASED, shape, export(RELEASE, workdir / "release"))
             except (subprocess.CalledProcessError, FileNotFoundError):
                 plan.progress(f"{RELEASED}: left out, because git does not find commit {RELEASE}")
-        shutil.rmtree(logs)
-        shutil.rmtree(_output_of(logs), ignore_errors=True)
-    if not order_events:
-        shape = fleet(plan.audit_order_events)
-        for number, day in enumerate(uploads(shape, logs), 1):
-            if number in NIGHTS:
-                run(NIGHTS[number], shape, day=day)
-            else:
-                audit(logs, LOCAL, day=day)
+        clear()
     return {"audit": cases}

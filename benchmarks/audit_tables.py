@@ -8,15 +8,15 @@ from typing import NamedTuple
 from benchmarks.audit import (
     BUSY_HOST,
     FEW_HOSTS,
-    FEW_LISTENERS,
+    JOBS_MAX,
     LARGE,
     LOCAL,
     MANY_HOSTS,
-    MANY_LISTENERS,
     MANY_STATIONS,
     NIGHTS,
     RELEASED,
     SMALL,
+    SMALL_NIGHT,
     SPARK,
     WITH_ROWS,
 )
@@ -44,10 +44,10 @@ def limits(results: Json) -> Iterator[Limit]:
         yield Limit(f"{name}: driver above the small case, MiB", spark["driver_mib"] - small["driver_mib"], 100)
         yield Limit(f"{name}: worker above the small case, MiB", spark["worker_mib"] - small["worker_mib"], 200)
         yield Limit(f"{name}: local engine, MiB", cases[name][LOCAL]["driver_mib"], 1024)
+    yield Limit(f"{SMALL_NIGHT}: Spark jobs", cases[SMALL_NIGHT][SPARK]["jobs"], JOBS_MAX)
     for engine in (SPARK, LOCAL):
         for name, case, baseline, most in (
             ("30 times the hosts", MANY_HOSTS, FEW_HOSTS, 2),
-            ("30 times the hosts with shared messages", MANY_LISTENERS, FEW_LISTENERS, 2),
             ("night 30 against night 2", NIGHTS[30], NIGHTS[2], 1.5),
         ):
             ratio = cases[case][engine]["cpu_s"] / cases[baseline][engine]["cpu_s"]
@@ -58,6 +58,12 @@ def limits(results: Json) -> Iterator[Limit]:
         for engine, most in ((SPARK, 3), (LOCAL, 2)) if RELEASED in cases else ():
             ratio = cases[LARGE][engine]["cpu_s"] / cases[RELEASED][engine]["cpu_s"]
             yield Limit(f"CPU against version 0.1.0 on {engine}, ratio", ratio, most)
+
+
+def rows_cpu_s(results: Json, engine: str) -> float:
+    """Return the CPU time that a million rows of the table `deliveries` add to a night."""
+    with_rows, without = (results["audit"][name][engine] for name in (WITH_ROWS, MANY_HOSTS))
+    return float(1e6 * (with_rows["cpu_s"] - without["cpu_s"]) / with_rows["delivery_rows"])
 
 
 def report(results: Json) -> str:
@@ -73,6 +79,7 @@ def report(results: Json) -> str:
         "driver, MiB",
         "worker",
         "JVM",
+        "jobs",
     ]
     rows = [
         [
@@ -82,18 +89,23 @@ def report(results: Json) -> str:
             f"{case[engine]['deliveries']:,}",
             *(f"{case[engine][key]:.1f}" for key in ("wall_s", "cpu_s", "driver_cpu_s")),
             *(f"{case[engine][key]:,}" for key in ("driver_mib", "worker_mib", "jvm_mib")),
+            str(case[engine]["jobs"] or ""),
         ]
         for name, case in results["audit"].items()
         for engine in (SPARK, LOCAL)
     ]
     notes = [
         "The whole command, on local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
-        "10 stations, 200 hosts and 99 % direct messages, unless named otherwise. The host cases have no broadcasts.",
-        "Shared cases and nights: 1 % broadcasts, and 1 % on a topic that a tenth follow. The nights have 1,000 hosts.",
+        "10 stations, 200 hosts and 99 % direct messages, unless named otherwise.",
+        "Host cases, and nights 2 and 30 of 1,000 hosts: 1 % broadcasts, and 1 % on a topic that a tenth follow.",
         "These audit one day and write the warehouse, without a row per delivery unless named. The others audit `all`.",
+        "The night of 200 messages has 3 stations and 10 hosts, and writes a row per delivery.",
     ]
+    if WITH_ROWS in results["audit"]:
+        added = " and ".join(f"{rows_cpu_s(results, engine):.1f} s on {engine}" for engine in (SPARK, LOCAL))
+        notes.append(f"A million rows of deliveries add {added}.")
     checked = [
-        [limit.name, f"{limit.value:.1f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]
+        [limit.name, f"{limit.value:.2f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]
         for limit in limits(results)
     ]
     text = table("Audit", head, rows, notes)

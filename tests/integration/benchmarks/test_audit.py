@@ -32,6 +32,8 @@ def test_nights_with_a_sleeper_are_clean_without_their_settled_segments(tmp_path
 def test_an_exceeded_limit_fails_the_run_and_is_marked():
     cost = {
         "deliveries": 1,
+        "delivery_rows": 1,
+        "jobs": 100,
         "wall_s": 1,
         "cpu_s": 10,
         "driver_cpu_s": 1,
@@ -39,7 +41,7 @@ def test_an_exceeded_limit_fails_the_run_and_is_marked():
         "worker_mib": 1,
         "jvm_mib": 1,
     }
-    names = [*audit.shapes(5_000_000), audit.RELEASED, audit.WITH_ROWS, *audit.NIGHTS.values()]
+    names = [*audit.shapes(5_000_000), audit.RELEASED, audit.WITH_ROWS, audit.SMALL_NIGHT, *audit.NIGHTS.values()]
     cases = {name: {"order_events": 5_000_000, audit.SPARK: cost, audit.LOCAL: cost} for name in names}
     cases[audit.LARGE][audit.SPARK] = cost | {"cpu_s": 30}
     assert audit_tables.passed({"audit": cases})
@@ -48,3 +50,7 @@ def test_an_exceeded_limit_fails_the_run_and_is_marked():
     assert not audit_tables.passed({"audit": cases})
     [marked] = [line for line in audit_tables.report({"audit": cases}).splitlines() if "EXCEEDED" in line]
     assert "0.1.0 on spark" in marked
+
+    cases[audit.LARGE][audit.SPARK] = cost | {"cpu_s": 30}
+    cases[audit.SMALL_NIGHT][audit.SPARK] = cost | {"jobs": 101}
+    assert not audit_tables.passed({"audit": cases})
