@@ -61,16 +61,7 @@ class SparkEngine:
         self._resources.callback(self._store.close)
         self._resources.callback(self._drop_all)
         with failing("Spark failed"):
-            if (before := session.conf.get(tuning.CONSTRAINTS, None)) != "false":
-                session.conf.set(tuning.CONSTRAINTS, "false")
-                self._resources.callback(self._restore, tuning.CONSTRAINTS, before)
-
-    def _restore(self, name: str, value: str | None) -> None:
-        with suppress(Exception):  # the JVM may have died
-            if value is None:
-                self.session.conf.unset(name)
-            else:
-                self.session.conf.set(name, value)
+            self._resources.enter_context(self._configured({tuning.CONSTRAINTS: "false"}))
 
     @classmethod
     def started(
@@ -255,15 +246,20 @@ class SparkEngine:
 
     @contextmanager
     def _configured(self, settings: Mapping[str, str]) -> Iterator[None]:
+        """Change settings of the session for a while. One that was not set is unset afterwards."""
         conf = self.session.conf
-        before = {name: conf.get(name) for name in settings}
-        for name, value in settings.items():
-            conf.set(name, value)
+        before = {name: conf.get(name, None) for name in settings}
         try:
+            for name, value in settings.items():
+                conf.set(name, value)
             yield
         finally:
-            for name, old in before.items():
-                conf.set(name, str(old))
+            with suppress(Exception):  # the JVM may have died
+                for name, old in before.items():
+                    if old is None:
+                        conf.unset(name)
+                    else:
+                        conf.set(name, old)
 
 
 def ddl(schema: pa.Schema) -> str:

@@ -36,6 +36,7 @@ SETTINGS = [
     f"--driver-java-options={FAST_JAVA}",
     f"--conf=spark.executor.extraJavaOptions={FAST_JAVA}",
     "--conf=spark.sql.shuffle.partitions=2",
+    "--conf=spark.sql.adaptive.coalescePartitions.enabled=false",  # so that tables have several parts
     "--conf=spark.ui.enabled=false",
 ]
 LIFETIME_S = 900
@@ -82,6 +83,7 @@ def audit(server: S3Server, bucket: str, *command: object) -> None:
     assert done.returncode == 0, done.stdout + "".join(re.findall(r"(?m)^(?!.* INFO ).*\n", done.stderr))
     report = json.loads(fsspec.filesystem("s3").cat_file(f"{bucket}/audit/{DAY}/report.json"))
     assert server.has_seen(bucket, r"PUT .*/\.[-0-9]+\..*/\.tasks/\w"), "no task has written a table"
+    assert fsspec.filesystem("s3").exists(f"{bucket}/audit/{DAY}/tables/orders.parquet/part-00001.parquet")
     assert report["run"]["engine"] == f"spark {pyspark.__version__}"
     assert sum(report["counts"]["messages"].values()) == 300 < report["counts"]["deliveries"]
     warehouse = f"{bucket}/audit/warehouse/deliveries".removeprefix("s3://")

@@ -10,9 +10,11 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from datetime import date
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+import fsspec
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
@@ -29,8 +31,10 @@ from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.model.days import DAY as ONE_DAY
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report.names import Names
+from roamcast.analytics.report.parquet import file_or_parts, part_name, written_by_tasks
 from roamcast.analytics.report.summary import summary
 from roamcast.analytics.storage.locations import UnsupportedLocation
+from roamcast.analytics.storage.outputs import open_output
 from roamcast.analytics.warehouse.partitions import define_labels
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.integration.analytics.jvm import FAST_JAVA
@@ -44,7 +48,9 @@ from tests.unit.analytics.uploads import TOPICS
 NUMBERS = pa.schema([("number", pa.int64())])
 
 
-def test_an_eventful_night_has_the_same_report_state_and_tables(spark: SparkEngine) -> None:
+def test_an_eventful_night_has_the_same_report_state_and_tables(
+    spark: SparkEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     segments = eventful()
     state = run_night(segments, DAYS[0], Carried()).state
     assert state.floor
@@ -61,6 +67,17 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(spark: SparkEngi
     for name in ("warehouse_messages", "warehouse_deliveries"):
         rows, expected = (sorted(night.report.workspace.fetch(name), key=repr) for night in (one, other))
         assert rows == expected and rows, name
+
+    # The scheme local:// makes a directory an object store, so tasks write the table.
+    monkeypatch.setitem(fsspec.config.conf, "local", {"auto_mkdir": True})
+    in_parts = {"spark.sql.shuffle.partitions": "3", "spark.sql.adaptive.enabled": "false"}
+    with spark._configured(in_parts), open_output(f"local://{tmp_path}").replacing("day", "run") as create:
+        names = partial(file_or_parts, "orders.parquet")
+        assert written_by_tasks(create, one.report.workspace, "published_orders", SCHEMAS["orders"], names)
+    folder, orders = tmp_path / "day" / "orders.parquet", other.report.table("orders")
+    assert sorted(path.name for path in folder.iterdir()) == [part_name(index) for index in range(3)]
+    assert pq.read_table(folder) == orders
+    assert spark.session.read.parquet(str(folder)).count() == len(orders)
 
 
 def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
@@ -128,8 +145,10 @@ def test_a_file_system_that_only_hadoop_has(spark: SparkEngine, tmp_path: Path) 
     (logs / "_restored" / "keys.json").write_text("0123456789")
     spark.session._jsc.hadoopConfiguration().set("fs.viewfs.mounttable.site.link./all", f"file:{tmp_path}")
     url = "viewfs://site/all/logs"
+    settings = spark.session.sql("SET").collect()
     assert repr(read(spark, url)) == repr(read(engine(), str(logs))).replace(str(logs), url)
     assert list(LogFolder(spark, url).key_files(4)) == [("_restored/keys.json", b"0123")]
+    assert spark.session.sql("SET").collect() == settings
     with pytest.raises(EngineError, match="no such directory"):
         LogFolder(spark, "viewfs://site/all/none")
 
