@@ -153,7 +153,9 @@ def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
     done = run_forked(
         "mh-agent", "send", file, "hello", "--deadline", "20", "--to", "nobody", prepare=wait_for_refusal_indefinitely
     )
-    assert (done.returncode, done.stderr) == (3, "mh-agent: dropped: unknown\n")
+    warning, outcome = done.stderr.splitlines()
+    assert "a deadline of 20 s exceeds the group's live-delta" in warning
+    assert (done.returncode, outcome) == (3, "mh-agent: dropped: unknown")
     assert run_forked("mh-agent", "send", file, "hello", "--deadline", "0").returncode == 2
     for station in bench.cluster.stations:
         station.stop()
