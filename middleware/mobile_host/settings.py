@@ -26,10 +26,7 @@ def deadline_of(seconds: float) -> float:
         TypeError: it is not a number.
         ValueError: it is not positive, or longer than a day.
     """
-    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        raise TypeError(f"deadline must be a number of seconds (int or float), not {type(seconds).__name__}")
-    if not 0 < seconds <= DEADLINE_S_MAX:
-        raise ValueError(f"deadline must be greater than 0 and at most {DEADLINE_S_MAX} seconds")
+    _check_seconds("deadline", seconds, DEADLINE_S_MAX)
     return seconds * 1e6
 
 
@@ -40,11 +37,15 @@ def ttl_of(seconds: float) -> int:
         TypeError: it is not a number.
         ValueError: it is not positive, or longer than ten years.
     """
-    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        raise TypeError(f"ttl must be a number of seconds (int or float), not {type(seconds).__name__}")
-    if not 0 < seconds <= TTL_S_MAX:
-        raise ValueError(f"ttl must be greater than 0 and at most {TTL_S_MAX} seconds; pass None for no limit")
+    _check_seconds("ttl", seconds, TTL_S_MAX, "; pass None for no limit")
     return max(1, round(seconds * 1e6))
+
+
+def _check_seconds(name: str, seconds: float, most: int, remedy: str = "") -> None:
+    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
+        raise TypeError(f"{name} must be a number of seconds (int or float), not {type(seconds).__name__}")
+    if not 0 < seconds <= most:
+        raise ValueError(f"{name} must be greater than 0 and at most {most} seconds{remedy}")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
