@@ -67,7 +67,7 @@ class Link:
 
     @property
     def via(self) -> Literal["direct", "relay"] | None:
-        """How the current connection reaches its station; None unless it is established."""
+        """The current connection's way to its station; None unless it is established."""
         return via_of(self._open)
 
     def wake(self) -> None:

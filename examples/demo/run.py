@@ -73,7 +73,7 @@ class Options:
     network: str | None = None
     """The profile of all links between hosts and stations, or None for unshaped links."""
     via: str = "direct"
-    """How hosts reach the stations: "direct" or "relay"."""
+    """The hosts' way to the stations: "direct" or "relay"."""
 
     @property
     def failover(self) -> bool:

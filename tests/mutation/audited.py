@@ -52,7 +52,7 @@ NEEDS: tuple[tuple[str, Callable[[Options], object]], ...] = (
     (r"incarnation|join", lambda options: options.wipes_count),
     (r"", lambda options: options.hosts > 2 and options.stations > 1 and not options.clusters),
 )
-"""What a run must have to reach a mutant, by the first pattern that its path or description matches."""
+"""The options that a run needs to reach a mutant, by the first pattern that its path or description matches."""
 
 EVENTS_MAX = 40_000
 """The length of a run that is cut off. Most mutants that reach it keep the stations busy forever."""

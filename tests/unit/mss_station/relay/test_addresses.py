@@ -1,4 +1,4 @@
-"""Where hosts find relays, and where a relay finds stations."""
+"""The addresses at which hosts find relays, and a relay finds stations."""
 
 from __future__ import annotations
 
