@@ -12,6 +12,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from benchmarks import synthetic_logs
+from benchmarks.release import ROOT
 from roamcast.analytics import cli
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
@@ -19,19 +20,6 @@ from tests.integration.analytics.s3_server import S3Server
 JOBS_MAX = 100
 NIGHT = synthetic_logs.Shape(400, stations=3, hosts=10, moves=2, direct=0.7, topical=0.1, days=2, sleepers=1)
 FIRST_DAY, SECOND_DAY = synthetic_logs.FIRST_DAY, "2023-11-15"
-
-COUNTING = """
-import sys
-from roamcast.analytics import cli
-from roamcast.analytics.engines.spark.engine import SparkEngine
-
-def close(engine, close=SparkEngine.close):
-    print(engine.session.sparkContext._jsc.sc().dagScheduler().numTotalJobs())
-    close(engine)
-
-SparkEngine.close = close
-sys.exit(cli.main(sys.argv[1:]))
-"""
 
 
 @pytest.mark.spark
@@ -54,7 +42,8 @@ def test_a_night_of_200_messages_takes_few_jobs_and_tasks_write_its_tables(
     url = bucket.replace("s3:", "s3a:")
     options = [f"--logs={url}/logs", f"--out={url}/out", f"--date={SECOND_DAY}", "--master=local[2]"]
     variables = os.environ | {"PYSPARK_SUBMIT_ARGS": f"--driver-java-options '{FAST_JAVA}' pyspark-shell"}
-    done = subprocess.run([sys.executable, "-c", COUNTING, *options], env=variables, capture_output=True, text=True)
+    command = [sys.executable, "-m", "benchmarks.audit_jobs", *options]
+    done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     print(done.stdout)
     assert int(done.stdout.split()[-1]) <= JOBS_MAX
