@@ -16,7 +16,7 @@ class SchemaError(UsageError):
 
 
 class NotFound(SchemaError):
-    """The configuration has no host, group, topic or entry of this name."""
+    """The configuration has no host, host group, topic or entry of this name."""
 
 
 class NameTaken(SchemaError):

@@ -69,7 +69,7 @@ class Admin:
         self.hosts: Hosts = Hosts(self.path)
         """Enrolment, keys and revocation."""
         self.groups: Groups = Groups(self.path)
-        """Groups of hosts."""
+        """Host groups."""
         self.topics: Topics = Topics(self.path)
         """Topics and their permissions."""
         self.settings: Settings = Settings(self.path)

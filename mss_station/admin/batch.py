@@ -37,7 +37,7 @@ class NewHost:
     public_key: str | None = None
     """The key of a pair that the device generated; None to generate a pair now."""
     groups: Sequence[str] = ()
-    """Groups to add the host to, unless it is already enrolled. They are created if necessary."""
+    """Host groups to add the host to, unless it is already enrolled. They are created if necessary."""
     line: int | None = None
     """The host's line in a file, for error messages."""
 
@@ -53,7 +53,7 @@ class BatchResult:
     skipped: tuple[str, ...]
     """The hosts that `skip_enrolled` has left out."""
     warnings: tuple[str, ...]
-    """Remarks on names that differ only in case, hosts that are not in their listed groups, and a single copy."""
+    """Remarks on names that differ only in case, hosts that are not in their host groups, and a single copy."""
     single_copy: bool = False
     """Whether the group keeps two copies, but no other station has confirmed the enrolments yet."""
 

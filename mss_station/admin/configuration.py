@@ -103,7 +103,7 @@ class Config:
         )
 
     def delete(self, key: str) -> Change:
-        """Delete a setting, a permission list, a group, or a topic without permission lists."""
+        """Delete a setting, a permission list, a host group, or a topic without permission lists."""
         return self._change({"command": "config delete", "key": key}, ())
 
     def declare_fresh(self) -> bool:

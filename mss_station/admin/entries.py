@@ -45,11 +45,11 @@ class Change:
     """The result of a change, which is durable at this station. `Admin.sync` waits until all stations have it."""
 
     keys: tuple[str, ...] = ()
-    """The keys of the changed settings, topics, permissions and groups; none if nothing had to change."""
+    """The keys of the changed settings, topics, permissions and host groups; none if nothing had to change."""
     writes: tuple[Write, ...] = ()
-    """The written entries, except those of single members of a group."""
+    """The written entries, except those of single members of a host group."""
     unknown: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """By key, the listed names that match no host or group yet. They are allowed, but often typing errors."""
+    """By key, the listed names that match no host or host group yet. They are allowed, but often typing errors."""
     warnings: tuple[str, ...] = ()
     """Remarks on a change that may not be what was meant, or that no other station has."""
     single_copy: bool = False

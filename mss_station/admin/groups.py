@@ -30,7 +30,7 @@ from roamcast.mss_station.system.control import Json
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """A group of hosts."""
+    """A host group."""
 
     name: str
     hosts: tuple[str, ...]
@@ -38,9 +38,9 @@ class Group:
 
 
 class Groups:
-    """The groups of hosts. A group's name may be given with or without its `@`.
+    """The host groups. A name may be given with or without its `@`.
 
-    A group can hold any number of hosts. A change of many members is made in steps: after an error, repeat the call.
+    A host group can have any size. A change of many members is made in steps: after an error, repeat the call.
     """
 
     def __init__(self, path: Path) -> None:

@@ -144,7 +144,7 @@ class Hosts:
             out: A file for the credential, which is written before the host is enrolled. An existing file is never
                 overwritten, and is reused if the same call wrote it.
             public_key: The key of a pair that the device generated (`roamcast.mh_agent.generate_keys`).
-            groups: Groups to add the host to, unless it is already enrolled. They are created if necessary.
+            groups: Host groups to add the host to, unless it is already enrolled. They are created if necessary.
 
         Raises:
             NameTaken: A host of this name is enrolled with another key, or was revoked (`HostRevoked`).
@@ -213,7 +213,7 @@ class Hosts:
         """Give a host a new key, for example because its device is lost.
 
         Each station disconnects the old device when it receives the change, and never accepts its key again. The host
-        keeps its name, groups, permissions, subscriptions and waiting messages.
+        keeps its name, host groups, permissions, subscriptions and waiting messages.
 
         Args:
             name: The host's name.

@@ -60,7 +60,7 @@ class Settings:
         Args:
             name: The setting's name.
             value: Text as on the command line (`"14d"`, `"256MiB"`), a count or a size in bytes, a `bool` for on and
-                off, a `timedelta`, or the names of hosts and groups.
+                off, a `timedelta`, or the names of hosts and host groups.
         """
         if isinstance(value, timedelta):
             if setting(name).kind is not Kind.DURATION:

@@ -62,7 +62,7 @@ def add_parsers(commands: Commands) -> None:
         "value",
         metavar="VALUE",
         nargs="+",
-        help="For a setting, a duration (30d), a size (256MiB), a number or a word. For a permission or a group, "
+        help="For a setting, a duration (30d), a size (256MiB), a number or a word. For a permission or a host group, "
         "comma-separated names. For any other entry, one JSON object.",
     )
 

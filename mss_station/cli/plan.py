@@ -16,7 +16,7 @@ from roamcast.mss_station.system.control import Json
 from roamcast.transport.limits import SLOT_MAX
 from roamcast.transport.values import count_argument
 
-# The measured default of F; see docs/operations/clusters.md.
+# The measured default of F; see docs/internals/clusters.md.
 FIXED_COST: Final = 100.0
 
 NUMBER_MAX: Final = 1e6

@@ -116,12 +116,12 @@ def _add_permission_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _add_group_commands(commands: Commands) -> None:
     for name, summary, details in (
-        ("set", "Replace the hosts of a host group, or create it.", "Without hosts, the group is empty."),
-        ("add", "Add hosts to a host group.", "The group is created if it does not exist."),
-        ("drop", "Remove hosts from a host group.", "They lose the permissions that they had only through the group."),
+        ("set", "Replace the hosts of a host group, or create it.", "Without hosts, the host group is empty."),
+        ("add", "Add hosts to a host group.", "The host group is created if it does not exist."),
+        ("drop", "Remove hosts from a host group.", "They lose the permissions that only it gave them."),
     ):
         parser = add_command(commands, name, change_group, summary, details, example="/var/lib/s1 crew ann bob")
-        parser.add_argument("name", metavar="GROUP", help="Name of the group.")
+        parser.add_argument("name", metavar="GROUP", help="Name of the host group.")
         parser.add_argument("hosts", metavar="HOST", nargs="*", help="Names of hosts.")
         parser.add_argument(
             "--file", type=Path, metavar="FILE", help="Further hosts, listed as for `hosts enrol-many`."
@@ -133,10 +133,10 @@ def _add_group_commands(commands: Commands) -> None:
         "delete",
         delete_group,
         "Delete a host group.",
-        "In permission lists that name it, the group then matches no host.",
+        "In permission lists that name it, the host group then matches no host.",
         example="/var/lib/s1 crew",
     )
-    parser.add_argument("name", metavar="GROUP", help="Name of the group.")
+    parser.add_argument("name", metavar="GROUP", help="Name of the host group.")
 
     add_command(commands, "list", list_groups, "List the host groups and their hosts.", example="/var/lib/s1")
 

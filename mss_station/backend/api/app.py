@@ -42,7 +42,7 @@ def create_app(directory: Path, keyring: Keyring, wait_s: float) -> ASGIApp:
     app = FastAPI(
         title="Roamcast admin API",
         version=package_version(),
-        description="Enrol hosts, and manage groups, topics and settings, at any station that is up.",
+        description="Enrol hosts, and manage host groups, topics and settings, at any station that is up.",
         docs_url=None,  # both pages would load scripts from another host
         redoc_url=None,
         redirect_slashes=False,

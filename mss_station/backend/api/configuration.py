@@ -39,7 +39,7 @@ class Members(Body):
 
 
 class GroupSize(BaseModel):
-    """A group and its number of members."""
+    """A host group and its number of members."""
 
     name: str
     size: int
@@ -47,41 +47,41 @@ class GroupSize(BaseModel):
 
 @groups.get("")
 def list_groups(window: Paging, admin: Station) -> Page[GroupSize]:
-    """List the groups."""
+    """List the host groups."""
     sizes = (GroupSize(name=group.name, size=len(group.hosts)) for group in admin.groups.list())
     return window.of(sizes, lambda group: group.name)
 
 
 @groups.get("/{name}")
 def list_members(name: NameInPath, window: Paging, admin: Station) -> Page[str]:
-    """List the members of a group."""
+    """List the members of a host group."""
     return window.of(admin.groups.get(name).hosts, str)
 
 
 @groups.put("/{name}")
 def set_members(name: NameInPath, members: Members, request: Request, admin: Station) -> Changed:
-    """Replace the members of a group, and create it if necessary."""
+    """Replace the members of a host group, and create it if necessary."""
     request.state.subject = some_names(members.hosts)
     return changed(admin.groups.set(name, members.hosts))
 
 
 @groups.post("/{name}/add")
 def add_members(name: NameInPath, members: Members, request: Request, admin: Station) -> Changed:
-    """Add hosts to a group, and create it if necessary."""
+    """Add hosts to a host group, and create it if necessary."""
     request.state.subject = some_names(members.hosts)
     return changed(admin.groups.add(name, members.hosts))
 
 
 @groups.post("/{name}/drop")
 def drop_members(name: NameInPath, members: Members, request: Request, admin: Station) -> Changed:
-    """Remove hosts from a group."""
+    """Remove hosts from a host group."""
     request.state.subject = some_names(members.hosts)
     return changed(admin.groups.drop(name, members.hosts))
 
 
 @groups.delete("/{name}")
 def delete_group(name: NameInPath, admin: Station) -> Changed:
-    """Delete a group."""
+    """Delete a host group."""
     return changed(admin.groups.delete(name))
 
 

@@ -67,9 +67,9 @@ class Durable(BaseModel):
 
 
 class Changed(Durable):
-    """The result of a change of a group, a topic or a setting, or of a revocation."""
+    """The result of a change of a host group, a topic or a setting, or of a revocation."""
 
-    unknown: list[str] = Field(description="The listed names that match no host or group yet.")
+    unknown: list[str] = Field(description="The listed names that match no host or host group yet.")
 
 
 def changed(change: Change) -> Changed:
