@@ -80,6 +80,7 @@ nav:
           - reference/api.md
           - reference/typescript.md
           - reference/bridge.md
+          - reference/worker-api.md
           - reference/admin-api.md
           - reference/http-api.md
           - reference/testing-api.md

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from docs.docstrings import describe
 
 AGENT, STATION, TESTING = "roamcast.mh_agent", "roamcast.mss_station", "roamcast.mss_station.testing"
+BRIDGE = "roamcast.mss_station.backend.bridge"
 
 PUBLIC_IMPORTS = """\
 | Module | Public names |
@@ -14,7 +15,7 @@ PUBLIC_IMPORTS = """\
 | `roamcast.mh_agent` | Those on this page |
 | `roamcast.mss_station` | Those of the [Admin API](admin-api.md) and the [embedded station](station-api.md) |
 | `roamcast.mss_station.testing` | Those of the [testing API](testing-api.md) |
-| `roamcast.mss_station.backend.bridge` | The [bridge's](bridge.md) helpers for workers |
+| `roamcast.mss_station.backend.bridge` | Those of the [worker API](worker-api.md) |
 | `roamcast.analytics.spark` | The [audit's functions](station-api.md#audit) |
 | `roamcast.transport.codec`, `roamcast.transport.segment` | Those in `__all__`: the links' codecs and log files |
 
@@ -40,6 +41,18 @@ the result. A call that changes many hosts works in steps: the earlier steps rem
 
 A refusal without a class of its own, such as that of a stale configuration, is a plain `Error`. A change waits up to
 15 s for a station that is starting or that another process has locked, and then raises `StoreError` or `NotNow`."""
+
+MAIL_REFUSALS = """\
+| `MailRefused.code` | Cause |
+|--|--|
+| `unknown-station` | The group has no such station. |
+| `retired` | The sending or the receiving station is retired, or being retired. |
+| `too-large` | The body exceeds its [limit](limits.md#station-mail). |
+| `mailbox-full` | The receiving station has not acknowledged `mail-bytes` of earlier mail. |
+| `inbox-full` | The mail is for this station, which has `mail-inbox-bytes` of unread mail. |
+| `not-now` | No peer answered within the timeout, or the receiver is still joining. Try again. |
+| `store` | The station's store is full or cannot be written. |
+| `too-many-records`, `numbers-used-up` | A limit of the protocol's header was reached. |"""
 
 STATION_ERRORS = (
     "roamcast.mss_station.errors.StoreError",
@@ -129,7 +142,9 @@ def station_page() -> Iterator[str]:
         "[Station mail](../applications/station-mail.md) has an example."
     )
     yield from describe(f"{STATION}.Station", constructor=True)
-    yield from each(STATION, "StationMessage MailLoss MailRefused MailReaderBusy MailUnknown StationStopped")
+    yield from each(STATION, "StationMessage MailLoss MailRefused")
+    yield MAIL_REFUSALS
+    yield from each(STATION, "MailReaderBusy MailUnknown StationStopped")
     yield "## Station errors"
     yield "`Station` and its `run` method raise these errors."
     for path in STATION_ERRORS:
@@ -138,6 +153,19 @@ def station_page() -> Iterator[str]:
     yield "## Audit"
     yield "Import these from `roamcast.analytics.spark`. The [guide](../operations/audit.md) has examples."
     yield from each("roamcast.analytics.spark", "audit read_events")
+
+
+def worker_page() -> Iterator[str]:
+    """Yield the blocks of the reference for the bridge's workers."""
+    yield "# Worker API"
+    yield (
+        f"Import these names from `{BRIDGE}`, which needs the extra `backend`.\n"
+        "The [guide](../applications/backend.md#a-worker-in-python) has examples."
+    )
+    yield "## Workers of the bridge"
+    yield from describe(f"{BRIDGE}.Worker", constructor=True)
+    yield from each(BRIDGE, "send InboxRow")
+    yield "The [bridge's reference](bridge.md#inbox) describes these columns."
 
 
 def testing_page() -> Iterator[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import importlib.util
 import re
 import textwrap
 from collections.abc import Callable, Iterator
@@ -12,15 +11,16 @@ from pathlib import Path
 import griffe
 
 LINE_MAX = 100
+ROOT = Path(__file__).resolve().parents[1]
 _STARS = {griffe.ParameterKind.var_positional: "*", griffe.ParameterKind.var_keyword: "**"}
 
 
 @functools.cache
 def _module(name: str) -> griffe.Module:
     # griffe's loader cannot follow setup.cfg's mapping of folders into the namespace `roamcast`.
-    spec = importlib.util.find_spec(name)
-    assert spec is not None and spec.origin is not None, name
-    return griffe.visit(name, Path(spec.origin), Path(spec.origin).read_text("utf-8"))
+    path = ROOT.joinpath(*name.split(".")[1:])
+    path = path / "__init__.py" if path.is_dir() else path.with_suffix(".py")
+    return griffe.visit(name, path, path.read_text("utf-8"))
 
 
 def _find(path: str) -> griffe.Object:
@@ -97,7 +97,10 @@ def _description(owner: griffe.Object) -> Iterator[str]:
             case griffe.DocstringSectionParameters():
                 yield "\n".join(_item(each.name, each.description) for each in section.value)
             case griffe.DocstringSectionReturns() | griffe.DocstringSectionYields():
-                yield f"**{section.kind.value.title()}:** {_prose(section.value[0].description)}"
+                result = section.value[0]
+                # griffe takes any text before a colon for a type, and keeps it as a string if it is no expression.
+                start = f"{result.annotation}: " if isinstance(result.annotation, str) else ""
+                yield f"**{section.kind.value.title()}:** {_prose(start + result.description)}"
             case griffe.DocstringSectionRaises():
                 yield "**Raises:**"
                 yield "\n".join(_item(str(each.annotation), each.description) for each in section.value)

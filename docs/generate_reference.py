@@ -138,6 +138,7 @@ def pages() -> dict[Path, str]:
         "api.md": api_pages.agent_page(),
         "admin-api.md": api_pages.admin_page(),
         "station-api.md": api_pages.station_page(),
+        "worker-api.md": api_pages.worker_page(),
         "testing-api.md": api_pages.testing_page(),
         "commands.md": commands_page(),
         "settings.md": settings_page(),
