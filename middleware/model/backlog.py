@@ -64,6 +64,31 @@ class BacklogEntry(NamedTuple):
     """For a member of a topic family, `rank` and `offset` among the entries of all its members."""
 
 
+class BacklogMessage(NamedTuple):
+    """The part of a `BacklogEntry` and its `Row` that a host's stream needs. It is read in half the time."""
+
+    position: int
+    audience: int
+    slot: int
+    n: int
+    kind: Kind
+    host: int
+    incarnation: int
+    number: int
+    item: bytes | None
+    """The payload, if the backlog has chosen to read it with the entry."""
+    size: int
+    lean: bool
+    expires: int
+
+    @classmethod
+    def of(cls, entry: BacklogEntry) -> BacklogMessage:
+        """Return that part of `entry`."""
+        row = entry.row
+        identity = row.slot, row.n, row.kind, row.host, row.incarnation, row.number
+        return cls(entry.position, entry.audience, *identity, row.item, row.size, row.lean, row.expires)
+
+
 class Duplicate(NamedTuple):
     """A log entry whose sender had sent the same message through another station before."""
 
@@ -102,6 +127,9 @@ class Backlog(Protocol):
 
     def of_audience(self, audience: int, after: int, limit: int) -> Sequence[BacklogEntry]:
         """Return the first `limit` entries of `audience`, which may be a wildcard, after position `after`, in order."""
+
+    def messages(self, audience: int, after: int, limit: int) -> Sequence[BacklogMessage]:
+        """Return the same entries as `of_audience`, in the form for a host's stream."""
 
     def of_stream(self, slot: int, first: int, limit: int) -> Sequence[BacklogEntry]:
         """Return the first `limit` entries of the stream `slot` with numbers from `first` on, in ascending order."""
@@ -197,6 +225,10 @@ class MemoryBacklog:
         """See `Backlog.of_audience`."""
         index = self._families if is_wildcard(audience) else self._queues
         return self._page(index.get(audience, ()), after, limit)
+
+    def messages(self, audience: int, after: int, limit: int) -> list[BacklogMessage]:
+        """See `Backlog.messages`."""
+        return list(map(BacklogMessage.of, self.of_audience(audience, after, limit)))
 
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""

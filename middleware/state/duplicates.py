@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from roamcast.middleware.model.backlog import NOBODY, Duplicate
+from roamcast.middleware.model.backlog import NOBODY, BacklogMessage, Duplicate
 from roamcast.middleware.model.rows import STATION_KINDS, Kind, MessageId, Row, Vector, entry
 
 Key = tuple[int, int, int]
@@ -70,7 +70,7 @@ class Duplicates:
         """Return whether `vector` covers a duplicate of the message `key`."""
         return any(n <= entry(vector, slot) for slot, n in self._aliases.get(key, ()))
 
-    def covers(self, vector: Vector, row: Row) -> bool:
+    def covers(self, vector: Vector, row: Row | BacklogMessage) -> bool:
         """Return whether `vector` covers the message `row`, under its own id or an alias."""
         if row.n <= entry(vector, row.slot):
             return True

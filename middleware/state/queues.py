@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import TypeVar
 
-from roamcast.middleware.model.backlog import EVERYBODY, Backlog, BacklogEntry, PutBacklog, TrimBacklog
+from roamcast.middleware.model.backlog import EVERYBODY, Backlog, BacklogEntry, BacklogMessage, PutBacklog, TrimBacklog
 from roamcast.middleware.model.rows import FAMILIES_FROM, Row, Vector, entry, wildcard_of
 from roamcast.middleware.model.senders import SenderBytes
 from roamcast.middleware.model.writes import DropSnapshot, Write
 
 FIRST_PAGE = 4
 PAGE_MAX = 64
-"""A reader starts with small pages, because many need only the first entry. Most leave part of their last unused."""
+"""A reader that cannot tell how many entries it needs starts with small pages, because many need only the first."""
 COUNTED_PER_TICK = 512
+
+E = TypeVar("E", BacklogEntry, BacklogMessage)
 
 
 @dataclass(slots=True)
@@ -180,17 +183,33 @@ class Queues:
         """Return whether an audience or a wildcard has entries."""
         return audience in self.queues or audience in self.families
 
-    def read(self, audience: int, after: int) -> Iterator[BacklogEntry]:
-        """Yield the committed entries of an audience or a wildcard after position `after`, in log order."""
+    def read(self, audience: int, after: int, wanted: int = 0) -> Iterator[BacklogEntry]:
+        """Yield the committed entries of an audience or a wildcard after position `after`, in log order.
+
+        `wanted` is the number that the caller expects to take, if it knows. No page then reaches beyond them.
+        """
+        return self._paged(self.backlog.of_audience, audience, after, wanted)
+
+    def messages(self, audience: int, after: int, wanted: int) -> Iterator[BacklogMessage]:
+        """Yield the same entries as `read`, in the form for a host's stream."""
+        return self._paged(self.backlog.messages, audience, after, wanted)
+
+    def _paged(
+        self, query: Callable[[int, int, int], Sequence[E]], audience: int, after: int, wanted: int
+    ) -> Iterator[E]:
         queue = self.queues.get(audience) or self.families.get(audience)
-        limit = FIRST_PAGE
+        guess = FIRST_PAGE
         while queue is not None and after < queue.last_position:
-            page = self.backlog.of_audience(audience, after, limit)
+            limit = min(wanted or guess, PAGE_MAX)
+            page = query(audience, after, limit)
             yield from page
             if len(page) < limit:
                 return
             after = page[-1].position
-            limit = min(4 * limit, PAGE_MAX)
+            if wanted:
+                wanted -= limit
+            else:
+                guess = 4 * limit
 
     def size_after(self, audience: int, after: int) -> tuple[int, int]:
         """Return the number and the total size of the entries of an audience or a wildcard after position `after`.

@@ -15,7 +15,7 @@ from itertools import chain, groupby, takewhile
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry
+from roamcast.middleware.model.backlog import EVERYBODY, BacklogMessage
 from roamcast.middleware.model.host_state import Change, Sub
 from roamcast.middleware.model.rows import (
     FAMILIES_FROM,
@@ -76,9 +76,9 @@ def subs_after(station: StationState, record: Record, position: int) -> Subs:
 
 
 def pending_entries(
-    station: StationState, record: Record, after: int, *, with_presence: bool = True
+    station: StationState, record: Record, after: int, *, with_presence: bool = True, wanted: int = 0
 ) -> Iterator[PendingEntry]:
-    """Return the host's pending entries after position `after`, in order."""
+    """Return the host's pending entries after position `after`, in order. `wanted` is as in `Queues.read`."""
     base = base_of(station, record)
     subs, changes = subscriptions(station, record)
     if not with_presence:
@@ -88,7 +88,7 @@ def pending_entries(
     entries = _from_table(station, record.host_id[0], base, subs, changes, max(after, boundary))
     if after < boundary and station.queues.entries:
         after = max(after, _skip_to(station, record, base))
-        entries = chain(_from_backlog(station, record.host_id[0], base, subs, changes, after), entries)
+        entries = chain(_from_backlog(station, record.host_id[0], base, subs, changes, after, wanted), entries)
     if lost_bodies := station.lost_bodies:
         entries = (item for item in entries if (item[1].slot, item[1].n) not in lost_bodies)
     return entries
@@ -109,12 +109,11 @@ def _change_entry(station: StationState, change: Change) -> PendingEntry:
     return change.position, SpoolItem(change.slot, change.n, item, change.size, change.topic, sub)
 
 
-def _on_subscription(row: Row, subs: Subs) -> SpoolItem | None:
-    """Return a topic message as part of the subscription that covers it; None if there is none.
+def _on_subscription(row: Row | BacklogMessage, topic: int, subs: Subs) -> SpoolItem | None:
+    """Return a message on `topic` as part of the subscription that covers it; None if there is none.
 
     Of two, the newer counts: a revocation that ends it also ends the older.
     """
-    topic = row.addressee
     sub = subs.get(topic)
     if topic >= FAMILIES_FROM and (to_all := subs.get(wildcard_of(topic))) and (not sub or sub.number < to_all.number):
         topic, sub = wildcard_of(topic), to_all
@@ -151,23 +150,23 @@ def _is_within_wildcard(span: _Span, since: Mapping[int, int]) -> bool:
     return wildcard != span.audience and wildcard in since and since[wildcard] <= span.after
 
 
-def _read(station: StationState, span: _Span, after: int) -> Iterator[BacklogEntry]:
-    """Yield the backlog entries of `span` after position `after`."""
-    for backlog_entry in station.queues.read(span.audience, max(after, span.after)):
-        if span.upto is not None and backlog_entry.position > span.upto:
-            return
-        yield backlog_entry
+def _read(station: StationState, span: _Span, after: int, wanted: int) -> Iterator[BacklogMessage]:
+    """Return the backlog entries of `span` after position `after`."""
+    messages, upto = station.queues.messages(span.audience, max(after, span.after), wanted), span.upto
+    return messages if upto is None else takewhile(lambda message: message.position <= upto, messages)
 
 
 def _from_backlog(
-    station: StationState, host: int, base: Vector, subs: Subs, changes: Sequence[Change], after: int
+    station: StationState, host: int, base: Vector, subs: Subs, changes: Sequence[Change], after: int, wanted: int
 ) -> Iterator[PendingEntry]:
     boundary = station.table.first_logged - 1
-    readers = [_read(station, span, after) for span in _spans(station, host, subs, changes)]
+    spans = _spans(station, host, subs, changes)
+    readers = [_read(station, span, after, wanted if len(spans) == 1 else 0) for span in spans]
     ahead = deque(change for change in changes if change.position <= boundary)
     current = dict(subs)
     previous = 0
-    for position, row, audience, *_ in merge(*readers, key=attrgetter("position")):
+    for row in merge(*readers, key=attrgetter("position")):
+        position = row.position
         if position > boundary:
             break
         if position == previous:  # it was read for a member and for its wildcard
@@ -180,9 +179,11 @@ def _from_backlog(
                 yield _change_entry(station, change)
         if row.kind in SUBSCRIPTION_KINDS or station.duplicates.covers(base, row):
             continue
-        if audience <= EVERYBODY:
-            yield position, row
-        elif (item := _on_subscription(row, current)) is not None:
+        if row.lean:  # the request for its body needs the whole entry
+            yield position, station.queues.backlog.following(position - 1, 1)[0].row
+        elif row.audience <= EVERYBODY:
+            yield position, SpoolItem(row.slot, row.n, row.item, row.size, 0, (0, 0), row.expires)
+        elif (item := _on_subscription(row, row.audience, current)) is not None:
             yield position, item
 
 
@@ -254,7 +255,11 @@ def _on_any(station: StationState, base: Vector, subs: Subs, after: int) -> Iter
     """Yield the messages that `subs` cover in one scan, which is cheaper if there are more topics than messages."""
     for position, row in station.table.on_any_topic(after):
         is_candidate = row.addressee in subs or row.addressee >= FAMILIES_FROM
-        if is_candidate and (item := _on_subscription(row, subs)) and not station.duplicates.covers(base, row):
+        if (
+            is_candidate
+            and (item := _on_subscription(row, row.addressee, subs))
+            and not station.duplicates.covers(base, row)
+        ):
             yield position, item
 
 
@@ -301,7 +306,7 @@ def _stored_in_flight(station: StationState, record: Record, after: int, upto: i
     after = max(after, _skip_to(station, record, base))
     entries = size = 0
     for span in _spans(station, record.host_id[0], applied(dict(subs), changes), ()):
-        first = next(queues.read(span.audience, after), None)
+        first = next(queues.read(span.audience, after, 1), None)
         if first is None or first.position > upto:
             continue
         if first.row.n <= entry(base, first.row.slot) or not covers(first.cut, base):

@@ -6,15 +6,25 @@ Rows are keyed by position, so archiving appends to the table. Indexes order the
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Mapping, Sequence
+import zlib
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.backlog import BacklogEntry
-from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, Vector, is_wildcard
+from roamcast.middleware.model.backlog import BacklogEntry, BacklogMessage
+from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, Kind, Vector, is_wildcard
 from roamcast.mss_station.store import columns
-from roamcast.mss_station.store.columns import HEADER_COLUMNS, ITEM_COLUMNS, NUMBER_MASK, ROW_COLUMNS, message_key
+from roamcast.mss_station.store.columns import (
+    HEADER_COLUMNS,
+    ITEM_COLUMNS,
+    KINDS,
+    NUMBER_BITS,
+    NUMBER_MASK,
+    ROW_COLUMNS,
+    UNSIGNED_MASK,
+    message_key,
+)
 from roamcast.mss_station.store.failures import translate_errors
 
 QUEUE_COLUMNS: Final = "audience, cut, queue_rank, queue_offset, family_rank, family_offset"
@@ -30,17 +40,29 @@ SELECT: Final = f"SELECT {QUEUE_COLUMNS}, {HEADER_COLUMNS} FROM backlog"
 BY_AUDIENCE: Final = f"{SELECT} INDEXED BY backlog_by_audience"
 FIRST_OF_NEXT: Final = f"{BY_AUDIENCE} WHERE audience > ? ORDER BY audience, position LIMIT 1"
 LAST_OF_AUDIENCE: Final = f"{BY_AUDIENCE} WHERE audience = ? ORDER BY position DESC LIMIT 1"
-OF_AUDIENCE: Final = f"{BY_AUDIENCE} WHERE audience = ? AND position > ? ORDER BY position LIMIT ?"
-OF_FAMILY: Final = (
-    f"{SELECT} INDEXED BY backlog_by_family WHERE audience >> {HOST_BITS} = ? AND audience >= {FAMILIES_FROM}"
+SMALL_ITEM_BYTES: Final = 1_024
+"""A host's stream reads payloads up to this size with their entries. Larger ones are read only when they are sent."""
+SELECT_MESSAGES: Final = (
+    "SELECT position, audience, id, kind, host, incarnation, number, expires, checksum,"
+    f" CASE WHEN length(item) <= {SMALL_ITEM_BYTES} THEN item ELSE length(item) END FROM backlog"
+)
+AUDIENCE_PAGE: Final = "INDEXED BY backlog_by_audience WHERE audience = ? AND position > ? ORDER BY position LIMIT ?"
+FAMILY_PAGE: Final = (
+    f"INDEXED BY backlog_by_family WHERE audience >> {HOST_BITS} = ? AND audience >= {FAMILIES_FROM}"
     " AND position > ? ORDER BY position LIMIT ?"
 )
+OF_AUDIENCE: Final = f"{SELECT} {AUDIENCE_PAGE}"
+OF_FAMILY: Final = f"{SELECT} {FAMILY_PAGE}"
+MESSAGES_OF_AUDIENCE: Final = f"{SELECT_MESSAGES} {AUDIENCE_PAGE}"
+MESSAGES_OF_FAMILY: Final = f"{SELECT_MESSAGES} {FAMILY_PAGE}"
 OF_STREAM: Final = f"{SELECT} WHERE id BETWEEN ? AND ? ORDER BY id LIMIT ?"
 FOLLOWING: Final = f"{SELECT} WHERE position > ? ORDER BY position LIMIT ?"
 CUT_AT: Final = "SELECT cut FROM backlog WHERE position <= ? ORDER BY position DESC LIMIT 1"
 PAYLOAD: Final = f"SELECT {ITEM_COLUMNS} FROM backlog WHERE id = ? AND checksum >= 0"
 
 BELOW_ALL_AUDIENCES: Final = -(1 << 63)
+
+T = TypeVar("T")
 
 
 def append_entries(connection: sqlite3.Connection, entries: Sequence[BacklogEntry]) -> None:
@@ -77,8 +99,32 @@ def _entry(values: tuple[Any, ...]) -> BacklogEntry:
     return BacklogEntry(values[7], columns.row(values[6:]), values[0], columns.vector(values[1]), *values[2:6])
 
 
+def _message(values: tuple[Any, ...]) -> BacklogMessage:
+    """Decode a row of SELECT_MESSAGES. A corrupt payload is left out, so that it fails only when it is to be sent."""
+    position, audience, key, kind, host, incarnation, number, expires, checksum, content = values
+    size, item = (content, None) if type(content) is int else (len(content), content)
+    if type(item) is not bytes or zlib.crc32(item) != checksum:
+        item = None
+    if (lean := checksum < 0) and size:
+        raise ValueError(f"message {columns.message_id(key)} is marked as header-only but has a payload")
+    return BacklogMessage(
+        position,
+        audience,
+        key >> NUMBER_BITS,
+        key & NUMBER_MASK,
+        KINDS[kind] if kind in KINDS else Kind(kind),
+        host,
+        incarnation & UNSIGNED_MASK,
+        number,
+        item,
+        -checksum if lean else size,
+        lean,
+        expires,
+    )
+
+
 class StoredBacklog:
-    """The `Backlog` of an open store. Entries are returned without their payloads, unless these are empty.
+    """The `Backlog` of an open store. Only `messages` returns payloads with the entries, unless these are empty.
 
     Every query raises StoreDamaged if it meets corrupt data, and StoreUnwritable or StoreBusy if it cannot read.
     """
@@ -89,8 +135,11 @@ class StoredBacklog:
         self._path = path
 
     def _entries(self, query: str, *parameters: int) -> list[BacklogEntry]:
+        return self._read(_entry, query, *parameters)
+
+    def _read(self, decode: Callable[[tuple[Any, ...]], T], query: str, *parameters: int) -> list[T]:
         execute = self._connection.execute
-        return translate_errors(self._path, lambda: list(map(_entry, execute(query, parameters).fetchall())))
+        return translate_errors(self._path, lambda: list(map(decode, execute(query, parameters).fetchall())))
 
     def ends(self) -> list[tuple[BacklogEntry, BacklogEntry]]:
         """See `Backlog.ends`. This takes two index searches per audience, whatever the length of its queue."""
@@ -106,6 +155,12 @@ class StoredBacklog:
         if is_wildcard(audience):
             return self._entries(OF_FAMILY, audience >> HOST_BITS, after, limit)
         return self._entries(OF_AUDIENCE, audience, after, limit)
+
+    def messages(self, audience: int, after: int, limit: int) -> list[BacklogMessage]:
+        """See `Backlog.messages`."""
+        if is_wildcard(audience):
+            return self._read(_message, MESSAGES_OF_FAMILY, audience >> HOST_BITS, after, limit)
+        return self._read(_message, MESSAGES_OF_AUDIENCE, audience, after, limit)
 
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""

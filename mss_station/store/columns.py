@@ -36,7 +36,7 @@ RECORD_COLUMNS: Final = (
 _RECORD_NAMES: Final = RECORD_COLUMNS.split(", ")
 HOST_COLUMNS: Final = "number, incarnation, stamp_order, stamp_slot, stamp_n, gone, replaced, taken"
 
-_KINDS: Final = {int(kind): kind for kind in Kind}
+KINDS: Final = {int(kind): kind for kind in Kind}
 _STAMP_PAIR: Final = struct.Struct("<IQ")
 
 
@@ -144,7 +144,7 @@ def row(columns: tuple[Any, ...]) -> Row:
         n,
         stamp(pairs),
         hlc,
-        _KINDS[kind] if kind in _KINDS else Kind(kind),
+        KINDS[kind] if kind in KINDS else Kind(kind),
         host,
         incarnation & UNSIGNED_MASK,
         number,

@@ -155,7 +155,7 @@ def test_a_failed_read_of_the_backlog_discards_the_tick(
 
     former_state = fleet.running.call(lambda engine: weakref.ref(engine.core.station))
     with monkeypatch.context() as patch:
-        patch.setattr(StoredBacklog, "of_audience", fail)
+        patch.setattr(StoredBacklog, "messages", fail)
         bob = fleet.group.host(fleet.bob, 1)
         bob.hello()
         bob.send(Ack(1, 0))

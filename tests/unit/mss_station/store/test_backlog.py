@@ -90,6 +90,8 @@ def test_only_an_undelivered_control_entry_is_loaded_with_its_payload(store: Sto
         "LAST_OF_AUDIENCE",
         "OF_AUDIENCE",
         "OF_FAMILY",
+        "MESSAGES_OF_AUDIENCE",
+        "MESSAGES_OF_FAMILY",
         "OF_STREAM",
         "FOLLOWING",
         "CUT_AT",
@@ -146,6 +148,17 @@ def test_the_backlog_of_a_large_store_is_checked_when_it_is_read(
     break_page(directory, "spool_item")
     with pytest.raises(StoreDamaged):
         Store.open(directory, identity)
+
+
+def test_a_stream_gets_only_small_and_intact_payloads_with_their_entries(store: Store, make_row: MakeRow) -> None:
+    items = [bytes(backlog.SMALL_ITEM_BYTES), bytes(backlog.SMALL_ITEM_BYTES + 1), b"intact"]
+    store.commit([archive(*(make_row(n, item=item) for n, item in enumerate(items, 1)))])
+    store._connection.execute("UPDATE backlog SET item = CAST('broken' AS BLOB) WHERE position = 3")
+    messages = store.load().backlog.messages(EVERYBODY, 0, 9)
+    assert [message.item for message in messages] == [items[0], None, None]
+    assert [message.size for message in messages] == list(map(len, items))
+    with pytest.raises(StoreDamaged, match=r"message \(1, 3\)"):
+        store.load_item(1, 3)
 
 
 @pytest.mark.parametrize("part", [b"HEAD", b"BODY"])

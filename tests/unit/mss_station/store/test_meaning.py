@@ -24,6 +24,7 @@ from roamcast.middleware.model.writes import (
     Write,
 )
 from roamcast.mss_station.store import StationIdentity, Store, read_found, read_history, read_lan
+from roamcast.mss_station.store.backlog import SMALL_ITEM_BYTES
 from tests.unit.mss_station.store.conftest import is_empty
 from tests.unit.mss_station.store.workload import AUDIENCES, LAN_KEYS, SLOTS, Joining, Workload
 
@@ -54,6 +55,10 @@ def check_backlog(stored: Backlog, model: MemoryBacklog, rng: random.Random) -> 
         assert stored.cut_at(position) == expected.cut_at(position)
         for audience in (*AUDIENCES, 1 << 62, 3 << 42):
             assert stored.of_audience(audience, position, limit) == expected.of_audience(audience, position, limit)
+            assert stored.messages(audience, position, limit) == [
+                one if one.size <= SMALL_ITEM_BYTES else one._replace(item=None)
+                for one in model.messages(audience, position, limit)
+            ]
     for first in (0, 1 << 40, *(entry.row.n + step for entry in sample for step in (0, 1))):
         for slot in range(SLOTS):
             assert stored.of_stream(slot, first, limit) == expected.of_stream(slot, first, limit)
