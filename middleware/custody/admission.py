@@ -14,6 +14,9 @@ A timeout only decides when the token suffices. Admitting a host early costs dup
 
 from __future__ import annotations
 
+from collections import deque
+from itertools import islice
+
 from roamcast.middleware.custody.arrival import Arrival, Outcome, refuse_replaced
 from roamcast.middleware.custody.attempt import LOST, Attempt, may_fail_over
 from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
@@ -29,6 +32,11 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.station import StationState
+
+STEPS_PER_TICK = 64
+"""The most attempts that a tick resumes, and the most whose timers it runs. Thousands wait when a station fails."""
+TIMER_CHECKS_PER_TICK = 1_024
+"""The most attempts whose timers a tick looks at."""
 
 
 class Admission:
@@ -55,8 +63,17 @@ class Admission:
         """The attempts that wait for log entries."""
         self._checked: tuple[object, ...] = ()
         """The state of the log and the view when those were last checked."""
+        self._unresumed = 0
+        """The number of attempts at the start of `_answered` that have not been checked against that state."""
+        self._resumes_left = STEPS_PER_TICK
+        self._unchecked: deque[Attempt] = deque()
+        """The attempts whose timers have yet to be looked at, since one of all timers was due."""
         self._due = 0
-        """A lower bound of the timers of all attempts."""
+        """A lower bound of the timers of all other attempts."""
+
+    def begin_tick(self) -> None:
+        """Renew the budget of `resume`, which a tick calls after each HELLO."""
+        self._resumes_left = STEPS_PER_TICK
 
     # ---- frames from hosts ----
 
@@ -299,12 +316,17 @@ class Admission:
         return past if attempt.seen is None else merged(past, seen_vector(station, attempt.seen))
 
     def resume(self) -> None:
-        """Continue the attempts that wait for log entries, if anything has changed since the last call."""
+        """Continue the attempts that wait for log entries, each once after a change. They take turns."""
         station = self.station
         state = (station.table.last_position, station.view, station.linked) if self._answered else ()
         if state != self._checked:
             self._checked = state
-            for attempt in list(self._answered):
+            self._unresumed = len(self._answered)
+        if count := min(self._unresumed, self._resumes_left):
+            self._unresumed -= count
+            self._resumes_left -= count
+            for attempt in list(islice(self._answered, count)):
+                del self._answered[attempt]  # if it must wait further, it returns at the end
                 self._proceed(attempt)
 
     # ---- stations ----
@@ -334,18 +356,33 @@ class Admission:
         return due if attempt.alone or attempt.alone_at is None else min(due, attempt.alone_at)
 
     def next_deadline(self) -> int | None:
-        """Return the monotonic time at which `run_timers` must run, or None."""
+        """Return the monotonic time at which `run_timers` or `resume` must run, or None."""
+        if self._unresumed or self._unchecked:
+            return self.station.now
         return self._due if self.attempts else None
 
     def run_timers(self) -> None:
         """Give up on former stations, and repeat the requests and WAITs, where that is due."""
         station = self.station
-        if station.now < self._due:
-            return
-        for attempt in list(self.attempts.values()):
-            if self._next_timer(attempt) <= station.now and self.attempts.get(attempt.host_id) is attempt:
+        unchecked = self._unchecked
+        if not unchecked:
+            if station.now < self._due:
+                return
+            unchecked.extend(self.attempts.values())
+            self._due = station.now + SECOND
+        steps = 0
+        for _ in range(min(len(unchecked), TIMER_CHECKS_PER_TICK)):
+            attempt = unchecked.popleft()
+            if self._is_open(attempt) and self._next_timer(attempt) <= station.now:
                 self._run_timer(attempt)
-        self._due = min(map(self._next_timer, self.attempts.values()), default=station.now + SECOND)
+                steps += 1
+            if self._is_open(attempt):
+                self._due = min(self._due, self._next_timer(attempt))
+            if steps == STEPS_PER_TICK:
+                return
+
+    def _is_open(self, attempt: Attempt) -> bool:
+        return self.attempts.get(attempt.host_id) is attempt
 
     def _run_timer(self, attempt: Attempt) -> None:
         station = self.station
@@ -361,7 +398,7 @@ class Admission:
             attempt.retry_delay = min(2 * attempt.retry_delay, station.settings.handoff_retry_max)
             attempt.retry_at = station.now + attempt.retry_delay
             self._request(attempt)
-        if attempt.wait_at <= station.now and self.attempts.get(attempt.host_id) is attempt:
+        if attempt.wait_at <= station.now and self._is_open(attempt):
             self._send_wait(attempt)
 
     def _send_wait(self, attempt: Attempt) -> None:

@@ -260,6 +260,7 @@ class Sessions:
         if (session := station.session_of(record)) is None:
             return None
         self.downlink.remove(session)
+        self.backpressure.forget(session)
         del station.channels[session.channel]
         record.stream.stop_at(session.sent)
         record.detach(session.last_received_at, station.now, station.wall)

@@ -6,6 +6,8 @@ in the host's stream, and a replay gives the same answer.
 
 from __future__ import annotations
 
+from collections import deque
+
 from roamcast.middleware.custody.expiry import Expiry, has_expired
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.slowed import SlowedSenders
@@ -66,6 +68,8 @@ from roamcast.middleware.state.stream import passed_vector, vector_pairs
 
 ACKS_PER_PROGRESS = 64
 """ACKs have no answer, and hundreds can pile up behind a long upload. This many take about as long as a fragment."""
+SILENCE_CHECKS_PER_TICK = 500
+"""The most sessions that one tick checks for silence, and so the most that it closes."""
 TIMESTAMP_LEAD = 300 * SECOND
 """The most by which an agent's timestamp may lead the fastest station's wall clock; it may also lead the hybrid clock
 by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot push all clocks into the future."""
@@ -125,6 +129,8 @@ class Uplink:
         """Channels that get a PROGRESS at the end of this tick."""
         self.silence_at = 0
         """The monotonic time of the next check for silent channels."""
+        self._unchecked: deque[Channel] = deque()
+        """The channels that the current check has left for later ticks."""
 
     def receive(self, channel: Channel, host: int, frame: UpFrame) -> None:
         """Handle a frame of a session from the host number `host`, which the driver has authenticated."""
@@ -216,11 +222,15 @@ class Uplink:
         station = self.station
         if station.now < self.silence_at:
             return
-        self.silence_at = station.now + station.settings.silence_slack // 2
-        for session in list(station.channels.values()):
-            if station.now - session.last_received_at > 2 * session.ping_us + station.settings.silence_slack:
+        unchecked, slack = self._unchecked, station.settings.silence_slack
+        if not unchecked:
+            unchecked.extend(station.channels)
+        for _ in range(min(len(unchecked), SILENCE_CHECKS_PER_TICK)):
+            session = station.channels.get(unchecked.popleft())
+            if session is not None and station.now - session.last_received_at > 2 * session.ping_us + slack:
                 self.sessions.detach(session.record)
                 station.close_channel(session.channel, "silent")
+        self.silence_at = station.now if unchecked else station.now + slack // 2
 
     def flush(self) -> None:
         """Emit the tick's PROGRESS frames, and one cumulative UACK per sender for its delivered messages."""

@@ -11,7 +11,7 @@ with the station's DELIV vector added.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from operator import itemgetter
 
@@ -62,6 +62,10 @@ class Downlink:
         """The end of the log at the last flush."""
         self._swept_at = places.position
         self._bytes_since_sweep = 0
+        self._unswept: dict[Channel, None] = {}
+        """The channels with a shared frame since the last `_sweep`. No other host has fallen further behind."""
+        self._unswept_bytes: dict[Channel, None] = {}
+        """The same for `_sweep_bytes`."""
 
     # ---- attached hosts ----
 
@@ -140,30 +144,33 @@ class Downlink:
         end = table.last_position
         self._subscriptions.revoked_channels.clear()
         if end != self._served_to:
-            self._sweep_bytes(end)
             broadcasts: Entries = list(table.broadcasts(max(self.places.position, self._served_to), end))
+            self._sweep_bytes(end, bool(broadcasts))
             self._fan_out(broadcasts, self._groups(bool(broadcasts)), end)
             self._sweep(end)
             self._served_to = end
         self._addressed.clear()
         self._topic_positions.clear()
-        if self.places.due and not early:
+        if self.places.has_work and not early:
             self._serve_due(end)
 
     def _serve_due(self, end: int) -> None:
-        """Serve the hosts that are due, as far as this tick's budget for reading the backlog allows."""
-        station = self.station
+        """Serve the hosts that are queued or due, as far as this tick's budget for reading the backlog allows."""
+        station, places = self.station, self.places
         boundary = station.table.first_logged - 1 if station.queues.entries else None
         entries_left, bytes_left = BACKLOG_ENTRIES_PER_TICK, BACKLOG_BYTES_PER_TICK
-        for session in self.places.take_due():
-            if (boundary is None or session.record.stream.acked_cursor >= boundary) and session.pages.transfer is None:
+        for session in chain(places.first_queued(entries_left // HOST_COST), places.take_due()):
+            is_in_log = boundary is None or session.record.stream.acked_cursor >= boundary
+            if is_in_log and session.pages.transfer is None:
+                places.take(session.channel)
                 self._serve(session, end)
             elif entries_left > 0 and bytes_left > 0:
+                places.take(session.channel)
                 before = session.served_bytes
                 entries_left -= HOST_COST + self._serve(session, end)
                 bytes_left -= session.served_bytes - before
             else:
-                self.places.put(session, self.places.due, session.sent)
+                places.put(session, places.queued, session.sent)
 
     def _groups(self, broadcast: bool) -> list[FrameGroup]:
         """Group the hosts at or beside the front by last position sent and by the entries that they need.
@@ -237,6 +244,9 @@ class Downlink:
             for last, part in self._cut(entries, end):
                 self._emit(channels, prev, last, part)
                 prev = last
+            written = dict.fromkeys(channels)
+            self._unswept |= written
+            self._unswept_bytes |= written
             if not broadcasts:
                 self.places.advance(channels, end)
         if broadcasts:
@@ -353,7 +363,7 @@ class Downlink:
         spooled: Entries = [(one.position, one.item) for one in record.spool[start : start + room + 1]]
         spool_end = record.spool[-1].position if record.spool else session.sent
         after = max(session.sent, spool_end)
-        for position, holder in chain(spooled, pending_entries(self.station, record, after)):
+        for position, holder in chain(spooled, pending_entries(self.station, record, after, wanted=room + 1)):
             first = idle and not entries
             if len(entries) >= room or (size + holder.size > room_bytes and not first):
                 return entries, self.places.blocked
@@ -389,11 +399,12 @@ class Downlink:
             size += logged_size
         return settings.window_entries - entries, settings.window_bytes - size
 
-    def _sweep_bytes(self, end: int) -> None:
+    def _sweep_bytes(self, end: int, broadcast: bool) -> None:
         """Keep unacknowledged bytes within twice the window for the hosts that share frames.
 
         They are checked once per quarter of a window, before the tick's frames. A host that could exceed the bound
-        before the next check is served by itself.
+        before the next check is served by itself. A host that has got nothing since the last check, and gets nothing
+        now, stays within the bound until the next one.
         """
         table = self.station.table
         window = self.station.settings.window_bytes
@@ -404,12 +415,19 @@ class Downlink:
         self._bytes_since_sweep = 0
         limit = 2 * window - window // 4 - added
         places = self.places
-        for session in [*places.front.values(), *places.beside.values()]:
+        unswept, self._unswept_bytes = self._unswept_bytes, {}
+        for session in places.sharing(dict.fromkeys(chain(self._receivers(broadcast), unswept))):
             record = session.record
             acked, sent = record.stream.acked_cursor, places.sent_to(session)
             in_backlog = acked < min(sent, table.first_logged - 1)  # the table cannot count those
             if in_backlog or record.spool_bytes + table.bytes_between(acked, sent) > limit:
                 places.serve(session.channel)
+
+    def _receivers(self, broadcast: bool) -> Iterable[Channel]:
+        """Return the channels that may get a shared frame in this tick, some of them more than once."""
+        if broadcast:
+            return chain(self.places.front, self.places.beside)
+        return chain(self._addressed, *map(self._subscriptions.subscribers, self._topic_positions))
 
     def _sweep(self, end: int) -> None:
         """Once per quarter of a window, take hosts that are a whole window behind out of the shared frames."""
@@ -418,7 +436,7 @@ class Downlink:
             return
         self._swept_at = end
         places = self.places
-        for channel in [c for c, s in places.front.items() if s.record.stream.acked_cursor < places.position - window]:
-            places.serve(channel)
-        for channel in [c for c, s in places.beside.items() if s.record.stream.acked_cursor < s.sent - window]:
-            places.serve(channel)
+        unswept, self._unswept = self._unswept, {}
+        for session in places.sharing(unswept):
+            if session.record.stream.acked_cursor < places.sent_to(session) - window:
+                places.serve(session.channel)

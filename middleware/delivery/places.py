@@ -5,7 +5,8 @@
   without a broadcast. The next broadcast returns it to the front.
 - *blocked*: it waits for an acknowledgement, of entries or of a wildcard's retained messages.
 - *awaiting*: it waits for a body, or for the delivery of its JOIN or of the end of a subscription.
-- *due*: it is served individually at the end of this tick, or of a later one if many hosts read the backlog.
+- *due*: it is served individually at the end of this tick.
+- *queued*: it was due, but must read the backlog, and other hosts have used up the tick's budget for that.
 
 `Downlink` moves the hosts that it sends frames to. The other parts only make a host due, when its stream has changed or
 can go on.
@@ -14,6 +15,7 @@ can go on.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.state.session import Session
@@ -34,6 +36,12 @@ class Places:
         self.awaiting: Place = {}
         """Hosts whose stream cannot go on yet. The event that they wait for makes them due."""
         self.due: Place = {}
+        self.queued: Place = {}
+
+    @property
+    def has_work(self) -> bool:
+        """Whether some host is due or queued."""
+        return bool(self.due or self.queued)
 
     def sent_to(self, session: Session) -> int:
         """Return the last position sent in `session`."""
@@ -43,6 +51,11 @@ class Places:
         """Return the last position sent on `channel` if its host is at or beside the front; otherwise None."""
         session = self.beside.get(channel)
         return self.position if channel in self.front else None if session is None else session.sent
+
+    def sharing(self, channels: Iterable[Channel]) -> list[Session]:
+        """Return the sessions of those `channels` that are at or beside the front."""
+        front, beside = self.front, self.beside
+        return [session for channel in channels if (session := front.get(channel) or beside.get(channel))]
 
     # ---- events ----
 
@@ -77,7 +90,7 @@ class Places:
         if session is not None:
             session.sent = self.position
             return session
-        for place in (self.beside, self.blocked, self.awaiting, self.due):
+        for place in (self.beside, self.blocked, self.awaiting, self.due, self.queued):
             if channel in place:
                 return place.pop(channel)
         return None
@@ -86,6 +99,10 @@ class Places:
         """Remove and return the sessions that are due."""
         due, self.due = self.due, {}
         return due.values()
+
+    def first_queued(self, count: int) -> list[Session]:
+        """Return up to `count` of the sessions that have been queued longest, which stay in their place."""
+        return list(islice(self.queued.values(), count))
 
     def put(self, session: Session, place: Place | None, sent: int) -> None:
         """Place a session that has been sent the positions up to `sent`. None means that it is up to date."""

@@ -22,6 +22,7 @@ class Backpressure:
         """The reason for blocking that comes from the driver or from a full log; None if there is none."""
         self.blocking_slot = 0
         """The slot of the station that causes `reason`; 0 if none does."""
+        self._held: dict[Channel, Session] = {}
 
     def blocked_reason(self) -> str | None:
         """Return the reason why hosts' messages are blocked, or None if they are accepted."""
@@ -41,10 +42,16 @@ class Backpressure:
         if not session.wait_sent_at or station.now - session.wait_sent_at >= station.settings.wait_interval:
             self.send_wait(session.channel)
             session.wait_sent_at = station.now
+            self._held[session.channel] = session
+
+    def forget(self, session: Session) -> None:
+        """Drop a session that has ended."""
+        self._held.pop(session.channel, None)
 
     def release(self) -> list[Session]:
         """End the wait of the hosts that `hold` has stopped, and return their sessions."""
-        waiting = [session for session in self.station.channels.values() if session.wait_sent_at]
+        waiting = list(self._held.values())
+        self._held.clear()
         for session in waiting:
             session.wait_sent_at = 0
         return waiting

@@ -157,6 +157,7 @@ class StationCore:
                 step()
         self.live.follow()
         self.failover.begin_tick()
+        self.admission.begin_tick()
 
     def _start(self, now: int, wall: int) -> None:
         """Recover in the first tick: mark every host as absent, and finish the work that the store shows as begun."""
@@ -524,7 +525,7 @@ class StationCore:
         station = self.station
         if self.joining_station is not None:
             return self.joining_station.next_deadline()
-        if station.next_tick or self.places.due or self.subscriptions.has_ends or not station.queues.has_counted:
+        if station.next_tick or self.places.has_work or self.subscriptions.has_ends or not station.queues.has_counted:
             return station.now
         candidates = [
             self.reservation.next_deadline(),

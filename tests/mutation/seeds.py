@@ -101,7 +101,7 @@ KILLS = (
     Kill("lifetime_ignored", "ttl", 14, "late"),
     Kill("expired_on_arrival", "ttl", 1, "stalled by an outage"),
     Kill("lifetime_restarts", "ttl", 17, "late", LATE_RESENDS),
-    Kill("sent_message_expires", "ttl", 1, "expired and delivered"),
+    Kill("sent_message_expires", "ttl", 6, "expired and delivered"),
     Kill("hole", "mixed", 3, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
@@ -109,7 +109,7 @@ KILLS = (
     Kill("late:PutRow", "mixed", 19, "rows differ", WHOLE),
     Kill("disk:PlaceRow", "mixed", 2, "logs do not drain", WHOLE),
     Kill("disk:PutRecord", "mixed", 19, "state lost", WHOLE),
-    Kill("disk:PutHostState", "mixed", 9, "order", WHOLE),
+    Kill("disk:PutHostState", "mixed", 16, "order", WHOLE),
     Kill("disk:DropRecord", "mixed", 19, "no quiescence", WHOLE),
     Kill("disk:SpoolAdd", "failover", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 44, "state lost", {**STATION_CRASHES, "late_hosts": 3}),

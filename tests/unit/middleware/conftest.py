@@ -275,6 +275,14 @@ class Net:
         self.tick(slot, lambda core: core.channel_full(channel, prev))
 
 
+def record_ticks(net) -> list[list]:
+    """Return a list that receives the effects of each later tick."""
+    ticks = []
+    tick = net.tick
+    net.tick = lambda *arguments: ticks.append(tick(*arguments)) or ticks[-1]
+    return ticks
+
+
 @pytest.fixture
 def make_net() -> type[Net]:
     return Net

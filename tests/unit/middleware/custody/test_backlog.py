@@ -19,6 +19,7 @@ from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.writes import PutHostState, PutRecord, PutRow
 from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.state.queues import PAGE_MAX
+from tests.unit.middleware.conftest import record_ticks
 from tests.unit.middleware.custody.on_topics import TOPIC, UNSUB, subscribe
 from tests.unit.middleware.fake_host import GAP
 
@@ -45,14 +46,6 @@ def catch_up(host) -> None:
     """Acknowledge until nothing more arrives."""
     while host.cursor != host.received_to:
         host.ack()
-
-
-def record_ticks(net) -> list[list]:
-    """Return a list that receives the effects of each later tick."""
-    ticks = []
-    tick = net.tick
-    net.tick = lambda *arguments: ticks.append(tick(*arguments)) or ticks[-1]
-    return ticks
 
 
 def writes(effects, kind: type) -> list:
@@ -166,7 +159,7 @@ def test_an_acknowledgement_does_not_read_the_window_again(duo, pages):
     pages.clear()
     a.transmit(Ack(a.last_epoch, net.backlog(2)[9].position))
     assert a.got == bodies[:410]
-    assert sum(pages) < 50
+    assert sum(pages) <= 10 + 3  # and the next entry, and both ends of the window
 
 
 def test_a_long_backlog_is_read_in_pages_and_trimmed_as_it_is_acknowledged(duo, pages):
@@ -178,7 +171,7 @@ def test_a_long_backlog_is_read_in_pages_and_trimmed_as_it_is_acknowledged(duo, 
     pages.clear()
     a.attach(2)
     assert a.got == bodies[:400]
-    assert max(pages) == PAGE_MAX and sum(pages) < 400 + 2 * PAGE_MAX
+    assert max(pages) == PAGE_MAX and sum(pages) <= 400 + 3
     w.write(b"new")
     a.ack()
     net.run(30 * SECOND)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import random
 
 import pytest
 
@@ -286,6 +287,21 @@ def test_unacknowledged_bytes_stay_within_twice_the_window(crowd, per_tick, to):
         acknowledged = len(a.got)
         a.ack()
     assert a.got == bodies
+
+
+def test_the_bound_on_bytes_holds_for_hosts_that_miss_some_checks(crowd, seed):
+    """A check skips the hosts that have got nothing since the last one."""
+    _, a, b, c, w = crowd(window_bytes=10_000)
+    rng = random.Random(seed)
+    acknowledged = dict.fromkeys((a, b, c), 0)
+    for _ in range(400):
+        to = rng.choice(["a", "a", "b", "c", "w", "w", "w", None])
+        write(w, *[(bytes(rng.choice([100, 900])), to)] * rng.choice([1, 1, 1, 2, 9, 30]))
+        for host, count in acknowledged.items():
+            assert sum(map(len, host.got[count:])) <= 20_000
+            if rng.random() < 0.1:
+                acknowledged[host] = len(host.got)
+                host.ack()
 
 
 def test_messages_for_others_do_not_use_up_the_window(crowd):

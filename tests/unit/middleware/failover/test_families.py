@@ -32,7 +32,7 @@ class Fleet(Membership, Group):
     def deliver(self) -> None:
         """Also run the ticks that stations ask for at once."""
         super().deliver()
-        while due := [slot for slot, core in self.cores.items() if core.places.due]:
+        while due := [slot for slot, core in self.cores.items() if core.places.has_work]:
             for slot in due:
                 self.tick(slot)
             super().deliver()
