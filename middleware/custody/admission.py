@@ -123,7 +123,7 @@ class Admission:
         elif frame.last not in station.view.members or (frame.last_epoch == 0 and frame.last != host >> 32):
             station.refuse(channel, "bad-last", f"slot {frame.last} is not a station, or did not enrol the host")
         elif station.is_replaced(host_id):
-            refuse_replaced(station, channel, frame)
+            refuse_replaced(station, channel, host, frame)
         elif frame.epoch <= highest:
             station.send_to_host(channel, Stale(highest))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:

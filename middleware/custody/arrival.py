@@ -20,7 +20,7 @@ from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.rows import SpoolItem, Vector, covers, entry, merged
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
-from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.station import HLC_LIMIT, StationState
 from roamcast.middleware.state.stream import acked_vector
 
 JOINS_MAX = 4
@@ -46,9 +46,10 @@ class _Start:
     """True if the stream starts at the end of the log instead, with a gap and without subscriptions."""
 
 
-def refuse_replaced(station: StationState, channel: Channel, hello: Hello) -> None:
-    """Answer an incarnation that has been replaced. One that never had a session has only lost a race to be bound."""
-    station.send_to_host(channel, Replaced(0) if hello.last_epoch else Reset(hello.epoch))
+def refuse_replaced(station: StationState, channel: Channel, host: int, hello: Hello) -> None:
+    """Answer an incarnation that has been replaced. One that has only lost a race to be bound starts again."""
+    is_final = hello.last_epoch and not station.is_contender((host, hello.incarnation))
+    station.send_to_host(channel, Replaced(0) if is_final else Reset(hello.epoch))
 
 
 class Arrival:
@@ -83,7 +84,8 @@ class Arrival:
             return Outcome.WAITING
         if is_new:  # without an order, the station that should assign it or has bound the host is down or lost
             order = station.rank(state.number, order or station.next_join_order())
-        self._open(attempt, start, order)
+        assigned = 0 if attempt.state is None else attempt.state.order
+        self._open(attempt, start, order, is_ordered=assigned > 0 and (order - assigned) % HLC_LIMIT == 0)
         return Outcome.ANSWERED
 
     def _may_join(self, attempt: Attempt) -> bool:
@@ -100,7 +102,7 @@ class Arrival:
         if station.has_left(state.number):
             station.refuse(attempt.channel, "gone", "this host has left")
         elif station.is_replaced(attempt.host_id):
-            refuse_replaced(station, attempt.channel, hello)
+            refuse_replaced(station, attempt.channel, state.number, hello)
         elif is_current and hello.epoch <= state.epoch:
             station.send_to_host(attempt.channel, Stale(state.epoch))
         elif is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor):
@@ -188,7 +190,7 @@ class Arrival:
         ends = subscriptions.ends(state.number) if ends_rest else subscriptions.denied(state.number)
         return update._replace(ended=tuple(ends.values()))
 
-    def _open(self, attempt: Attempt, start: _Start, order: int) -> None:
+    def _open(self, attempt: Attempt, start: _Start, order: int, *, is_ordered: bool) -> None:
         station = self.station
         hello = attempt.hello
         is_local = attempt.former == station.own
@@ -198,7 +200,7 @@ class Arrival:
                 self.sessions.discard(other)  # the host can name neither of its sessions any more
         if order:
             self._limit_joins(attempt.host_id[0])
-        record = record or Record(attempt.host_id, hello.epoch, join=order)
+        record = record or Record(attempt.host_id, hello.epoch, join=order, is_ordered=is_ordered)
         writes: list[Write] = []
         if start.skips or hello.token is not None:
             writes += station.spools.trim(record, station.table.last_position)

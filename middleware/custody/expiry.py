@@ -15,7 +15,7 @@ from roamcast.middleware.custody.laps import Laps
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
-from roamcast.middleware.model.host_frames import Refused, Replaced
+from roamcast.middleware.model.host_frames import NoSession, Refused, Replaced
 from roamcast.middleware.model.host_state import HostProgress, HostState
 from roamcast.middleware.model.rows import Kind, Vector
 from roamcast.middleware.model.writes import HostEntry, PutHost
@@ -207,7 +207,7 @@ class Expiry:
     def end_replaced(self, number: int) -> None:
         """Delete the records of the host's replaced incarnations, and send their sessions a final REPLACED.
 
-        If one is attached, two devices share the identity, which raises an alarm.
+        If one is attached, two devices share the identity, which raises an alarm. A contender is made to attach again.
         """
         station = self.station
         for record in station.records_of(number):
@@ -220,5 +220,6 @@ class Expiry:
                 station.log(MEMBER, *record.host_id, EXPIRED, station.vector())
             if record.channel is not None:
                 self.takeovers.count(number)
-            self._sessions.end(record, Replaced(0), "the host's membership ended")
+            farewell = NoSession() if station.is_contender(record.host_id) else Replaced(0)
+            self._sessions.end(record, farewell, "the host's membership ended")
             station.drop(record)

@@ -22,6 +22,7 @@ from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import ACK, HANDOFF
 from roamcast.middleware.model.effects import Reject, SendPeer
+from roamcast.middleware.model.host_state import HostProgress
 from roamcast.middleware.model.rows import Kind, SpoolItem, merged
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
@@ -184,6 +185,6 @@ class Handoff:
             moved = [SpoolMove(old_key, enrolment.key)] if enrolment.spool else []
             writes = [PutRecord(enrolment.image()), *moved, DropRecord(old_key)]
         rekeys = station.rekeys.get(host, 0)
-        body = binding_payload(station.registry.state(host), request.host_id[1], rekeys, inherits=False)
+        body = binding_payload(station.registry.state(host), HostProgress(*request.host_id), rekeys, inherits=False)
         station.write_row(Kind.BIND, *request.host_id, *writes, body=body)
         return self.answer(asker, request)

@@ -37,6 +37,7 @@ from roamcast.middleware.model.rows import Kind, Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
 from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.state.contenders import after_session
 from roamcast.middleware.state.host_rules import binding_payload
 from roamcast.middleware.state.log_events import log_ended, log_session
 from roamcast.middleware.state.record import Record
@@ -232,15 +233,13 @@ class Sessions:
         if order:
             log_session(station, record, 0, 0, gap or reported_loss)
             cursor = (record.session_epoch, record.stream.base_cursor + record.stream.shift)
-            host, incarnation = record.host_id
-            rekeys = station.rekeys.get(host, 0)
-            joined_at = station.vector() if station.is_upgraded else ()
-            body = binding_payload(station.registry.state(host), incarnation, rekeys, joined_at, inherits=not gap)
+            body = self._join_payload(record, inherits=not gap)
             station.write_row(
                 Kind.JOIN, *record.host_id, PutRecord(record.image()), number=order, sender_cursor=cursor, body=body
             )
         else:
             station.save(record)
+            self._outlive_contenders(record)
         if self._is_loss_unpublished(record) and station.may_write:  # otherwise another station repeats the gap
             station.publish([HostProgress(*record.host_id, lossy=record.lossy)])
         station.touched[record] = None
@@ -253,6 +252,24 @@ class Sessions:
         if (session := station.session_of(record)) is not None:
             self.subscriptions.report_ended(session)
             self.presence.confirmed(session)
+
+    def _join_payload(self, record: Record, *, inherits: bool) -> bytes:
+        station = self.station
+        state = station.registry.state(record.host_id[0])
+        binding = HostProgress(*record.host_id)
+        if station.is_upgraded:
+            is_guessed = station.settings.failover and not record.is_ordered
+            welcomed_at = record.stream.past if is_guessed or state.contenders else ()
+            binding = binding._replace(floor=station.vector(), welcomed_at=welcomed_at, is_guessed=is_guessed)
+        return binding_payload(state, binding, station.rekeys.get(state.number, 0), inherits=inherits)
+
+    def _outlive_contenders(self, record: Record) -> None:
+        """Publish that the device still runs, so that those which have lost to it cannot displace it any more."""
+        station = self.station
+        state = station.registry.state(record.host_id[0])
+        update = HostProgress(*record.host_id, welcomed_at=record.stream.past)
+        if station.is_current(record.host_id) and station.may_write and after_session(state, update) is not state:
+            station.publish([update])
 
     def detach(self, record: Record) -> Channel | None:
         """Stop serving the record's session, and return its channel; None if the host is away."""

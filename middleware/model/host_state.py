@@ -61,6 +61,18 @@ class EndedSub(NamedTuple):
     """True if the host has confirmed the notification, so that stations can forget the end."""
 
 
+class Contender(NamedTuple):
+    """A binding whose device may be the newest of its name (`state.contenders`)."""
+
+    order: int
+    slot: int
+    n: int
+    """With `slot`, the id of the BIND or JOIN entry."""
+    incarnation: int
+    is_guessed: bool
+    """True if the order is not the one that the enrolling station has assigned."""
+
+
 @dataclass(slots=True, frozen=True)
 class HostState:
     """The state of one host name. The session and the subscriptions belong to its newest incarnation."""
@@ -106,6 +118,8 @@ class HostState:
     joined_at: Vector = ()
     """The entries that the newest incarnation's station had delivered at the join; empty if that is not known.
     The acknowledgements of earlier incarnations count only up to here."""
+    contenders: tuple[Contender, ...] = ()
+    """The bindings that no other is known to follow. It is empty until a join order has been guessed."""
 
     @property
     def has_expired(self) -> bool:
@@ -141,7 +155,11 @@ class HostProgress(NamedTuple):
     inherited: tuple[int, ...] = ()
     """In a JOIN entry: (topic, slot, n) of each subscription that the incarnation starts with."""
     lossy: tuple[int, ...] = ()
-    """Extends `HostState.lossy`. Only stations with station link 2.1 can read an entry that has it."""
+    """Extends `HostState.lossy`. Only stations with station link 2.1 can read this field and the later ones."""
+    welcomed_at: Vector = ()
+    """The entries that the station had delivered when it sent a WELCOME which the incarnation has confirmed."""
+    is_guessed: bool = False
+    """In a JOIN entry: as in `Contender`."""
 
 
 def pack_progress(updates: Sequence[HostProgress]) -> bytes:
@@ -194,12 +212,14 @@ def _progress(plain: Any) -> HostProgress:
         plain.rekeys,
         inherited,
         _integers(plain.lossy),
+        _integers(plain.welcomed_at),
+        bool(plain.is_guessed),
     )
 
 
 def pack_state(state: HostState) -> bytes:
     """Encode a host's state for the store or a snapshot. Unused fields that older stations lack are omitted."""
-    added = [state.rekeys, state.lossy, state.joined_at]
+    added = [state.rekeys, state.lossy, state.joined_at, state.contenders]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -238,6 +258,7 @@ def unpack_state(data: bytes) -> HostState:
         _integers((number, life, epoch, cursor, home, since, all_ended_in))
         gap_slot, gap_n = _integers(gap_entry)
         lost_incarnation, lost_first, lost_last = _integers(lost)
+        rekeys, lossy, joined_at, contenders = *added, *(0, (), (), ())[len(added) :]
         return HostState(
             number,
             _integers(floor),
@@ -256,8 +277,10 @@ def unpack_state(data: bytes) -> HostState:
             _integers(refused),
             tuple((incarnation, highest) for incarnation, highest in map(_integers, numbers)),
             (lost_incarnation, lost_first, lost_last),
-            max(_integers(added[:1]), default=0),
-            *map(_integers, added[1:]),
+            _integers((rekeys,))[0],
+            _integers(lossy),
+            _integers(joined_at),
+            tuple(Contender._make((*_integers(one[:4]), *map(bool, one[4:]))) for one in contenders),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

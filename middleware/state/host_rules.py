@@ -62,21 +62,19 @@ def subs_ever(state: HostState, among: Collection[int] | None = None) -> list[tu
     return [*in_force, *((change.topic, Sub(change.slot, change.n, change.number)) for change in later)]
 
 
-def binding_payload(
-    state: HostState, incarnation: int, rekeys: int, joined_at: Vector = (), *, inherits: bool
-) -> bytes:
+def binding_payload(state: HostState, binding: HostProgress, rekeys: int, *, inherits: bool) -> bytes:
     """Return the payload of a BIND or JOIN entry, which may be empty.
 
     Args:
+        binding: The fields that do not depend on a new key.
         rekeys: The number of times that the host has been given a new key.
-        joined_at: As in `HostState`.
         inherits: Whether the first incarnation with a new key takes over the subscriptions.
     """
     if rekeys <= state.rekeys:
-        return pack_progress([HostProgress(state.number, incarnation, joined_at)]) if joined_at else b""
+        return pack_progress([binding]) if any(binding[2:]) else b""
     subs = applied(dict(state.subs), state.changes) if inherits else {}
     inherited = tuple(number for topic, sub in sorted(subs.items()) for number in (topic, sub.slot, sub.n))
-    return pack_progress([HostProgress(state.number, incarnation, joined_at, rekeys=rekeys, inherited=inherited)])
+    return pack_progress([binding._replace(rekeys=rekeys, inherited=inherited)])
 
 
 def _listed_subs(triples: Sequence[int]) -> dict[int, Sub]:

@@ -39,6 +39,8 @@ class Record:
     last_epoch: int = 0
     session_epoch: int = 0
     join: int = 0
+    is_ordered: bool = False
+    """True if `join` is known to be the order that the enrolling station has assigned. It is not stored."""
     gap: bool = False
     tokens: bool = False
     ephemeral: bool = False

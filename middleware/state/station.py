@@ -331,6 +331,10 @@ class StationState:
         entry = self.hosts.get(host_id[0])
         return entry is not None and host_id[1] in entry.replaced
 
+    def is_contender(self, host_id: HostId) -> bool:
+        """Return whether `host_id` may be the newest device of its name, whatever its join order."""
+        return any(one.incarnation == host_id[1] for one in self.registry.state(host_id[0]).contenders)
+
     def is_current(self, host_id: HostId) -> bool:
         """Return whether `host_id` is the newest incarnation of its name, according to the delivered entries."""
         entry = self.hosts.get(host_id[0])

@@ -15,6 +15,7 @@ from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
+from roamcast.middleware.state import contenders
 from roamcast.middleware.state.host_rules import after_new_incarnation, after_progress, without_subscriptions
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import covers_change
@@ -84,6 +85,7 @@ class ControlEntries:
         elif was_current and row.sender_cursor[0] > state.epoch:  # two stations have bound it, unaware of each other
             state = replace(state, epoch=row.sender_cursor[0], cursor=row.sender_cursor[1], home=row.slot)
         state = replace(state, rekeys=max(state.rekeys, update.rekeys))
+        state = contenders.after_binding(state, station.hosts.get(row.host), row, update)
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         station.raise_join_order(row.number)
         self._expiry.end_replaced(row.host)
@@ -130,6 +132,8 @@ class ControlEntries:
             if update.migrated or update.lost:
                 number = update.lost[1] if update.lost else update.migrated[0]
                 state = station.registry.with_number(state, update.incarnation, number)
+            if update.welcomed_at:
+                state = contenders.after_session(state, update)
             if update.lossy:
                 state = replace(state, lossy=tuple(sorted({*state.lossy, *update.lossy})))
             if update.lost:

@@ -36,7 +36,7 @@ def label(delivery: fx.Delivery) -> str:
 class Device:
     """One host. Its commands return once all frames that they cause have been delivered; no time passes."""
 
-    def __init__(self, net: Group, name: str, number: int, *, is_old: bool) -> None:
+    def __init__(self, net: Group, name: str, number: int, *, is_old: bool, boots: int = 0) -> None:
         self.net = net
         self.name = name
         self.number = number
@@ -55,9 +55,12 @@ class Device:
         """The stations that accept this host's connections."""
         self.misses: tuple[type, ...] = ()
         """The types of the frames that are lost, in either direction."""
+        self.may_end = False
+        """Whether the test allows the agent to end. `ended` is then the code."""
+        self.ended: str | None = None
         self.channel = 0
         self._connection: int | None = None
-        self._boots = 0
+        self._boots = boots
 
     # ---- the application ----
 
@@ -130,7 +133,10 @@ class Device:
         self.core.expire()
         self._perform()
         while (delivery := self.core.take()) is not None:
-            assert not isinstance(delivery, fx.Ended), delivery
+            if isinstance(delivery, fx.Ended):
+                assert self.may_end, delivery
+                self.ended = delivery.code
+                break
             self.deliveries.append(delivery)
             if self.acknowledges and not isinstance(delivery, fx.LiveDelivered):
                 self.core.ack(delivery.token)

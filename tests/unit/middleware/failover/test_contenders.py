@@ -1,0 +1,129 @@
+"""Devices of one host start on both sides of a partition, where no station can know which is newer."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.state.contenders import CLOCKS_DECIDE_AFTER
+from tests.unit.middleware.failover.device import Device
+from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, nothing
+from tests.unit.middleware.failover.test_new_devices import enrol
+
+ENROLLING, OTHER_SIDE = 1, 3
+
+
+@pytest.fixture
+def net():
+    net = Group(1, 2, 3, 4)
+    net.attach(office=2)
+    return net
+
+
+def split(net):
+    net.lose = lambda source, target, frame: (source < 3) != (target < 3)
+    net.run(PROMISED)
+
+
+def heal(net):
+    net.lose = nothing
+    net.run(COLLECTED)
+
+
+def install(net, host, slot):
+    """Start another device with the credential of `host`, which reaches only the station `slot`."""
+    device = Device(net, host.name, host.number, is_old=False, boots=10 * len(net.hosts))
+    net.hosts[f"device {len(net.hosts)}"] = device
+    device.reach, device.may_end = {slot}, True
+    device.boot(slot)
+    net.wait_for(lambda: device.station == slot, 2 * PROMISED)
+    net.run(SECOND)
+    return device
+
+
+def receives(net, device):
+    net.hosts["office"].send("job", to="phone")
+    net.run(2 * PROMISED)
+    return device.ended is None and device.got.count("job") == 1
+
+
+@pytest.mark.parametrize("is_asleep", [False, True])
+@pytest.mark.parametrize("lead", [0, 200 * SECOND], ids=["same clocks", "the first station is fast"])
+@pytest.mark.parametrize("is_known", [False, True], ids=["never attached", "attached before"])
+@pytest.mark.parametrize("slots", [(1, 3), (3, 1), (1, 1, 3), (3, 1, 3), (1, 3, 1)], ids=str)
+def test_the_last_device_continues_if_the_others_are_gone(net, slots, is_known, lead, is_asleep):
+    phone = enrol(net, "phone")
+    if is_known:
+        install(net, phone, ENROLLING).suspend()
+    split(net)
+    net.skews[slots[-2]] = lead
+    for slot in slots[:-1]:
+        install(net, phone, slot).suspend()
+    last = install(net, phone, slots[-1])
+    if is_asleep:
+        last.suspend()
+    heal(net)
+    last.move(4)
+    assert receives(net, last)
+
+
+@pytest.mark.parametrize("slots", [(1, 3), (3, 1)], ids=str)
+def test_one_of_two_running_devices_ends(net, slots):
+    phone = enrol(net, "phone")
+    split(net)
+    devices = [install(net, phone, slot) for slot in slots]
+    heal(net)
+    loser, winner = sorted(devices, key=lambda device: device.ended is None)
+    assert loser.ended == "replaced"
+    assert receives(net, winner)
+    assert winner.got.count("StateLost") == 1
+
+
+def test_a_device_that_is_much_older_by_the_clocks_ends(net):
+    phone = enrol(net, "phone")
+    install(net, phone, ENROLLING).suspend()
+    split(net)
+    older = install(net, phone, ENROLLING)
+    for slot in net.slots:
+        net.skews[slot] = CLOCKS_DECIDE_AFTER + SECOND
+    newer = install(net, phone, OTHER_SIDE)
+    heal(net)
+    assert older.ended == "replaced"
+    assert receives(net, newer)
+
+
+def test_a_sleeping_loser_does_not_displace_a_winner_that_has_attached_since(net):
+    phone = enrol(net, "phone")
+    split(net)
+    loser = install(net, phone, ENROLLING)
+    loser.suspend()
+    winner = install(net, phone, OTHER_SIDE)
+    heal(net)
+    winner.move(4)
+    net.run(PROMISED)
+    loser.move(2)
+    assert receives(net, winner)
+    assert loser.ended == "replaced"
+
+
+def test_a_device_that_a_stand_in_has_seen_ends_for_good(net):
+    phone = enrol(net, "phone")
+    older = install(net, phone, 2)
+    net.kill(ENROLLING)
+    newer = install(net, phone, OTHER_SIDE)
+    assert receives(net, newer)
+    assert older.ended == "replaced"
+
+
+def test_contenders_survive_a_restart_of_every_station(net):
+    phone = enrol(net, "phone")
+    split(net)
+    install(net, phone, OTHER_SIDE).suspend()
+    last = install(net, phone, ENROLLING)
+    last.suspend()
+    heal(net)
+    for slot in net.slots:
+        net.kill(slot)
+        net.start(slot)
+    last.move(2)
+    assert receives(net, last)
