@@ -83,7 +83,7 @@ class Arrival:
                 attempt.prepared = station.past()
             return Outcome.WAITING
         if is_new:  # without an order, the station that should assign it or has bound the host is down or lost
-            order = station.rank(state.number, order or station.next_join_order())
+            order = station.rank(state.number, order or self.sessions.next_join_order())
         assigned = 0 if attempt.state is None else attempt.state.order
         self._open(attempt, start, order, is_ordered=assigned > 0 and (order - assigned) % HLC_LIMIT == 0)
         return Outcome.ANSWERED

@@ -22,7 +22,7 @@ from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import ACK, HANDOFF
 from roamcast.middleware.model.effects import Reject, SendPeer
-from roamcast.middleware.model.host_state import HostProgress
+from roamcast.middleware.model.host_state import HostProgress, Stage
 from roamcast.middleware.model.rows import Kind, SpoolItem, merged
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
@@ -165,6 +165,7 @@ class Handoff:
 
         The first incarnation of a name is bound at once. A later one gets a join order. The stations' clocks cannot
         decide which of two concurrent joins is newer, but this station can, because every first HELLO reaches it.
+        With failover another station may have admitted a device already, so the first one needs an order too.
         """
         station = self.station
         host = request.host_id[0]
@@ -174,8 +175,10 @@ class Handoff:
         is_bound = not station.is_current((host, 0)) or any(
             row.host == host and row.kind in (Kind.BIND, Kind.JOIN) for row in station.table.waiting()
         )
-        if is_bound or station.view.successor_of(host >> 32) != station.own:
-            return self._state(asker, request, None, station.next_join_order())
+        is_migrated = station.registry.state(host).stage is not Stage.COMPLETE or bool(enrolment and enrolment.legacy)
+        may_have_rival = station.settings.failover and station.is_upgraded and not is_migrated
+        if is_bound or may_have_rival or station.view.successor_of(host >> 32) != station.own:
+            return self._state(asker, request, None, self.sessions.next_join_order())
         if not station.may_write or (enrolment is not None and not self._migration.is_published(enrolment)):
             return None
         writes: list[Write] = []

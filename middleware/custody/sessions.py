@@ -88,6 +88,12 @@ class Sessions:
         self.evidence = RollbackEvidence(station)
         self._announced: tuple[int, ...] = ()
 
+    def next_join_order(self) -> int:
+        """Assign a join order. With failover any station may do so, and all read the same clock: the fastest."""
+        if self.station.settings.failover:
+            self.station.merge_clock(self.live.skew.group_clock())
+        return self.station.next_join_order()
+
     def open(self, record: Record, opening: Opening, writes: Sequence[Write]) -> None:
         """Open a session: renumber the spool, save the record, and send WELCOME. MSG frames follow at the tick's end.
 

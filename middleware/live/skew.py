@@ -1,15 +1,20 @@
-"""The check that this station's clock is accurate enough for live messages. No other service depends on it."""
+"""The check that this station's clock is accurate enough for live messages, and the fastest clock of the group."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-from roamcast.middleware.model.settings import MS
+from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.writes import PutClockLag
 from roamcast.middleware.peer_link.clocks import INTERVAL
 from roamcast.middleware.state.station import StationState
 
 SAMPLE_TIMEOUT = 4 * INTERVAL
 """The time within which a linked peer reports its clock again, even after the local clock has jumped."""
+LAG_STEP = 10 * MS
+"""The change of the lag behind the fastest clock from which it is stored again."""
+LAG_MAX = 300 * SECOND
+"""The largest lag that is stored. The local clock may be corrected while the station is down."""
 
 
 class _Sample(NamedTuple):
@@ -41,6 +46,19 @@ class SkewCheck:
         station = self._station
         self._samples[peer] = _Sample(ahead, station.wall - station.now, station.now)
         self._evaluate()
+        if abs((lag := self._lag()) - station.clock_lag) >= LAG_STEP:
+            station.clock_lag = lag
+            station.persist(PutClockLag(lag))
+
+    def _lag(self) -> int:
+        """Return the lag behind the fastest clock. The stored value stands for the peers that were not measured."""
+        station = self._station
+        stored = 0 if self._samples.keys() >= set(station.fifo.peers) else station.clock_lag
+        return min(max(self.fastest_clock() - station.wall, stored), LAG_MAX)
+
+    def group_clock(self) -> int:
+        """Return `fastest_clock`, including the peers that have been unreachable since this station started."""
+        return max(self.fastest_clock(), self._station.wall + self._lag())
 
     def fastest_clock(self) -> int:
         """Return the latest UTC time that this station or a peer shows, going by each peer's last measurement."""

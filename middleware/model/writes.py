@@ -338,6 +338,13 @@ class PutClock:
 
 
 @dataclass(slots=True, frozen=True)
+class PutClockLag:
+    """Replace `DurableState.clock_lag`."""
+
+    lag: int
+
+
+@dataclass(slots=True, frozen=True)
 class PutView:
     """Replace the station's view of the group."""
 
@@ -389,6 +396,7 @@ Write = (
     | PutHost
     | PutStart
     | PutClock
+    | PutClockLag
     | PutView
     | PutReservation
     | PutStreams
@@ -424,6 +432,8 @@ class DurableState:
     """The end of the log."""
     hlc: int = 0
     """The hybrid clock, in UTC microseconds."""
+    clock_lag: int = 0
+    """The last known lag of the station's wall clock behind the fastest of its peers, in microseconds."""
     starts: int = 0
     """The number of times that the station has started."""
     records: dict[RecordKey, RecordImage] = field(default_factory=dict)
@@ -518,6 +528,8 @@ class DurableState:
                 self.hosts[entry.number] = entry
             case PutStart(starts):
                 self.starts = starts
+            case PutClockLag(lag):
+                self.clock_lag = lag
             case PutClock(hlc):
                 self.hlc = max(self.hlc, hlc)
             case PutView(view):

@@ -36,7 +36,7 @@ from roamcast.middleware.model.rows import (
     covers,
     owner_of,
 )
-from roamcast.middleware.model.settings import SECOND, Settings
+from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import BodyFrame, CustodyFrame, GroupFrame
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.view import View
@@ -67,8 +67,6 @@ PROGRESS_BYTES_MAX = 64 << 10
 """The payload size beyond which the progress of several hosts is split into two entries."""
 REKEYS_RANKED = 400
 """The most rekeys of a host that raise its join order. More would overflow the order."""
-FIRST_BINDING_LAG = 300 * SECOND
-"""The amount by which the join order of a name's first known incarnation is lowered. It covers clock differences."""
 REPLACED_KEPT = 16
 """The number of replaced incarnations that are remembered for each host name."""
 
@@ -119,6 +117,8 @@ class StationState:
         """The effects of the current tick, in order."""
         self.hlc = image.hlc if image.hlc < HLC_LIMIT else 0
         """The hybrid clock."""
+        self.clock_lag = image.clock_lag
+        """The stored lag of the wall clock behind the fastest peer's. `live.skew` maintains it."""
         self.hosts = dict(sorted(image.hosts.items()))
         """The membership of each host, by host number, as derived from delivered log entries."""
         self.names: dict[int, str] = {}
@@ -387,11 +387,8 @@ class StationState:
 
         Stations that cannot reach each other may assign orders at the same time. An incarnation with a newer key then
         wins, because each rekey counts as a generation, and so does one that has joined after the other was delivered.
-        The first incarnation that a stand-in sees may be bound elsewhere too, and must not outrank its successor there.
         """
         entry = self.hosts.get(host)
-        if entry is None or not entry.incarnation:
-            order -= min(FIRST_BINDING_LAG, order % HLC_LIMIT - 1)
         rekeys = min(self.rekeys.get(host, 0), REKEYS_RANKED) if self.is_upgraded else 0
         return max(order + rekeys * HLC_LIMIT, 0 if entry is None else entry.stamp[0] + 1)
 

@@ -33,6 +33,7 @@ from roamcast.middleware.model.writes import (
     PlaceRow,
     PutBody,
     PutClock,
+    PutClockLag,
     PutDuplicate,
     PutHeld,
     PutHost,
@@ -109,6 +110,7 @@ class Batch:
     __slots__ = (
         "_archived",
         "_bodies",
+        "_clock_lag",
         "_duplicates",
         "_held",
         "_hlc",
@@ -137,6 +139,7 @@ class Batch:
         self._last_position = 0
         self._hlc = 0
         self._starts: int | None = None
+        self._clock_lag: int | None = None
         self._records: dict[RecordKey, RecordImage | None] = {}
         self._archived: list[BacklogEntry] = []
         self._trims: dict[int, int] = {}
@@ -193,6 +196,8 @@ class Batch:
             connection.execute(PUT_STREAM, (slot, *counters))
         if self._last_position or self._hlc or self._starts is not None:
             connection.execute(PUT_SELF, (self._last_position, self._hlc, self._starts))
+        if self._clock_lag is not None:
+            connection.execute("UPDATE self SET clock_lag = ?", (self._clock_lag,))
 
     def has_messages(self) -> bool:
         """Return whether the writes add a message from a host to the log."""
@@ -361,6 +366,9 @@ class Batch:
     def _put_clock(self, write: PutClock) -> None:
         self._hlc = max(self._hlc, write.hlc)
 
+    def _put_clock_lag(self, write: PutClockLag) -> None:
+        self._clock_lag = write.lag
+
     def _group_write(self, write: GroupWrite) -> None:
         self._lists.setdefault(write_group, []).append(write)
 
@@ -399,6 +407,7 @@ GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutHost: Batch._put_host,
     PutStart: Batch._put_start,
     PutClock: Batch._put_clock,
+    PutClockLag: Batch._put_clock_lag,
     PutHeld: Batch._put_held,
     DropHeld: Batch._drop_held,
     PutView: Batch._group_write,

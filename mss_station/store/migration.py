@@ -89,6 +89,7 @@ def _from_5(connection: sqlite3.Connection) -> None:
     for table in ("message", "backlog"):  # the step from format 4 creates the backlog with the column
         if not connection.execute("SELECT 1 FROM pragma_table_info(?) WHERE name = 'expires'", (table,)).fetchone():
             connection.execute(f"ALTER TABLE {table} ADD COLUMN expires INTEGER NOT NULL DEFAULT 0")
+    connection.execute("ALTER TABLE self ADD COLUMN clock_lag INTEGER NOT NULL DEFAULT 0")
 
 
 def _convert_records(connection: sqlite3.Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:

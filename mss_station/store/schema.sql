@@ -14,7 +14,8 @@ CREATE TABLE self (
     starts INTEGER NOT NULL,
     last_position INTEGER NOT NULL,
     hlc INTEGER NOT NULL,
-    alive INTEGER NOT NULL              -- local time at which the configuration was last known to be up to date
+    alive INTEGER NOT NULL,             -- local time at which the configuration was last known to be up to date
+    clock_lag INTEGER NOT NULL DEFAULT 0  -- microseconds behind the fastest peer's clock
 );
 
 -- Per origin, the highest message number stored, delivered, removed from the log, and delivered at every station.

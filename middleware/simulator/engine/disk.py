@@ -168,6 +168,7 @@ def copy_state(state: DurableState) -> DurableState:
         streams={slot: replace(stream) for slot, stream in state.streams.items()},
         last_position=state.last_position,
         hlc=state.hlc,
+        clock_lag=state.clock_lag,
         starts=state.starts,
         records=dict(state.records),
         spools={key: list(entries) for key, entries in state.spools.items()},

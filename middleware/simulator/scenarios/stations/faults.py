@@ -43,10 +43,12 @@ class Adversary:
         self._end = world.now + options.duration
         self._repeat("load", options.messages, self._send)
         self._repeat("live", options.live, self._send_live)
+        clocks = LiveClocks(world, self._group, options.live_skew)
         if options.live_steps:
-            clocks = LiveClocks(world, self._group, options.live_skew)
-            clocks.begin(self._end + WRONG_TIME_MAX + COMPARE_INTERVAL)
+            clocks.compare(self._end + WRONG_TIME_MAX + COMPARE_INTERVAL)
             self._repeat("clock steps", options.live_steps, clocks.step)
+        elif options.failover and options.skew:
+            clocks.compare(self._end, self._deployment.wired.answers)
         self._repeat("gateways", options.gateways_count, self._crash_gateway)
         self._repeat("layouts", options.layouts_count, self._relayout)
         self._repeat("hops", options.hops_count, self._hop)

@@ -1,7 +1,8 @@
-"""Clock faults for live messages: a station's clock is set wrong and later corrected."""
+"""The stations' comparison of their clocks, and clock faults: a clock is set wrong and later corrected."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 from roamcast.middleware.model.settings import MS, SECOND
@@ -24,18 +25,15 @@ class LiveClocks:
         self._skew = skew
         self._wrong: set[LiveStationNode] = set()
 
-    def begin(self, until: int) -> None:
-        """Let the stations compare their clocks periodically until the time `until`."""
-        self._compare(until)
-
-    def _compare(self, until: int) -> None:
+    def compare(self, until: int, answers: Callable[[int, int], bool] = lambda slot, peer: True) -> None:
+        """Let the stations compare their clocks periodically until the time `until`, with each peer that `answers`."""
         nodes = self._group.stations
         for slot, node in nodes.items():
             for peer, other in nodes.items():
-                if peer != slot and node.up and other.up:
+                if peer != slot and node.up and other.up and answers(slot, peer):
                     node.put("peer_clock", peer, other.ahead_of(node))
         if self._world.now < until:
-            self._world.after(COMPARE_INTERVAL, self._compare, until)
+            self._world.after(COMPARE_INTERVAL, self.compare, until, answers)
 
     def step(self, rng: Random) -> None:
         """Step a random clock by more than the stations tolerate, and schedule its correction."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import permutations
+
 import pytest
 
 from roamcast.middleware.model.settings import SECOND
@@ -65,6 +67,29 @@ def test_the_last_device_continues_if_the_others_are_gone(net, slots, is_known, 
     heal(net)
     last.move(4)
     assert receives(net, last)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("slots", [(1, 3), (3, 1), (1, 1, 3), (3, 3, 1)], ids=str)
+def test_the_last_device_wins_at_once_if_the_stations_have_compared_their_clocks(net, slots, restarts):
+    phone = enrol(net, "phone")
+    net.skews[slots[0]] = 200 * SECOND
+    for slot, peer in permutations(net.slots, 2):
+        ahead = 200 * SECOND * ((peer == slots[0]) - (slot == slots[0]))
+        net.tick(slot, lambda core, peer=peer, ahead=ahead: core.peer_clock(peer, ahead))
+    split(net)
+    for slot in slots[:-1]:
+        install(net, phone, slot).suspend()
+    if restarts:
+        net.kill(slots[-1])
+        net.start(slots[-1])
+        net.run(PROMISED)
+    last = install(net, phone, slots[-1])
+    last.subscribe()
+    heal(net)
+    net.hosts["office"].publish("news")
+    net.run(PROMISED)
+    assert last.got[-2:] == ["+t", "news"]
 
 
 @pytest.mark.parametrize("slots", [(1, 3), (3, 1)], ids=str)

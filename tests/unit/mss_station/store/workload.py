@@ -28,6 +28,7 @@ from roamcast.middleware.model.writes import (
     PlaceRow,
     PutBody,
     PutClock,
+    PutClockLag,
     PutDuplicate,
     PutHeld,
     PutHost,
@@ -333,7 +334,8 @@ class Workload:
         return PutStart(self.image.starts + 1)
 
     def put_clock(self) -> Write:
-        return PutClock(self.rng.randrange(1 << 40))
+        value = self.rng.randrange(1 << 40)
+        return PutClock(value) if value % 2 else PutClockLag(value)
 
     def put_held(self) -> Write:
         number, incarnation, arrival_epoch = self.rng.choice(self.keys)
