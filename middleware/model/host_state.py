@@ -258,7 +258,8 @@ def unpack_state(data: bytes) -> HostState:
         _integers((number, life, epoch, cursor, home, since, all_ended_in))
         gap_slot, gap_n = _integers(gap_entry)
         lost_incarnation, lost_first, lost_last = _integers(lost)
-        rekeys, lossy, joined_at, contenders = *added, *(0, (), (), ())[len(added) :]
+        omitted: list[Any] = [0, (), (), ()]
+        rekeys, lossy, joined_at, contenders = added + omitted[len(added) :]
         return HostState(
             number,
             _integers(floor),
