@@ -210,7 +210,7 @@ WITH inherited AS (
 notices AS (
     SELECT s.client, s.station, s.e AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
-            l.join_rank <> 0 OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
+            l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
         row_number() OVER (PARTITION BY s.client ORDER BY s.session) AS turn
         {% if lost %}, p.e IS NULL AS may_follow_loss{% endif %}
     FROM logged_sessions s JOIN lifetimes l ON l.client = s.client LEFT JOIN inherited i ON i.client = s.client

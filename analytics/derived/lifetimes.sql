@@ -5,7 +5,7 @@
 -- continue each other form a line.
 
 -- view joins
--- The BIND entry of a host's first incarnation, and the JOIN entry of each later one with its rank.
+-- The BIND entry of a host's first incarnation, or the JOIN entry with its rank. With failover, the first may join too.
 SELECT client, bool_or(kind = {{ Kind.BIND }}) AS is_bound, max(if(kind = {{ Kind.JOIN }}, id, NULL)) AS join_id,
     coalesce(max(if(kind = {{ Kind.JOIN }}, number, NULL)), 0) AS join_rank
 FROM entries
@@ -42,6 +42,7 @@ FROM ranked
 
 -- table lifetimes
 -- Nothing up to s# of origin # is pending for the client. It `is_active` unless it left, expired or was replaced.
+-- It `has_rejoined` if it has a JOIN entry and is not known to be the host's first incarnation.
 WITH enrolments AS (
     SELECT host, bool_or(what = {{ ENROLLED }}) AS is_enrolled, bool_or(what = {{ LEFT }}) AS has_left,
         max(if(what <> {{ ENROLLED }} AND incarnation = 0, wall, NULL)) AS ended_unbound,
@@ -50,13 +51,15 @@ WITH enrolments AS (
 expiries AS (SELECT client, max(wall) AS ended FROM members WHERE what <> {{ ENROLLED }} GROUP BY client),
 joined AS (
     SELECT i.*, s.base, {{ each('m.s#') }}, coalesce(m.is_enrolled, false) AND i.line = 1 AS is_enrolled,
-        coalesce(m.has_left, false) AS has_left, greatest(x.ended, if(i.turn = 1, m.ended_unbound, NULL)) AS ended
+        coalesce(m.has_left, false) AS has_left, greatest(x.ended, if(i.turn = 1, m.ended_unbound, NULL)) AS ended,
+        coalesce(m.is_enrolled AND i.turn = 1 AND s.opening <> {{ JOINED_AT }}, false) AS is_first
     FROM incarnations i
     JOIN incarnations head ON head.host = i.host AND head.turn = i.line
     LEFT JOIN logged_sessions s ON s.session = head.first_session
     LEFT JOIN enrolments m ON m.host = i.host
     LEFT JOIN expiries x ON x.client = i.client)
 SELECT client, host, turn, line, first_session, join_id, join_rank, is_enrolled, ended IS NOT NULL AS has_expired,
+    join_rank <> 0 AND NOT is_first AS has_rejoined,
     NOT has_left AND turn = turns AND coalesce(ended < last_wall, true) AS is_active,
     {{ each('if(is_enrolled, s#, ' ~ item('base', '#') ~ ') AS s#') }}
 FROM joined

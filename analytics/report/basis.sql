@@ -1,9 +1,9 @@
 -- The events of the day whose cause no log shows (see basis.py).
 
--- query restarted_clients if any('lifetimes', 'turn > 1 OR join_rank <> 0') or any('lost_events')
+-- query restarted_clients if any('lifetimes', 'turn > 1 OR has_rejoined') or any('lost_events')
 -- The incarnations that replace an earlier one. A journal has that before the new one has a session.
 SELECT l.client FROM lifetimes l JOIN logged_sessions s ON s.session = l.first_session
-WHERE (l.turn > 1 OR l.join_rank <> 0) AND s.wall >= {{ since }}
+WHERE (l.turn > 1 OR l.has_rejoined) AND s.wall >= {{ since }}
 {% if any('lost_events') %}
 UNION
 SELECT c.client

@@ -87,7 +87,8 @@ class Expiry:
         records = []
         for record in station.records_of(host):
             if not station.is_current(record.host_id) or station.has_left(host):
-                if self._away_too_long(record) or station.is_replaced(record.host_id) or station.has_left(host):
+                is_obsolete = record.is_enrolment or station.is_replaced(record.host_id) or station.has_left(host)
+                if is_obsolete or self._away_too_long(record):
                     self._sessions.discard(record)
             elif record.session_epoch >= state.epoch:
                 records.append(record)
@@ -207,11 +208,16 @@ class Expiry:
     def end_replaced(self, number: int) -> None:
         """Delete the records of the host's replaced incarnations, and send their sessions a final REPLACED.
 
-        If one is attached, two devices share the identity, which raises an alarm. A contender is made to attach again.
+        If one is attached, two devices share the identity, which raises an alarm. Contenders are made to attach again:
+        the loser to start anew, and the winner to show that it still runs.
         """
         station = self.station
+        contenders = station.registry.state(number).contenders
+        has_rival = any(station.is_replaced((number, one.incarnation)) for one in contenders)
         for record in station.records_of(number):
             if not station.is_replaced(record.host_id):
+                if station.is_current(record.host_id) and has_rival:
+                    self._sessions.end(record, NoSession(), "another device of the host has joined at the same time")
                 continue
             if record.moved_to is None or record.channel is not None:
                 level = "warning" if record.channel is None else "alarm"

@@ -165,7 +165,7 @@ class Handoff:
 
         The first incarnation of a name is bound at once. A later one gets a join order. The stations' clocks cannot
         decide which of two concurrent joins is newer, but this station can, because every first HELLO reaches it.
-        With failover another station may have admitted a device already, so the first one needs an order too.
+        If another station may have stood in for this one, the first incarnation gets an order too.
         """
         station = self.station
         host = request.host_id[0]
@@ -176,7 +176,7 @@ class Handoff:
             row.host == host and row.kind in (Kind.BIND, Kind.JOIN) for row in station.table.waiting()
         )
         is_migrated = station.registry.state(host).stage is not Stage.COMPLETE or bool(enrolment and enrolment.legacy)
-        may_have_rival = station.settings.failover and station.is_upgraded and not is_migrated
+        may_have_rival = not is_migrated and self._may_have_stand_in()
         if is_bound or may_have_rival or station.view.successor_of(host >> 32) != station.own:
             return self._state(asker, request, None, self.sessions.next_join_order())
         if not station.may_write or (enrolment is not None and not self._migration.is_published(enrolment)):
@@ -191,3 +191,14 @@ class Handoff:
         body = binding_payload(station.registry.state(host), HostProgress(*request.host_id), rekeys, inherits=False)
         station.write_row(Kind.BIND, *request.host_id, *writes, body=body)
         return self.answer(asker, request)
+
+    def _may_have_stand_in(self) -> bool:
+        """Return whether another station may have admitted a new device of which this one has no entry yet."""
+        station, fifo = self.station, self.station.fifo
+        if not station.settings.failover or not station.is_upgraded:
+            return False
+        was_frozen = station.thawed_at is not None and station.now < station.thawed_at + station.settings.down_after
+        return was_frozen or any(
+            not fifo.is_live(peer, station.now) or fifo.known[peer] > station.table.origins[peer].stored
+            for peer in fifo.peers
+        )

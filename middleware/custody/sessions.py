@@ -266,7 +266,9 @@ class Sessions:
         if station.is_upgraded:
             is_guessed = station.settings.failover and not record.is_ordered
             welcomed_at = record.stream.past if is_guessed or state.contenders else ()
-            binding = binding._replace(floor=station.vector(), welcomed_at=welcomed_at, is_guessed=is_guessed)
+            binding = binding._replace(
+                floor=station.vector(), ephemeral=record.ephemeral, welcomed_at=welcomed_at, is_guessed=is_guessed
+            )
         return binding_payload(state, binding, station.rekeys.get(state.number, 0), inherits=inherits)
 
     def _outlive_contenders(self, record: Record) -> None:

@@ -14,7 +14,7 @@ SAMPLE_TIMEOUT = 4 * INTERVAL
 LAG_STEP = 10 * MS
 """The change of the lag behind the fastest clock from which it is stored again."""
 LAG_MAX = 300 * SECOND
-"""The largest lag that is stored. The local clock may be corrected while the station is down."""
+"""The largest lag that counts. It limits the harm of a wrong clock, and of a stored lag that is outdated."""
 
 
 class _Sample(NamedTuple):
@@ -57,8 +57,8 @@ class SkewCheck:
         return min(max(self.fastest_clock() - station.wall, stored), LAG_MAX)
 
     def group_clock(self) -> int:
-        """Return `fastest_clock`, including the peers that have been unreachable since this station started."""
-        return max(self.fastest_clock(), self._station.wall + self._lag())
+        """Return `fastest_clock` within `LAG_MAX`, including the peers that were last measured before a restart."""
+        return self._station.wall + self._lag()
 
     def fastest_clock(self) -> int:
         """Return the latest UTC time that this station or a peer shows, going by each peer's last measurement."""

@@ -137,7 +137,7 @@ class HostProgress(NamedTuple):
     epoch: int = 0
     cursor: int = 0
     ephemeral: bool = False
-    """With `epoch` and `cursor`, a confirmed session at the entry's origin."""
+    """With `epoch` and `cursor`, a confirmed session at the entry's origin. A JOIN entry needs neither."""
     stage: int = 0
     """Raises `HostState.stage`."""
     ended: tuple[EndedSub, ...] = ()

@@ -96,6 +96,7 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
         without_subscriptions(state),
         floor=_inherited(state.floor, update.floor),
         joined_at=update.floor,
+        ephemeral=update.ephemeral if update.floor else state.ephemeral,
         subs=_listed_subs(update.inherited),
         stage=Stage.COMPLETE if epoch else without_epoch,
         epoch=epoch,

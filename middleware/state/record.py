@@ -85,6 +85,11 @@ class Record:
         return (*self.host_id, self.arrival_epoch)
 
     @property
+    def is_enrolment(self) -> bool:
+        """Whether the record only stands for a host that has never attached. One from store format 4 holds more."""
+        return not self.host_id[1] and self.legacy is None
+
+    @property
     def confirmed(self) -> bool:
         """Whether the host is known to have received a WELCOME in this stay. Always true for an enrolment's record."""
         return self.last_epoch >= self.arrival_epoch

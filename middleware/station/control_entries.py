@@ -94,8 +94,7 @@ class ControlEntries:
                 station.touched[record] = None  # it may have to be published now
             is_bound_elsewhere = record.host_id == host_id and record.session_epoch < row.sender_cursor[0]
             is_overtaken = record.join and record.channel is None and record.join < row.number
-            is_enrolment = not record.host_id[1] and record.legacy is None
-            if is_bound_elsewhere or is_overtaken or is_enrolment:
+            if is_bound_elsewhere or is_overtaken or record.is_enrolment:
                 self._sessions.discard(record)
             elif (session := station.session_of(record)) is not None:
                 self._sessions.downlink.places.serve(session.channel)

@@ -11,10 +11,10 @@ from roamcast.analytics.model.options import GRACE, Before, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report.basis import basis
-from roamcast.middleware.model.delivery_log import EXPIRED
+from roamcast.middleware.model.delivery_log import EXPIRED, ORDER
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics import audit_events
+from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.test_failover import resume
@@ -206,3 +206,13 @@ def test_a_loss_does_not_explain_a_send_that_disappears_later(loss_is_earlier: b
     report = audit(world.segments(), Options(before=Before(ended=frozenset({3}))))
     found = [(row["kind"], row["severity"]) for row in report.findings.to_pylist()]
     assert found == [("send_lost", "violation" if loss_is_earlier else "info")]
+
+
+def test_a_first_device_that_joins_during_an_outage_has_lost_no_state():
+    scenario, _ = simulated.run("failover", 1, hosts=3, stations=3, wipes_count=0)
+    result = audit(simulated.logs(scenario))
+    kinds = {
+        logged.values[3] for station in scenario.stations.values() for _, logged in station.log if logged.event == ORDER
+    }
+    assert Kind.JOIN in kinds
+    assert basis(result)["state_lost"] == []

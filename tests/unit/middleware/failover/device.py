@@ -55,6 +55,7 @@ class Device:
         """The stations that accept this host's connections."""
         self.misses: tuple[type, ...] = ()
         """The types of the frames that are lost, in either direction."""
+        self.is_ephemeral = False
         self.may_end = False
         """Whether the test allows the agent to end. `ended` is then the code."""
         self.ended: str | None = None
@@ -115,6 +116,7 @@ class Device:
             image=deepcopy(self.disk),
             settings=AgentSettings(),
             rng=Random(self.number * 100 + self._boots),
+            ephemeral=self.is_ephemeral,
             version=VERSION_1_1 if self.is_old else VERSION_1_7,
         )
         self.do(lambda core: core.move(slot))

@@ -6,7 +6,8 @@ from itertools import permutations
 
 import pytest
 
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.live.skew import LAG_MAX
+from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.state.contenders import CLOCKS_DECIDE_AFTER
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, nothing
@@ -117,14 +118,18 @@ def test_a_device_that_is_much_older_by_the_clocks_ends(net):
     assert receives(net, newer)
 
 
-def test_a_sleeping_loser_does_not_displace_a_winner_that_has_attached_since(net):
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_a_sleeping_loser_does_not_displace_a_winner_that_has_run_since(net, is_attached):
     phone = enrol(net, "phone")
     split(net)
     loser = install(net, phone, ENROLLING)
     loser.suspend()
     winner = install(net, phone, OTHER_SIDE)
+    if not is_attached:
+        winner.suspend()
     heal(net)
-    winner.move(4)
+    if not is_attached:
+        winner.move(4)
     net.run(PROMISED)
     loser.move(2)
     assert receives(net, winner)
@@ -138,6 +143,15 @@ def test_a_device_that_a_stand_in_has_seen_ends_for_good(net):
     newer = install(net, phone, OTHER_SIDE)
     assert receives(net, newer)
     assert older.ended == "replaced"
+
+
+def test_one_wrong_clock_does_not_move_the_join_orders_far(net):
+    phone = enrol(net, "phone")
+    net.kill(ENROLLING)
+    net.tick(OTHER_SIDE, lambda core: core.peer_clock(4, 365 * DAY))
+    install(net, phone, OTHER_SIDE)
+    station = net.cores[OTHER_SIDE].station
+    assert 0 < station.hlc - station.wall <= LAG_MAX
 
 
 def test_contenders_survive_a_restart_of_every_station(net):

@@ -43,6 +43,32 @@ def test_a_new_device_gets_what_has_waited_for_it(net, fault):
     assert (phone.got, office.got) == (["welcome", "again"], ["thanks"])
 
 
+def test_an_enrolments_record_that_outlasts_the_first_join_is_deleted(net):
+    """A crash between the delivery of the join and the deletion leaves it, and so does a retiring station."""
+    phone = enrol(net, "phone")
+    key = (phone.number, 0, 0)
+    image = net.disks[1].records[key]
+    net.kill(1)
+    switch_on(net, phone)
+    net.wait_for(lambda: phone.station, 2 * PROMISED)
+    net.start(1)
+    net.run(COLLECTED)
+    net.kill(1)
+    net.disks[1].records[key] = image
+    net.start(1)
+    net.run(COLLECTED)
+    assert key not in net.disks[1].records
+
+
+def test_an_idle_device_that_a_stand_in_admits_is_known_as_ephemeral(net):
+    phone = enrol(net, "phone")
+    net.kill(1)
+    phone.is_ephemeral = True
+    switch_on(net, phone)
+    net.run(COLLECTED)
+    assert [net.disks[slot].host_states[phone.number].ephemeral for slot in (2, 3)] == [True, True]
+
+
 def test_a_reinstalled_device_replaces_the_old_one(net):
     office, phone = net.attach(office=2, phone=1)
     phone.suspend()
@@ -60,6 +86,7 @@ def test_a_device_that_two_stations_have_bound_does_not_outrank_its_successor(ne
     (office,) = net.attach(office=2)
     phone = enrol(net, "phone")
     net.skews[3] = 200 * SECOND
+    net.tick(1, lambda core: core.peer_clock(3, 200 * SECOND))
     net.lose = either(entries(of=1, to=3), entries(of=3, to=1), lambda *flight: set(flight[:2]) == {1, 3})
     phone.misses = (Welcome, Msg)
     switch_on(net, phone)
@@ -67,6 +94,7 @@ def test_a_device_that_two_stations_have_bound_does_not_outrank_its_successor(ne
     phone.misses = ()
     phone.move(3)
     net.wait_for(lambda: phone.station == 3, 2 * PROMISED)
+    net.run(SECOND // 100)
     phone.disk, phone.reach = AgentImage(), {1}
     phone.boot(1)
     net.wait_for(lambda: phone.station == 1, 2 * PROMISED)
