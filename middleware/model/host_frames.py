@@ -514,7 +514,7 @@ class LiveRefused:
     """
 
     code: str
-    """A reason code from docs/internals/delta-causal.md."""
+    """A reason code from docs/reference/messages.md."""
     text: str
     """The explanation, for people."""
     tag: int = 0
