@@ -15,7 +15,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -30,6 +29,7 @@ from roamcast.analytics import cli
 from roamcast.analytics.engines.spark.java import java_home
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
+from tests.support.waiting import until
 
 BIN = Path(pyspark.__file__).with_name("bin")
 SETTINGS = [
@@ -69,10 +69,9 @@ def serve(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
                 server = subprocess.Popen(limited, stdout=output, stderr=output, start_new_session=True)
             servers.callback(server.wait)
             servers.callback(os.killpg, server.pid, signal.SIGTERM)
-            while not (match := re.search(ready, log.read_text())):
-                assert server.poll() is None, log.read_text()
-                time.sleep(0.2)
-            return match[1]
+            until(lambda: server.poll() is not None or re.search(ready, log.read_text()), f"{name} starts", LIFETIME_S)
+            assert server.poll() is None, log.read_text()
+            return re.search(ready, log.read_text())[1]
 
         yield start
 

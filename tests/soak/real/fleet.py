@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -13,9 +12,9 @@ from typing import Any
 from examples.demo.progress import Progress
 from examples.demo.worker_process import Worker
 from examples.support.cluster import Cluster
-from examples.support.commands import CommandFailed
 from roamcast.mss_station import Admin
 from roamcast.mss_station.admin.credentials import with_routes
+from roamcast.mss_station.testing import wait_for
 from roamcast.mss_station.testing.relay import Relay
 from tests.soak.real.plan import Plan
 
@@ -53,7 +52,7 @@ class Fleet:
         admin.topics.add(TOPIC, send=["@fleet"], receive=["@fleet"])
         for station in self._cluster.stations:
             other = Admin(station.directory)
-            _wait(lambda other=other: _is_replicated(other, len(self._enrolled)), f"{station.id} knows the fleet")
+            _wait(lambda other=other: _is_replicated(other, len(self._enrolled)), f"{station.id} to know the fleet")
 
     def attach(self) -> None:
         """Open the agents, and spread them over the stations."""
@@ -87,7 +86,7 @@ class Fleet:
                 self.ask("move", misplaced, stations=[station.id])
             return attached == wanted
 
-        _wait(is_done, "the hosts are spread over the stations")
+        _wait(is_done, "the hosts to spread over the stations")
 
     def ask(self, command: str, hosts: Iterable[str], **fields: Any) -> list[dict[str, Any]]:
         """Send one command to all these hosts at once, and return their replies."""
@@ -122,7 +121,7 @@ class Fleet:
         def is_done() -> bool:
             return all(each["state"] == "open" and not each["outbox"] + each["backlog"] for each in self.statuses())
 
-        _wait(is_done, "all hosts are attached and have sent their messages")
+        _wait(is_done, "all hosts to attach and send their messages")
 
     def settle(self) -> None:
         """End the load, and wait until the recipients have acknowledged every message.
@@ -139,7 +138,7 @@ class Fleet:
         for senders, to in ((self.hosts, first), ([first], None)):
             self.ask("send", senders, count=1, to=to, size=BODY_BYTES)
             self.wait_attached()
-            _wait(is_delivered, "all messages are delivered")
+            _wait(is_delivered, "all messages to be delivered")
 
 
 class _Launcher:
@@ -157,7 +156,7 @@ class _Launcher:
         """Give the process the lowest priority. Real hosts do not compete with the stations for a CPU."""
         os.setpriority(os.PRIO_PGRP, self._pid, LOWEST)
         with suppress(OSError):  # where Linux schedules each session as a group, `nice` counts only within it
-            _wait(lambda: _lowers_group(self._pid), "the agents' priority is lowered")
+            _wait(lambda: _lowers_group(self._pid), "the agents' priority to be lowered")
 
 
 def _lowers_group(pid: int) -> bool:
@@ -174,8 +173,4 @@ def _is_replicated(admin: Admin, hosts: int) -> bool:
 
 
 def _wait(condition: Callable[[], object], what: str) -> None:
-    end = time.monotonic() + CATCH_UP_S
-    while not condition():
-        if time.monotonic() > end:
-            raise CommandFailed(f"not within {CATCH_UP_S:g} s: {what}")
-        time.sleep(0.5)
+    wait_for(condition, what, CATCH_UP_S)

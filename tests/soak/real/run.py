@@ -48,7 +48,7 @@ class Endurance:
         """The figures that have not returned to their baseline."""
 
     def run(self) -> None:
-        """Run to the end. Raises CommandFailed or WorkerFailed if a process fails or the fleet does not catch up."""
+        """Run to the end. Raises GroupError or WorkerFailed if a process fails or the fleet does not catch up."""
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
         with ExitStack() as stack:

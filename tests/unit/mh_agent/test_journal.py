@@ -6,9 +6,7 @@ import asyncio
 import resource
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -22,6 +20,7 @@ from roamcast.middleware.model.host_frames import Ack, Data, Hello, Reset, Uack
 from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.files import FolderInUse
 from roamcast.transport.segment.reader import read_segment
+from tests.support.waiting import until
 
 ORDER = {GIVEN: ("e", "c", "slot", "n", "host32", "number"), SENT: ("number", "e", "c", "addressee"), GAP: ("e", "c")}
 
@@ -155,12 +154,12 @@ def test_renumbered_messages_are_recorded_again(make_agent, station, journal):
 
 def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
     agent = make_agent(journal=journal)
-    assert until(lambda: recorded(journal) == [(LOST,)]), "the start of a run is written at once"
+    until(lambda: recorded(journal) == [(LOST,)], "the start of a run is written at once")
     started = time.monotonic()
     for _ in range(20):
         agent.broadcast(b"x")
     sending_s = time.monotonic() - started
-    assert until(lambda: len(recorded(journal)) == 21), "and the rest a second later"
+    until(lambda: len(recorded(journal)) == 21, "and the rest a second later")
     (segment,) = segments(journal)
     assert segment.status == "open" and segment.blocks <= 2 + sending_s, "the start, then one block a second"
     agent.close(0)
@@ -170,22 +169,13 @@ def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
 def test_it_is_written_when_enough_waits(make_agent, station, journal, monkeypatch):
     monkeypatch.setattr(journal_module, "BATCH_AGE", 1 << 50)
     agent = make_agent(journal=journal, state=Appended())
-    assert until(lambda: recorded(journal) == [(LOST,)])
+    until(lambda: recorded(journal) == [(LOST,)], "the start is written")
     for _ in range(255):
         agent.broadcast(b"x")
-    assert not until(lambda: len(recorded(journal)) > 1, tries=20)
+    with pytest.raises(AssertionError, match="not within"):
+        until(lambda: len(recorded(journal)) > 1, "255 events are written", 0.2)
     agent.broadcast(b"x")
-    assert until(lambda: len(recorded(journal)) == 257)
-
-
-def until(condition: Callable[[], bool], tries: int = 2_000) -> bool:
-    """Return whether the condition becomes true within 20 seconds, or the given hundredths of a second."""
-    never_set = threading.Event()
-    for _ in range(tries):
-        if condition():
-            return True
-        never_set.wait(0.01)
-    return False
+    until(lambda: len(recorded(journal)) == 257, "256 events are written")
 
 
 def test_a_new_run_continues_in_the_next_segment(make_agent, station, journal):
@@ -200,13 +190,13 @@ def test_a_new_run_continues_in_the_next_segment(make_agent, station, journal):
         "the state was there: nothing is lost"
     )
     make_agent(journal=journal)
-    assert until(lambda: len(segments(journal)) == 3), "also before anything is delivered or sent"
+    until(lambda: len(segments(journal)) == 3, "also before anything is delivered or sent")
 
 
 def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, station, journal, caplog, monkeypatch):
     monkeypatch.setattr(journal_module, "BATCH_AGE", 50_000)
     agent = make_agent(journal=journal, state=Appended())
-    assert until(lambda: recorded(journal) == [(LOST,)])
+    until(lambda: recorded(journal) == [(LOST,)], "the start is written")
     assert agent.status["journal"] == {"problem": None, "unwritten": 0}
     station.welcome()
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -215,7 +205,7 @@ def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, stat
         for round in (1, 2):
             agent.broadcast(b"x")
             station.send(Uack(1, station.expect(Data).number, 1, round))
-            assert until(lambda: agent.status["journal"]["unwritten"] == round)  # noqa: B023
+            until(lambda: agent.status["journal"]["unwritten"] == round, "the write fails")  # noqa: B023
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     assert agent.status["journal"]["problem"] == "File too large"
