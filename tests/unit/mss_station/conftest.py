@@ -11,6 +11,7 @@ import pytest
 import zmq
 
 from roamcast.transport.sockets.monitor import UNREACHABLE
+from tests.support.memory_volume import tmp_path  # noqa: F401 (a fixture)
 
 
 class Part:
