@@ -2,8 +2,8 @@
 """Run the examples, tests, benchmarks and checks of this repository.
 
 `python3 dev.py COMMAND [OPTIONS]` creates the virtual environment `.venv` beside this file, installs only what the
-command needs, and replaces itself with the command, so signals and the exit code are the command's own. This file uses
-the standard library alone. `python3 dev.py COMMAND --help` lists a command's options.
+command needs, and runs the command. Signals and the exit code are the command's own. This file uses the standard
+library alone. `python3 dev.py COMMAND --help` lists a command's options.
 """
 
 from __future__ import annotations
@@ -17,15 +17,19 @@ import signal
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from xml.etree import ElementTree
 
 from benchmarks.servers import debian_packages
 
 ROOT = Path(__file__).resolve().parent
 VENV = ROOT / ".venv"
 TYPING_ROOT = ROOT / ".typing-root"
+RESULTS = "build/results"
+"""The folder in which tox.ini has pytest leave its results as JUnit XML."""
 PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {
@@ -245,22 +249,62 @@ def prepare(name: str, options: list[str]) -> list[str]:
         for broker in brokers_for(options):
             debian_packages.provide(broker, report)
     if name == "test":
-        shutil.rmtree(ROOT / "build", ignore_errors=True)  # setuptools would put its stale files into the wheel
+        shutil.rmtree(ROOT / "build", ignore_errors=True)  # stale files would get into the wheel and the summary
         if SYSTEM_PACKAGES_FLAG in options or os.environ.get("CI", "").lower() in ("true", "1"):
             install_system_packages()
         return [option for option in options if option != SYSTEM_PACKAGES_FLAG]
     return options
 
 
-def execute(steps: Sequence[str], options: list[str]) -> int:
-    """Run the steps until one fails, and return its exit code. The last step replaces this process."""
-    os.chdir(ROOT)
+def command_lines(steps: Sequence[str], options: list[str]) -> list[list[str]]:
+    """Return the arguments of each step's process."""
     *first, last = ([program(name), *arguments] for name, *arguments in map(str.split, steps))
+    return [*first, [*last, *options]]
+
+
+def execute(commands: Sequence[list[str]]) -> int:
+    """Run the commands until one fails, and return its exit code. The last one replaces this process."""
+    os.chdir(ROOT)
+    *first, last = commands
     for argv in first:
         if code := subprocess.call(argv):
             return code
     sys.stdout.flush()
-    os.execv(last[0], [*last, *options])
+    os.execv(last[0], last)
+
+
+def summary_of_skips(results: Path) -> str:
+    """Return the closing text of a test run, or "" if pytest has not run.
+
+    A test that this machine cannot run gives a reason that starts with "needs" and names the remedy.
+    """
+    files = sorted(results.glob("*.xml"))
+    reasons = [skip.get("message", "") for file in files for skip in ElementTree.parse(file).iter("skipped")]
+    needs = Counter(reason for reason in reasons if reason.startswith("needs "))
+    if not needs:
+        return "no test was skipped for lack of a program or a permission" if files else ""
+    return "\n".join(
+        [
+            f"tests skipped for lack of a program or a permission: {needs.total()}",
+            *(f"{count:>7}  {reason}" for reason, count in needs.most_common()),
+            f"As root on Debian, `python3 dev.py test {SYSTEM_PACKAGES_FLAG}` fetches",
+            f"chromium, {', '.join(TEST_PROGRAMS)}.",
+        ]
+    )
+
+
+def run_tests(argv: list[str]) -> int:
+    """Run tox, say which tests it skipped, and return its exit code."""
+    forwarded = (signal.SIGINT, signal.SIGTERM)
+    signal.pthread_sigmask(signal.SIG_BLOCK, forwarded)  # until there is a process to forward them to
+    tox = subprocess.Popen(argv, cwd=ROOT, preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, forwarded))
+    for number in forwarded:
+        signal.signal(number, lambda received, _frame: tox.send_signal(received))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, forwarded)
+    tox.wait()
+    if summary := summary_of_skips(ROOT / RESULTS):
+        report(summary)
+    return tox.returncode if tox.returncode >= 0 else 128 - tox.returncode
 
 
 def usage() -> str:
@@ -290,7 +334,8 @@ def main(argv: list[str]) -> int:
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     if name in ("lint", "docs"):
         os.environ["PYTHONPATH"] = str(TYPING_ROOT)
-    return execute(COMMANDS[name].steps, options)
+    commands = command_lines(COMMANDS[name].steps, options)
+    return run_tests(*commands) if name == "test" else execute(commands)
 
 
 if __name__ == "__main__":

@@ -138,4 +138,4 @@ def ipv6() -> None:
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
-        pytest.skip("this machine has no IPv6 loopback address")
+        pytest.skip("needs the address ::1: enable IPv6 on the loopback interface")

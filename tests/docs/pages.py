@@ -41,6 +41,8 @@ TIMEOUT_S = 120
 SPARK_TIMEOUT_S = 480
 """Spark needs over a minute of CPU for any audit, and the machine may be busy."""
 RETRY_S = 30
+PROGRAMS = ("curl", "openssl")
+"""The programs that pages run and a minimal system lacks."""
 
 _ELEMENT = re.compile(
     r"<!-- test: (?P<directive>\w+)(?P<argument>.*?)-->"
@@ -141,6 +143,10 @@ class Terminal:
         if "file" in step.directives:
             (self.home / step.directives["file"]).write_text(code)
             return
+        if step.language == "sh":
+            for program in PROGRAMS:
+                if re.search(rf"\b{program} ", code):
+                    find_tool(program)
         expected = [self._with_free_ports(line) for line in step.output]
         expected_code = int(step.directives.get("exit", 0))
         deadline = time.monotonic() + (RETRY_S if "retry" in step.directives else 0)

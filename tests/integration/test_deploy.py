@@ -21,6 +21,7 @@ import pytest
 from roamcast.mh_agent import Agent, Message, generate_keys
 from tests.support.containers import DEPLOY, Deployment, compose_containers, kubernetes_containers, kubernetes_objects
 from tests.support.forking import run_forked
+from tests.support.tools import find_tool
 from tests.support.waiting import TIMEOUT_S, until
 
 WORKER = """
@@ -102,6 +103,7 @@ class Site:
 
 @pytest.fixture
 def deploy(tmp_path, database, seed):
+    find_tool("openssl")
     deployments = []
 
     def start(containers, relay: str) -> Site:
@@ -185,6 +187,8 @@ def test_the_image_gets_every_package_and_no_secret():
 
 
 def test_secrets_are_random_private_and_never_replaced(tmp_path):
+    find_tool("openssl")
+
     def make(name: str) -> int:
         return subprocess.run([DEPLOY / "make-secrets.sh", tmp_path / name], capture_output=True).returncode
 

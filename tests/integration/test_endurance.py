@@ -7,9 +7,11 @@ from dataclasses import replace
 from tests.soak.real.footprint import Footprint
 from tests.soak.real.plan import Plan
 from tests.soak.real.run import Endurance
+from tests.support.tools import find_tool
 
 
 def test_a_small_fleet_survives_every_fault(tmp_path, seed):
+    find_tool("ps")
     sizes = {"enrolled": 30, "attached": 6, "processes": 2, "rate": 20, "broadcasts": 0.1, "on_topic": 0.1}
     times = {"faults_s": 0, "roam_s": 5, "fault_s": (0.1, 0.4), "warm_up_s": 0.2, "rest_s": 0, "poll_s": 0.05}
     endurance = Endurance(tmp_path, Plan(seed=seed, **sizes, **times), may_mount=False)

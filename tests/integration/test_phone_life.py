@@ -15,6 +15,7 @@ import pytest
 from roamcast.mh_agent import Agent, AgentEnded, Message, StateLost
 from roamcast.mss_station.testing import LocalGroup
 from tests.soak.real.small_disk import UNSHARE
+from tests.support.tools import MOUNT_NAMESPACE, lacking
 from tests.support.waiting import TIMEOUT_S
 
 
@@ -152,7 +153,7 @@ with Agent(credential, state=f"{volume}/state", suspended=True) as phone:
 
 def test_a_phone_with_a_full_disk_receives_and_sends_what_it_has_queued(group, tmp_path):
     if shutil.which(UNSHARE[0]) is None or subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
-        (pytest.fail if os.environ.get("ROAMCAST_TOOLS") == "required" else pytest.skip)("needs a mount namespace")
+        lacking(*MOUNT_NAMESPACE)
     office = group.agent("full-office")
     group.enrol(["full"])
     assert office.send("full", "job").wait(TIMEOUT_S) == "stored"

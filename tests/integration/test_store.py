@@ -25,7 +25,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     place.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(place)]
     if shutil.which("mount") is None or subprocess.run(mount, capture_output=True).returncode:
-        pytest.skip("no small volume can be mounted here")
+        pytest.skip("needs the right to mount a volume: run as root on Linux")
     yield place
     subprocess.run(["umount", "-l", str(place)], check=True)
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-import pytest
 from playwright.sync_api import Page, sync_playwright
+
+from tests.support.tools import lacking
 
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 
@@ -22,14 +22,11 @@ OPTIONS = (
 
 
 def find_browser() -> str:
-    """Return the browser's path. Without one, skip the test, or fail it if ROAMCAST_BROWSER is "required"."""
+    """Return the browser's path. Without one, see `lacking`."""
     for name in NAMES:
         if path := shutil.which(name):
             return path
-    problem = "no Chromium or Chrome on PATH; on Debian, run `apt-get install chromium`"
-    if os.environ.get("ROAMCAST_BROWSER") == "required":
-        pytest.fail(problem)
-    pytest.skip(problem)
+    lacking("Chromium or Chrome on PATH", "install the package chromium")
 
 
 @contextmanager

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 import threading
@@ -21,11 +20,11 @@ from benchmarks.servers import mosquitto
 from examples.support.commands import CommandFailed
 from examples.support.link_profiles import PROFILES
 from roamcast.mss_station.testing.relay import Relay
+from tests.support.tools import find_tool
 
 
 def test_both_systems_are_measured_through_the_link(tmp_path: Path) -> None:
-    if mosquitto.find() is None and os.environ.get("ROAMCAST_MOSQUITTO") != "required":
-        pytest.skip(mosquitto.MISSING)
+    find_tool("mosquitto")
     figures = tmp_path / "bench.json"
     command = [sys.executable, "-m", "benchmarks", "--links", "lte", "--quick", "--json", figures]
     done = subprocess.run(command, capture_output=True, text=True, timeout=240)

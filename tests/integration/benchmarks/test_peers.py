@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -18,7 +17,7 @@ from benchmarks.peers.series import Series
 from benchmarks.peers.servers import deploy
 from benchmarks.rig.child import Json
 from benchmarks.rig.plan import quick_plan
-from benchmarks.servers import mosquitto
+from tests.support.tools import find_tool
 
 NO_FAULTS = dict.fromkeys(bodies.FAULTS, 0)
 
@@ -138,8 +137,7 @@ def test_bad_options_are_refused(
 
 
 def test_roamcast_and_mosquitto_are_measured_and_plotted(tmp_path: Path) -> None:
-    if mosquitto.find() is None and os.environ.get("ROAMCAST_MOSQUITTO") != "required":
-        pytest.skip(mosquitto.MISSING)
+    find_tool("mosquitto")
     case = replace(CASES["topic"], messages=150, rounds=2, subscribers=2)
     options = Options({"topic": case}, frozenset({"batched", "mosquitto"}), plot=tmp_path / "plot.svg")
     results = run.measure(tmp_path, quick_plan(()), options)

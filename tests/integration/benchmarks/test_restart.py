@@ -7,10 +7,12 @@ import sys
 import pytest
 
 from benchmarks.station import restart
+from tests.support.tools import find_tool
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
 def test_a_small_fleet_returns(tmp_path):
+    find_tool("ps")
     results = restart.measure(tmp_path, hosts=20, share=0.5)
     assert results["back"] == 20 and results["handshakes_per_host"] >= 1
     assert "20 of 20 hosts back" in restart.report(results)

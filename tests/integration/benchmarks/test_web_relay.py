@@ -9,7 +9,7 @@ import pytest
 from benchmarks.web_relay import run as web_relay
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
 def test_a_small_fleet_is_measured(tmp_path):
     results = web_relay.measure(tmp_path, hosts=10)
     assert "10 of 10 messages" in web_relay.report(results)

@@ -26,7 +26,7 @@ from roamcast.transport.sockets.station import HOST_QUEUE_FRAMES
 from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, Running, until
 
 pytestmark = pytest.mark.usefixtures("short_timers")
-linux = pytest.mark.skipif(sys.platform != "linux", reason="needs the byte counts of Linux")
+linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for its byte counts")
 GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x01CURVE" + bytes(47)
 PART = bytes(256 << 10)
 

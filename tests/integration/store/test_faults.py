@@ -22,6 +22,7 @@ from roamcast.mss_station.errors import (
     StoreUnwritable,
 )
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
+from tests.support.tools import MOUNT_NAMESPACE, lacking
 from tests.unit.mss_station.store.conftest import is_empty
 from tests.unit.mss_station.store.test_faults import rows
 from tests.unit.mss_station.store.test_refusals import contents
@@ -46,7 +47,7 @@ def test_disk_full_on_a_small_volume(tmp_path: Path, child: str) -> None:
     mount = f'mount -t tmpfs -o size=24m none "{tmp_path}"'
     enter = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
     if not shutil.which("unshare") or subprocess.run([*enter, mount], capture_output=True).returncode:
-        pytest.skip("no volume of one's own can be mounted here")
+        lacking(*MOUNT_NAMESPACE)
     script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, "-m", f"{__package__}.{child}", str(tmp_path)]
     run = subprocess.run(script, cwd=CHILDREN.parents[2], capture_output=True, text=True, timeout=120)
     assert run.stdout == "fine\n", run.stderr

@@ -149,7 +149,7 @@ def test_the_work_of_a_station_keeps_the_locks_of_sqlite(tmp_path: Path, monkeyp
                 assert outside(TRY_LOCKS, directory) == ["held", "held"], f"after {name}"
 
 
-@pytest.mark.skipif(not hasattr(fcntl, "F_OFD_SETLK"), reason="only Linux has open file description locks")
+@pytest.mark.skipif(not hasattr(fcntl, "F_OFD_SETLK"), reason="needs Linux, for open file description locks")
 def test_a_program_may_copy_the_directory_of_its_station(
     directory: Path, identity: StationIdentity, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

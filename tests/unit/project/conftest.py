@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import ast
-import subprocess
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
 import pytest
+
+from tests.unit.project.files import list_files
 
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
 
@@ -54,20 +55,7 @@ def root() -> Path:
 @pytest.fixture(scope="session")
 def project_files(root: Path) -> list[str]:
     """Every file of the project that is not ignored, relative to the root, sorted."""
-    listing = subprocess.run(
-        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=root, capture_output=True
-    )
-    if listing.returncode == 0:
-        names = [name for name in listing.stdout.decode().split("\0") if name]
-    else:  # not a git checkout: everything outside hidden and built folders
-        found = (path.relative_to(root) for path in root.rglob("*") if path.is_file())
-        built = {"build", "dist", "__pycache__"}
-        names = [
-            path.as_posix()
-            for path in found
-            if not any(part.startswith(".") or part in built or part.endswith(".egg-info") for part in path.parts[:-1])
-        ]
-    return sorted(name for name in names if (root / name).is_file())
+    return list_files(root)
 
 
 @pytest.fixture(scope="session")

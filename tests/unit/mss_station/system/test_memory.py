@@ -21,7 +21,7 @@ def resident():
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has malloc_trim")
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs Linux with glibc, for malloc_trim")
 def test_the_gaps_between_live_blocks_are_returned():
     blocks = [b"x" * (64 * 1024 + index % 2) for index in range(1_600)]
     blocks[:] = blocks[15::16]
