@@ -175,9 +175,12 @@ class Handoff:
         is_bound = not station.is_current((host, 0)) or any(
             row.host == host and row.kind in (Kind.BIND, Kind.JOIN) for row in station.table.waiting()
         )
-        is_migrated = station.registry.state(host).stage is not Stage.COMPLETE or bool(enrolment and enrolment.legacy)
-        may_have_rival = not is_migrated and self._may_have_stand_in()
-        if is_bound or may_have_rival or station.view.successor_of(host >> 32) != station.own:
+        if is_bound or station.view.successor_of(host >> 32) != station.own:
+            return self._state(asker, request, None, self.sessions.next_join_order())
+        if self._may_have_rival(host, enrolment):
+            if enrolment is not None and not enrolment.highest_epoch:
+                enrolment.note_attempt(request.epoch)
+                station.save(enrolment)
             return self._state(asker, request, None, self.sessions.next_join_order())
         if not station.may_write or (enrolment is not None and not self._migration.is_published(enrolment)):
             return None
@@ -192,13 +195,21 @@ class Handoff:
         station.write_row(Kind.BIND, *request.host_id, *writes, body=body)
         return self.answer(asker, request)
 
-    def _may_have_stand_in(self) -> bool:
-        """Return whether another station may have admitted a new device of which this one has no entry yet."""
+    def _may_have_rival(self, host: int, enrolment: Record | None) -> bool:
+        """Return whether a device of the unbound `host` may have a join order, which would outrank a later BIND."""
         station, fifo = self.station, self.station.fifo
+        if station.registry.state(host).stage is not Stage.COMPLETE or (enrolment and enrolment.legacy):
+            return False  # only a BIND keeps the backlog from store format 4
+        if enrolment is not None and enrolment.highest_epoch:
+            return True
         if not station.settings.failover or not station.is_upgraded:
             return False
         was_frozen = station.thawed_at is not None and station.now < station.thawed_at + station.settings.down_after
-        return was_frozen or any(
-            not fifo.is_live(peer, station.now) or fifo.known[peer] > station.table.origins[peer].stored
-            for peer in fifo.peers
+        return (
+            enrolment is None
+            or was_frozen
+            or any(
+                not fifo.is_live(peer, station.now) or fifo.known[peer] > station.table.origins[peer].stored
+                for peer in fifo.peers
+            )
         )

@@ -108,6 +108,10 @@ class Record:
         self.moved_to = None
         self.away_since = 0
 
+    def note_attempt(self, epoch: int) -> None:
+        """Note in an enrolment's record that the attempt `epoch` has been given a join order."""
+        self.highest_epoch = epoch
+
     def detach(self, last_heard_at: int, now: int, wall: int) -> None:
         """Note that the session has ended."""
         self.channel = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import Msg, Welcome
+from roamcast.middleware.model.host_frames import Ack, Detach, Msg, Ping, Welcome
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, either, entries, nothing
@@ -41,6 +41,32 @@ def test_a_new_device_gets_what_has_waited_for_it(net, fault):
     office.send("again", to="phone")
     net.drain()
     assert (phone.got, office.got) == (["welcome", "again"], ["thanks"])
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_late_confirmation_of_a_first_join_does_not_displace_the_next_device(net, restarts):
+    """The first device gets a join order because station 3 is down. The second starts once all stations are up."""
+    (office,) = net.attach(office=2)
+    phone = enrol(net, "phone")
+    net.kill(3)
+    net.run(PROMISED)
+    phone.misses, phone.reach = (Ack, Ping, Detach), {2}
+    switch_on(net, phone)
+    net.wait_for(lambda: phone.station == 2)
+    phone.suspend()
+    if restarts:
+        net.kill(1)
+        net.start(1)
+    net.start(3)
+    net.run(PROMISED)
+    second = net.hosts["second"] = Device(net, "phone", phone.number, is_old=False, boots=10)
+    second.boot(1)
+    net.wait_for(lambda: second.station == 1)
+    phone.misses, phone.may_end = (), True
+    phone.move(2)
+    office.send("job", to="phone")
+    net.run(PROMISED)
+    assert second.got == ["job"]
 
 
 def test_an_enrolments_record_that_outlasts_the_first_join_is_deleted(net):
