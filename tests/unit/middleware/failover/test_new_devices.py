@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import Ack, Detach, Msg, Ping, Welcome
+from roamcast.middleware.model.host_frames import Ack, Msg, Ping, Welcome
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, either, entries, nothing
@@ -50,23 +50,22 @@ def test_a_late_confirmation_of_a_first_join_does_not_displace_the_next_device(n
     phone = enrol(net, "phone")
     net.kill(3)
     net.run(PROMISED)
-    phone.misses, phone.reach = (Ack, Ping, Detach), {2}
+    phone.misses, phone.reach = (Ack, Ping), {2}
     switch_on(net, phone)
     net.wait_for(lambda: phone.station == 2)
-    phone.suspend()
     if restarts:
         net.kill(1)
         net.start(1)
     net.start(3)
-    net.run(PROMISED)
+    net.run(2 * SECOND)
     second = net.hosts["second"] = Device(net, "phone", phone.number, is_old=False, boots=10)
     second.boot(1)
     net.wait_for(lambda: second.station == 1)
     phone.misses, phone.may_end = (), True
-    phone.move(2)
+    phone.send("late", to="office")
     office.send("job", to="phone")
     net.run(PROMISED)
-    assert second.got == ["job"]
+    assert (phone.ended, second.got) == ("replaced", ["job"])
 
 
 def test_an_enrolments_record_that_outlasts_the_first_join_is_deleted(net):
