@@ -120,7 +120,7 @@ class Committer:
         _log.error("store_failed: %s; %s until the store works again", self.reason, effect)
 
 
-class WaitingHosts:
+class TurnedAwayHosts:
     """The hosts that sent a frame while the store was closed. Each gets WAIT frames until the store recovers.
 
     With failover on, a host with a resume token is sent to another station instead.

@@ -31,7 +31,7 @@ from roamcast.mss_station.net.live import CastAfterGap, ClockOffset
 from roamcast.mss_station.net.peers import PeerInput, PeerPort
 from roamcast.mss_station.net.pubsub import claims_request
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, prime_core
-from roamcast.mss_station.runtime.commit import CLOSED, RESERVE, Committer, WaitingHosts
+from roamcast.mss_station.runtime.commit import CLOSED, RESERVE, Committer, TurnedAwayHosts
 from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.item_budget import ItemBudget
@@ -116,7 +116,7 @@ class Engine:
         self._participants: tuple[Participant, ...] = (replicator, *participants)
         self._receivers = {kind: each for each in self._participants for kind in each.frame_types}
         self._live = LiveStep(hosts, peers)
-        self._waiting_hosts = WaitingHosts(hosts, committer, current.slot)
+        self._turned_away = TurnedAwayHosts(hosts, committer, current.slot)
         self._move = Move(())
         """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
         self._budget = ItemBudget()
@@ -307,7 +307,7 @@ class Engine:
             self._continue_stopping(now)
         if self.committer.state == CLOSED:
             self._live.run(now, self._turn_away, self.feed_peer, is_idle=True)
-            self._waiting_hosts.repeat(now, self.settings.wait_interval)
+            self._turned_away.repeat(now, self.settings.wait_interval)
             return False
         self._handle_links(now)
         if not self._tick_open:
@@ -373,8 +373,8 @@ class Engine:
 
     def _turn_away(self, channel: bytes, number: int, frame: UpFrame) -> None:
         may_move = self.settings.failover and any(slot != self._current.slot for _, slot, _, _ in self._move.stations)
-        if not (may_move and self._waiting_hosts.redirect(channel, frame, self._move)):
-            self._waiting_hosts.add(channel, self.clock.now(), self.settings.wait_interval)
+        if not (may_move and self._turned_away.redirect(channel, frame, self._move)):
+            self._turned_away.add(channel, self.clock.now(), self.settings.wait_interval)
 
     def feed_peer(self, slot: int, frame: PeerInput) -> None:
         """Route input from the linked peer `slot` to the core or a participant."""
@@ -555,7 +555,7 @@ class Engine:
         self._measure_disk()
         self._update_backpressure()
         if recovered:
-            self._waiting_hosts.release()
+            self._turned_away.release()
 
     def _measure_disk(self) -> None:
         """Take a due measurement, but only between ticks: the disk does not show the writes of an open one."""

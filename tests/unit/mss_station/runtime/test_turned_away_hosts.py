@@ -11,7 +11,7 @@ from roamcast.middleware.model.host_frames import NoSession, Wait
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.mss_station.net.hosts import Failure, HostPort
 from roamcast.mss_station.net.live_budget import LiveBudget
-from roamcast.mss_station.runtime.commit import WaitingHosts
+from roamcast.mss_station.runtime.commit import TurnedAwayHosts
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import decode_down
 
@@ -27,7 +27,7 @@ class Rig:
         metrics = Metrics()
         self.port = HostPort(router, Settings(), metrics, {}.get, lambda name, until: None, LiveBudget(lambda: 0))
         committer: Any = SimpleNamespace(reason="no room", since=77)
-        self.waiting = WaitingHosts(self.port, committer, 3)
+        self.waiting = TurnedAwayHosts(self.port, committer, 3)
 
     def sent_frames(self) -> list[tuple[bytes, Any]]:
         reported = [(channel, decode_down(data)) for channel, data in self.router.sent]
