@@ -111,6 +111,8 @@ class PortGuard:
         """By descriptor, in the order of the patrol."""
         self._unidentified: dict[Connection, None] = {}
         """Oldest first."""
+        self._unproven: set[Connection] = set()
+        """The open connections that are not known to have finished their handshake."""
         self._by_user: dict[str, list[Connection]] = {}
         self._leaving: dict[Connection, tuple[int, Reason]] = {}
         """The connections that are to be ended, earliest first."""
@@ -194,7 +196,7 @@ class PortGuard:
         before it ends or delivers a frame, so the difference counts them.
         """
         self.monitor.catch_up()
-        unexplained = self.monitor.ended + len(self._open) - len(self._unidentified) - self.monitor.outcomes
+        unexplained = self.monitor.ended + len(self._open) - len(self._unproven) - self.monitor.outcomes
         if (count := unexplained - self._unexplained) > 0:
             self._unexplained = unexplained
             self._metrics.count("connections_of_other_protocols", count)
@@ -203,7 +205,7 @@ class PortGuard:
                 "PROXY, HTTP or TLS; a proxy or load balancer must forward plain TCP"
             )
             self._metrics.line(logging.WARNING, "other_protocol", text, self._domain)
-        elif not self._unidentified and unexplained == self._unexplained_before:
+        elif not self._unproven and unexplained == self._unexplained_before:
             self._unexplained = unexplained  # some connections have two outcomes, or no reported end
         self._unexplained_before = unexplained
 
@@ -212,10 +214,12 @@ class PortGuard:
         if (tcp := Accepted.find(descriptor, self._listener.port)) is not None:
             connection = self._open[descriptor] = Connection(tcp, self._now())
             self._unidentified[connection] = None
+            self._unproven.add(connection)
 
     def _ended(self, descriptor: int) -> None:
         if (connection := self._open.pop(descriptor, None)) is not None:
             self._unlist(connection)
+            self._unproven.discard(connection)
             if connection.channel:
                 self._lost.setdefault(connection.channel, self._now())
 
@@ -231,6 +235,8 @@ class PortGuard:
         """Record whose connection this is. A late frame of its descriptor's previous one misleads until the next."""
         self._unlist(connection)
         connection.channel, connection.user = channel, user
+        if (intake := connection.tcp.intake()) is None or intake.is_authenticated:  # otherwise this is a late frame
+            self._unproven.discard(connection)
         connections = self._by_user.setdefault(user, [])
         connections.append(connection)
         standing = self._standing(user)

@@ -219,6 +219,32 @@ def test_a_closed_connection_ends_its_session(group: Group) -> None:
     assert_served(bob)
 
 
+@linux
+def test_a_late_frame_does_not_make_a_handshake_look_like_another_protocol(
+    group: Group, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A busy station reads a HELLO after its host has given up, and a new connection has taken over the descriptor."""
+    station = group.start("s1")
+
+    class LateFrame(bytes):
+        descriptor = 0
+
+        def get(self, name: int | str) -> int | str:
+            return self.descriptor if name == guard.SRCFD else "host:ann/key"
+
+    def read_late_frame(engine: Engine) -> None:
+        port = engine.hosts._guard
+        (LateFrame.descriptor,) = port._open
+        port.received(b"gone", LateFrame(b"hello"))
+        port.report_other_protocols()
+
+    with dial(read_station(group.path("s1")).info.hosts) as shaking_hands:
+        shaking_hands.sendall(GREETING)
+        until(lambda: station.call(lambda engine: len(engine.hosts._guard)))
+        station.call(read_late_frame)
+    assert "other_protocol" not in caplog.text
+
+
 def test_other_protocols_are_logged_and_handshakes_are_not(group: Group, caplog: pytest.LogCaptureFixture) -> None:
     credential = group.enrol("ann")
     station, info = group.start("s1"), read_station(group.path("s1")).info
