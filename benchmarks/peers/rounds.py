@@ -80,7 +80,7 @@ def _offer(deployment: Deployment, case: Case, count: int) -> Json:
 def _fleet(deployment: Deployment, case: Case, count: int) -> Json:
     """Let the hosts send in turn. The times are those until a host's confirmation, in the slowest process."""
     fleets, (receiver,) = deployment.senders, deployment.receivers
-    _ask_all(deployment.stations, "ticks")
+    _station_figures(deployment)
     before = deployment.cpu_s()
     receiver.send("receive")
     for start, fleet in enumerate(fleets):
@@ -93,8 +93,16 @@ def _fleet(deployment: Deployment, case: Case, count: int) -> Json:
         "offered": count / max(map(_seconds, sent)),
         "host_kib": (sum(map(resident_kib, deployment.pids)) - deployment.unattached_kib) / case.hosts,
         **{name: max(each["waits"][name] for each in sent) for name in sent[0]["waits"]},
-        **({"pause_ms": deployment.stations[0].ask("ticks")["pause_ms"]} if deployment.stations else {}),
+        **_station_figures(deployment),
     }
+
+
+def _station_figures(deployment: Deployment) -> Json:
+    """Return the figures that a station has measured since the last call; nothing for another server."""
+    if not deployment.stations:
+        return {}
+    ticks, answers = (deployment.stations[0].ask(meter) for meter in ("ticks", "answers"))
+    return {"pause_ms": ticks["pause_ms"], "station_p99_ms": answers["p99_ms"], "busy": answers["busy"]}
 
 
 def _ask_all(clients: Sequence[Child], command: str, **fields: object) -> list[Json]:

@@ -21,6 +21,8 @@ COLUMNS = {
     "receiver_us": ("receiver us", ",.0f"),
     "host_kib": ("KiB/host", ".1f"),
     "pause_ms": ("pause ms", ".0f"),
+    "station_p99_ms": ("station p99 ms", ".1f"),
+    "busy": ("busy", ".0%"),
     "idle_ms_per_s": ("idle ms/s", ".2f"),
 }
 """The heading and the format of each figure."""
@@ -31,7 +33,9 @@ NOTES = [
     "per round: messages per sender. us: CPU microseconds per message sent, of all processes in that role. "
     "idle ms/s: server CPU without traffic.",
     "In a fleet, per round counts all hosts, and the times are those until a sender's confirmation. KiB/host: growth "
-    "of the server's resident memory. pause ms: a station's longest CPU time between two polls.",
+    "of the server's resident memory. pause ms: a station's longest CPU time between two polls. "
+    "station p99 ms: from a frame's arrival at the station to its answer. busy: the share of a core that the station's "
+    "main thread uses.",
     "Only synced JetStream (sync_interval: always) is as durable as Roamcast, and the targets refer to it. Unsynced "
     "JetStream has the default settings. No peer's client keeps anything on disk.",
     "Other load on the machine distorts the ratios, so a missed target does not change the exit code.",

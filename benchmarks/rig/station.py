@@ -12,6 +12,7 @@ import sys
 import time
 from typing import Any
 
+from benchmarks.rig.answers import AnswerMeter
 from benchmarks.rig.child import Json, percentile, serve_in_background, usage
 from benchmarks.rig.cpu import tree_usage
 from benchmarks.rig.lan_meter import LanMeter
@@ -100,6 +101,7 @@ def main(arguments: list[str]) -> None:
             "live": meter.live,
             "log": meter.log,
             "ticks": TickMeter().take,
+            "answers": AnswerMeter().take,
             "peak": lambda: {"mib": max(used.peak_mib for used in tree_usage().values())},
             "split": meter.split,
             "profile": meter.profile,

@@ -156,7 +156,8 @@ def test_a_fleet_is_measured(tmp_path: Path) -> None:
     results = run.measure(tmp_path, quick_plan(()), Options({"fleet-1000": case}, frozenset({"batched"})))
     (ours,) = results["cases"]["fleet-1000"]["entrants"].values()
     assert ours["faults"] == NO_FAULTS
-    assert all(ours["figures"][name]["median"] > 0 for name in ("server_us", "p50_ms", "host_kib", "pause_ms"))
+    names = ("server_us", "p50_ms", "host_kib", "pause_ms", "station_p99_ms", "busy")
+    assert all(ours["figures"][name]["median"] > 0 for name in names)
     assert "KiB/host" in tables.report(results)
 
 
