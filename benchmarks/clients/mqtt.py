@@ -56,7 +56,7 @@ class MqttClient:
         self._client.on_publish = self._on_publish
         self._client.on_subscribe = self._on_subscribe
         self._client.on_message = lambda _client, _data, message: self._inbox.put(bytes(message.payload))
-        self.go_online()
+        self.resume()
 
     def is_attached(self) -> bool:
         return self._client.is_connected()
@@ -74,16 +74,16 @@ class MqttClient:
         except queue.Empty:
             return None
 
-    def go_offline(self) -> None:
+    def suspend(self) -> None:
         self._client.disconnect()
         self._client.loop_stop()
 
-    def go_online(self) -> None:
+    def resume(self) -> None:
         self._client.connect_async(HOST, self._port, KEEPALIVE_S)
         self._client.loop_start()
 
     def close(self) -> None:
-        self.go_offline()
+        self.suspend()
 
     def _on_socket_open(self, _client: paho.Client, _data: object, connection: object) -> None:
         assert isinstance(connection, socket.socket)

@@ -31,10 +31,10 @@ class RoamcastClient:
             event.ack()
         return body_of(event)
 
-    def go_offline(self) -> None:
+    def suspend(self) -> None:
         self.agent.suspend()
 
-    def go_online(self) -> None:
+    def resume(self) -> None:
         self.agent.resume()
 
     def close(self) -> None:

@@ -8,11 +8,13 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
+from typing import NoReturn
 
 from benchmarks.clients import Client
 from benchmarks.links.servers import FIXED, MOBILE, Engine
 from benchmarks.rig.child import Json
 from examples.support.link_profiles import LinkProfile
+from roamcast.mss_station.testing.waiting import poll
 
 BACKLOG_BODY_BYTES = 200
 STEP_LIMIT_S = 120
@@ -87,7 +89,7 @@ class Trial:
         self._start_clock()
         if transfer.backlog:
             self._planned_connections += 1
-            self._clients[MOBILE].go_online()
+            self._clients[MOBILE].resume()
         else:
             self._clients[sender].send(receiver, bodies[0])
         self._expect(receiver, bodies)
@@ -110,7 +112,7 @@ class Trial:
 
     def _queue_offline(self, sender: str, receiver: str, bodies: list[bytes]) -> float:
         """Build the backlog, and return how long that took."""
-        self._clients[MOBILE].go_offline()
+        self._clients[MOBILE].suspend()
         self._wait(lambda: not self._gate.connections, "the connection to close")
         self._start_clock()
         for body in bodies:
@@ -121,7 +123,8 @@ class Trial:
     def _expect(self, receiver: str, bodies: list[bytes]) -> None:
         for number, body in enumerate(bodies, 1):
             while (received := self._clients[receiver].receive(0.25)) is None:
-                self._check_deadline(f"message {number} of {len(bodies)}")
+                if self._cancelled.is_set() or self._elapsed_s() > STEP_LIMIT_S:
+                    self._give_up(f"message {number} of {len(bodies)}")
             if received != body:
                 raise TrialFailed(f"received something else in place of message {number} of {len(bodies)}")
 
@@ -144,10 +147,10 @@ class Trial:
         return time.monotonic() - self._started
 
     def _wait(self, condition: Callable[[], bool], what: str) -> None:
-        while not condition():
-            self._check_deadline(what)
-            time.sleep(max(POLL_S, self._profile.round_trip_s / 100))
+        pause_s = max(POLL_S, self._profile.round_trip_s / 100)  # the wait for attaching is a result
+        in_time = poll(lambda: self._cancelled.is_set() or condition(), STEP_LIMIT_S - self._elapsed_s(), pause_s)
+        if not in_time or self._cancelled.is_set():
+            self._give_up(what)
 
-    def _check_deadline(self, what: str) -> None:
-        if self._cancelled.is_set() or self._elapsed_s() > STEP_LIMIT_S:
-            raise TrialFailed(f"gave up waiting for {what} after {self._elapsed_s():.0f} s")
+    def _give_up(self, what: str) -> NoReturn:
+        raise TrialFailed(f"gave up waiting for {what} after {self._elapsed_s():.0f} s")

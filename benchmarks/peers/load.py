@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 
+from benchmarks.clients import Client
 from benchmarks.peers.bodies import faults, numbered, total
 from benchmarks.rig.child import Json, percentile, serve
 
@@ -74,6 +75,21 @@ class Load(ABC):
     @abstractmethod
     def close(self) -> None:
         """Disconnect for good."""
+
+
+class ClientLoad(Load):
+    """A load on one of the shared `Client` classes."""
+
+    _client: Client
+
+    def suspend(self) -> None:
+        self._client.suspend()
+
+    def resume(self) -> None:
+        self._client.resume()
+
+    def close(self) -> None:
+        self._client.close()
 
 
 def schedule(bodies: Sequence[bytes], rate: float) -> Iterator[tuple[float, bytes]]:

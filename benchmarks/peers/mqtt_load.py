@@ -8,12 +8,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.clients.mqtt import MqttClient
-from benchmarks.peers.load import PATIENCE_S, TOPIC, WINDOW, Load, Setup, main, paced
+from benchmarks.peers.load import PATIENCE_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
+from roamcast.mss_station.testing.waiting import poll
 
 POLL_S = 0.001
 
 
-class MqttLoad(Load):
+class MqttLoad(ClientLoad):
     """An `MqttClient` with a window of its own, because paho's scans all unconfirmed messages at each confirmation."""
 
     def __init__(self, setup: Setup) -> None:
@@ -30,23 +31,14 @@ class MqttLoad(Load):
         )
         self._settle()
 
-    def resume(self) -> None:
-        self._client.go_online()
-
-    def suspend(self) -> None:
-        self._client.go_offline()
-
     def _publish(self, to: str, body: bytes) -> None:
         if not self._window.acquire(timeout=PATIENCE_S):
             raise TimeoutError("mosquitto has stopped confirming messages")
         self._client.send(to, body)
 
     def _settle(self) -> None:
-        end = time.monotonic() + PATIENCE_S
-        while not self._client.is_settled():
-            if time.monotonic() > end:
-                raise TimeoutError("mosquitto has not confirmed a subscription or a message")
-            time.sleep(POLL_S)
+        if not poll(self._client.is_settled, PATIENCE_S, POLL_S):
+            raise TimeoutError("mosquitto has not confirmed a subscription or a message")
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
         self.offer(to, bodies, 0)
@@ -75,9 +67,6 @@ class MqttLoad(Load):
                 break
             replies.append((reply, time.monotonic() - began))
         return replies
-
-    def close(self) -> None:
-        self._client.close()
 
 
 if __name__ == "__main__":

@@ -8,19 +8,19 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.clients.roamcast import RoamcastClient, body_of
-from benchmarks.peers.load import BATCH, LIVE_DEADLINE_S, PATIENCE_S, TOPIC, WINDOW, Load, Setup, main, paced
+from benchmarks.peers.load import BATCH, LIVE_DEADLINE_S, PATIENCE_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
 from roamcast.mh_agent import Agent, Event, Receipt, Subscription
 
 
-class RoamcastLoad(Load):
+class RoamcastLoad(ClientLoad):
     """A `RoamcastClient`. The system `batched` uses the batch calls, and `deferred` uses deferred syncing."""
 
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
         self._batched = setup.system == "batched"
         options = {"sync": "deferred"} if setup.system == "deferred" else {}
-        self._client = RoamcastClient(Path(setup.workdir, f"{setup.name}.toml"), **options)
-        self._agent = agent = self._client.agent
+        self._client = client = RoamcastClient(Path(setup.workdir, f"{setup.name}.toml"), **options)
+        self._agent = agent = client.agent
         self._wait_open()
         if agent.status["station"] != setup.server:
             agent.move(setup.server)
@@ -88,15 +88,6 @@ class RoamcastLoad(Load):
                 break
             replies.append((reply, time.monotonic() - began))
         return replies
-
-    def suspend(self) -> None:
-        self._client.go_offline()
-
-    def resume(self) -> None:
-        self._client.go_online()
-
-    def close(self) -> None:
-        self._client.close()
 
 
 def _wait_answered(receipt: Receipt) -> None:

@@ -32,12 +32,12 @@ def wait_for(condition: Callable[[], object], what: str, timeout: float = TIMEOU
         raise GroupError(f"timed out after {timeout:g} s waiting for {what}")
 
 
-def poll(condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -> bool:
-    """Call `condition` at growing intervals, and return whether it became true in time."""
+def poll(condition: Callable[[], object], timeout_s: float = TIMEOUT_S, pause_s_max: float = PAUSE_S_MAX) -> bool:
+    """Call `condition` at intervals that grow to `pause_s_max`, and return whether it became true in time."""
     started = time.monotonic()
     while not condition():
         waited_s = time.monotonic() - started
         if waited_s >= timeout_s:
             return False
-        time.sleep(min(PAUSE_S_MIN + waited_s / 8, PAUSE_S_MAX))
+        time.sleep(min(PAUSE_S_MIN + waited_s / 8, pause_s_max))
     return True
