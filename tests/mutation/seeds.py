@@ -110,7 +110,7 @@ KILLS = (
     Kill("disk:PlaceRow", "mixed", 2, "logs do not drain", WHOLE),
     Kill("disk:PutRecord", "mixed", 19, "state lost", WHOLE),
     Kill("disk:PutHostState", "mixed", 16, "order", WHOLE),
-    Kill("disk:DropRecord", "mixed", 19, "no quiescence", WHOLE),
+    Kill("disk:DropRecord", "mixed", 1, "no quiescence", WHOLE),
     Kill("disk:SpoolAdd", "failover", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 44, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
     Kill("late:PlaceRow", "mixed", 1, "quiescence lost", {**WHOLE, "crashes_count": 10}),
