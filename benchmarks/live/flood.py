@@ -12,8 +12,8 @@ The reverse rounds send live messages at a moderate rate during saturating broad
 after its deadline. Like an agent, a host drops messages that expired in transit (`LiveAge`). Lateness is measured on
 this machine's clock, from the station's acceptance time in LIVE_MSG until the host reads the frame. Two allowances are
 subtracted: the minimum transit time so far, which a host cannot know, and the time that the measuring process was busy
-since it last waited. Any remaining lateness is certain. The age since the send call is also reported, because a message
-does not age on its way to the station (docs/internals/delta-causal.md).
+since it last waited. Any remaining lateness is certain. The age since the send call is also reported, because the light
+hosts omit `arrival`, so their messages do not age on the way to the station.
 """
 
 from __future__ import annotations
