@@ -100,7 +100,7 @@ KILLS = (
     Kill("token_given_ignored", "failover", 1, "order"),
     Kill("lifetime_ignored", "ttl", 14, "late"),
     Kill("expired_on_arrival", "ttl", 1, "stalled by an outage"),
-    Kill("lifetime_restarts", "ttl", 17, "late", LATE_RESENDS),
+    Kill("lifetime_restarts", "ttl", 22, "late", LATE_RESENDS),
     Kill("sent_message_expires", "ttl", 6, "expired and delivered"),
     Kill("hole", "mixed", 3, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
