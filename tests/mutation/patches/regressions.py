@@ -21,8 +21,8 @@ MUTANTS = (
         Edit(
             "middleware/station/control_entries.py",
             "ControlEntries._bind",
-            "is_bound_elsewhere or is_overtaken or is_enrolment",
-            "is_enrolment",
+            "is_bound_elsewhere or is_overtaken or record.is_enrolment",
+            "record.is_enrolment",
         ),
     ),
     Mutant(
