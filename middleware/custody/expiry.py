@@ -66,16 +66,11 @@ class Expiry:
         self._known = tuple(fifo.known) if all_live else None
         for host in self.laps.visit(station.registry.states, grown):
             state = station.registry.states[host]
-            cause = self._cause(state, is_informed and not self._was_frozen_since(previous_at))
+            cause = self._cause(state, is_informed and not station.was_frozen_since(previous_at))
             if cause is not None and station.may_write:
                 self.expire(state, cause)
                 self.laps.found_work()
             yield HOST_COST if cause is None else EXPIRY_COST
-
-    def _was_frozen_since(self, time: int) -> bool:
-        """Return whether a freeze may have outdated what the station knew at `time`. Queued frames also look recent."""
-        station = self.station
-        return station.thawed_at is not None and time < station.thawed_at + station.settings.down_after
 
     def _cause(self, state: HostState, is_informed: bool) -> str | None:
         """Return why this station must expire the host, or None.
@@ -88,7 +83,8 @@ class Expiry:
         for record in station.records_of(host):
             if not station.is_current(record.host_id) or station.has_left(host):
                 is_obsolete = record.is_enrolment or station.is_replaced(record.host_id) or station.has_left(host)
-                if is_obsolete or self._away_too_long(record):
+                # An incarnation whose binding entry awaits delivery is about to be current, and then expires openly.
+                if is_obsolete or (self._away_too_long(record) and station.bound_order(record.host_id) is None):
                     self._sessions.discard(record)
             elif record.session_epoch >= state.epoch:
                 records.append(record)

@@ -175,10 +175,9 @@ class Handoff:
         is_bound = not station.is_current((host, 0)) or any(
             row.host == host and row.kind in (Kind.BIND, Kind.JOIN) for row in station.table.waiting()
         )
-        if is_bound or station.view.successor_of(host >> 32) != station.own:
-            return self._state(asker, request, None, self.sessions.next_join_order())
-        if self._may_have_rival(host, enrolment):
-            if enrolment is not None and not enrolment.highest_epoch:
+        is_first = not is_bound and station.view.successor_of(host >> 32) == station.own
+        if not is_first or self._may_have_rival(host, enrolment):
+            if is_first and enrolment is not None and not enrolment.highest_epoch:
                 enrolment.note_attempt(request.epoch)
                 station.save(enrolment)
             return self._state(asker, request, None, self.sessions.next_join_order())
@@ -204,10 +203,9 @@ class Handoff:
             return True
         if not station.settings.failover or not station.is_upgraded:
             return False
-        was_frozen = station.thawed_at is not None and station.now < station.thawed_at + station.settings.down_after
         return (
             enrolment is None
-            or was_frozen
+            or station.was_frozen_since(station.now)
             or any(
                 not fifo.is_live(peer, station.now) or fifo.known[peer] > station.table.origins[peer].stored
                 for peer in fifo.peers

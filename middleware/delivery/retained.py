@@ -7,13 +7,14 @@ host that has lost its link names the last owner in its next HELLO, and any stat
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable
 from functools import partial
 from itertools import chain
 
 from roamcast.middleware.model.effects import DeliverRetained
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
-from roamcast.middleware.model.rows import MessageId, Row, SpoolItem, entry, is_wildcard, owner_of
+from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem, covers, entry, is_wildcard, owner_of
 from roamcast.middleware.state.host_rules import subs_ever
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.session import Session, Transfer
@@ -40,6 +41,8 @@ def accompanying(station: StationState, record: Record, topic: int, sub: Message
     def has_passed(covered: int, slot: int, n: int) -> bool:
         if (slot, n) in following:
             return False
+        if station.duplicates.follows_refusal((slot, n)):  # it is in no stream, but its predecessors may follow
+            return n <= entry(base, slot) and not behind
         if n <= entry(base, slot) and (slot, n) not in station.duplicates:
             return True
         row = _in_streams(station, covered, position or record.stream.skip_to or 0)
@@ -64,6 +67,18 @@ def _in_streams(station: StationState, topic: int, after: int) -> Row | None:
         return table.find(value.slot, value.n)
     kept = next(queues.read(topic, value.position - 1), None)
     return kept.row if kept is not None and kept.position == value.position else None
+
+
+def has_refusal(station: StationState, duplicate: Row) -> bool:
+    """Return whether a duplicate's first entry is a refusal. That entry is concurrent, so it is not settled yet."""
+    table, queues = station.table, station.queues
+    settled = tuple(table.vector("settled"))
+    after = bisect_left(range(1, table.last_position), True, key=lambda at: not covers(settled, table.vector_at(at)))
+    logged = (row for _, row in table.to_host(duplicate.host, after))
+    archived = (kept.row for kept in queues.read(-duplicate.host, after))
+    key = (duplicate.host, duplicate.incarnation, duplicate.number)
+    refusals = (row for row in chain(logged, archived) if row.kind is Kind.REFUSED)
+    return any((row.host, row.incarnation, row.number) == key for row in refusals)
 
 
 def _spooled_after(record: Record, sub: MessageId) -> list[SpoolItem]:

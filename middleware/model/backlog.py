@@ -100,7 +100,7 @@ class Duplicate(NamedTuple):
     number: int
     """With `host` and `incarnation`, the message's key."""
     audience: int
-    """The audience of the first entry; `NOBODY` if it is unknown, as for a refusal."""
+    """The audience of the first entry; `NOBODY` for a refusal, and for a retained message that follows one."""
 
 
 @dataclass(slots=True, frozen=True)

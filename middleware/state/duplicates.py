@@ -66,6 +66,10 @@ class Duplicates:
         is_accepted = row.kind is not Kind.REFUSED and row.kind not in STATION_KINDS
         return is_accepted and any(self._by_id[alias].audience == NOBODY for alias in aliases)
 
+    def follows_refusal(self, message: MessageId) -> bool:
+        """Return whether the retained message with this id is a duplicate whose first entry is a refusal."""
+        return message in self._by_id and self._by_id[message].audience == NOBODY
+
     def covers_alias(self, vector: Vector, key: Key) -> bool:
         """Return whether `vector` covers a duplicate of the message `key`."""
         return any(n <= entry(vector, slot) for slot, n in self._aliases.get(key, ()))

@@ -106,6 +106,16 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
     )
 
 
+def after_second_binding(state: HostState, row: Row, update: HostProgress) -> HostState:
+    """Return the state after a BIND or JOIN entry of the newest incarnation, by a station unaware of the first one.
+
+    The floor stays, although it may depend on which entry came first. The caller must publish what exceeds `joined_at`.
+    """
+    state = replace(state, joined_at=_inherited(state.joined_at, update.floor) or update.floor)
+    epoch, cursor = row.sender_cursor
+    return replace(state, epoch=epoch, cursor=cursor, home=row.slot) if epoch > state.epoch else state
+
+
 def _inherited(floor: Vector, joined_at: Vector) -> Vector:
     """Return the part of an earlier incarnation's floor that holds for the newest one."""
     return minimum(floor, joined_at) if floor and joined_at else floor

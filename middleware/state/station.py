@@ -481,6 +481,10 @@ class StationState:
         """Return whether DELIV covers `vector`, apart from entries that disappeared with a lost station."""
         return covers(self.vector(), self.view.void(vector))
 
+    def was_frozen_since(self, time: int) -> bool:
+        """Return whether a freeze may have outdated what the station knew at `time`. Queued frames also look recent."""
+        return self.thawed_at is not None and time < self.thawed_at + self.settings.down_after
+
     def held_up(self, session: Session, arrival: int) -> int:
         """Return how long a host's frame was held up, given its `arrival`. A step of the clock never adds to that."""
         return max(0, min(self.wall, self.now + session.clock_offset) - arrival) if arrival else 0

@@ -13,10 +13,15 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.delivery_log import SUBSCRIBED
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
-from roamcast.middleware.model.rows import Kind, Row
+from roamcast.middleware.model.rows import HostId, Kind, Row, covers
 from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
 from roamcast.middleware.state import contenders
-from roamcast.middleware.state.host_rules import after_new_incarnation, after_progress, without_subscriptions
+from roamcast.middleware.state.host_rules import (
+    after_new_incarnation,
+    after_progress,
+    after_second_binding,
+    without_subscriptions,
+)
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import covers_change
 
@@ -82,8 +87,10 @@ class ControlEntries:
         is_new = entry.incarnation == row.incarnation and not was_current
         if is_new:
             state = after_new_incarnation(state, row, update)
-        elif was_current and row.sender_cursor[0] > state.epoch:  # two stations have bound it, unaware of each other
-            state = replace(state, epoch=row.sender_cursor[0], cursor=row.sender_cursor[1], home=row.slot)
+        elif was_current:
+            state = after_second_binding(state, row, update)
+            if state.joined_at != before.joined_at and not covers(state.joined_at, state.floor):
+                station.next_tick.append(partial(self._publish_floor, host_id))
         state = replace(state, rekeys=max(state.rekeys, update.rekeys))
         state = contenders.after_binding(state, station.hosts.get(row.host), row, update)
         station.persist(place, self._put_entry(entry), station.registry.put(state))
@@ -102,6 +109,12 @@ class ControlEntries:
                     self._sessions.presence.bound_again(session, entry.stamp[0])
         if is_new and state.subs:
             self._inherit_subscriptions(row, before, state)
+
+    def _publish_floor(self, host_id: HostId) -> None:
+        """Publish an inherited floor, of which a station that delivers the bindings in another order keeps less."""
+        station = self.station
+        if station.may_write:
+            station.publish([HostProgress(*host_id, station.registry.state(host_id[0]).floor)])
 
     def _inherit_subscriptions(self, row: Row, before: HostState, state: HostState) -> None:
         if row.slot == self.station.own:
@@ -126,8 +139,8 @@ class ControlEntries:
             if update.migrated and not is_current:
                 continue  # its floor covers a spool that the newer incarnation does not have
             before = station.registry.state(update.host)
-            covers = partial(covers_change, station, self._current(update.host))
-            state = after_progress(before, update, row, is_current=is_current, covers=covers, wall=station.wall)
+            is_covered = partial(covers_change, station, self._current(update.host))
+            state = after_progress(before, update, row, is_current=is_current, covers=is_covered, wall=station.wall)
             if update.migrated or update.lost:
                 number = update.lost[1] if update.lost else update.migrated[0]
                 state = station.registry.with_number(state, update.incarnation, number)

@@ -15,6 +15,7 @@ from __future__ import annotations
 from roamcast.middleware.custody.admission import Admission
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.uplink import Uplink
+from roamcast.middleware.delivery.retained import has_refusal
 from roamcast.middleware.model.backlog import NOBODY, Duplicate, audience_of
 from roamcast.middleware.model.host_frames import NoSession
 from roamcast.middleware.model.rows import CONTROL_KINDS, PRESENCE_KINDS, STATION_KINDS, SUBSCRIPTION_KINDS, Kind, Row
@@ -119,7 +120,8 @@ class Delivery:
         """
         station = self.station
         host_id = (row.host, row.incarnation)
-        audience = NOBODY if row.kind is Kind.REFUSED else audience_of(row)
+        is_refused = row.kind is Kind.REFUSED or (row.kind is Kind.RETAINED and has_refusal(station, row))
+        audience = NOBODY if is_refused else audience_of(row)
         duplicate = Duplicate(row.slot, row.n, place.position, *host_id, row.number, audience)
         station.duplicates.add(duplicate)
         log_order(station, row)

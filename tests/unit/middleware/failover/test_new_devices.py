@@ -7,6 +7,7 @@ import pytest
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import Ack, Msg, Ping, Welcome
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import DataBatch
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, either, entries, nothing
 
@@ -175,3 +176,43 @@ def test_a_new_device_gets_topic_messages_that_its_predecessor_has_passed_elsewh
     assert phone.got[:3] == ["news", "StateLost", "+t"]
     assert [label.lstrip("=") for label in phone.got[3:]] == ["price", "news"]
     assert len({tuple(disk.host_states[phone.number].floor) for disk in net.disks.values()}) == 1
+
+
+def test_stations_agree_on_the_floor_of_a_device_that_has_joined_twice():
+    """Stations 1 and 2 hear nothing of 3 and 4, where the old device has acknowledged a message. Both sides JOIN."""
+    net = Group(1, 2, 3, 4)
+    office, phone = net.attach(office=3, phone=1)
+    phone.move(3)
+    net.run(SECOND)
+    net.lose = lambda source, target, frame: (source < 3) != (target < 3)
+    office.send("news")
+    net.run(COLLECTED)
+    phone.disk, phone.reach = AgentImage(), {1}
+    phone.boot(1)
+    net.wait_for(lambda: phone.station == 1)
+    net.run(SECOND)
+    phone.move(3)
+    net.wait_for(lambda: phone.station == 3)
+    net.run(SECOND)
+    phone.suspend()
+    net.drain()
+    assert len({tuple(disk.host_states[phone.number].floor) for disk in net.disks.values()}) == 1
+
+
+def test_a_session_is_remembered_while_its_join_waits_for_a_second_copy(make_net):
+    """The ephemeral device stays away beyond its limit. Station 1 has bound it too, which station 3 delivers first."""
+    net = make_net(1, 2, 3, ephemeral_away_max=SECOND)
+    phone = enrol(net, "phone")
+    phone.is_ephemeral = True
+    net.lose = lambda source, target, frame: 3 in (source, target) and isinstance(frame, DataBatch)
+    net.lose = either(net.lose, lambda *flight: set(flight[:2]) == {1, 3})
+    phone.misses = (Welcome, Msg)
+    switch_on(net, phone)
+    net.run(SECOND // 10)
+    phone.misses = ()
+    phone.move(3)
+    net.wait_for(lambda: phone.station == 3, 2 * PROMISED)
+    phone.send("hello")
+    phone.suspend()
+    net.run(COLLECTED)
+    assert [record.session_epoch for record in net.cores[3].station.records_of(phone.number)] == [phone.disk.epoch]

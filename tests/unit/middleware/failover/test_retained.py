@@ -61,6 +61,27 @@ def test_a_refused_message_is_not_kept_for_a_subscriber_whose_station_omits_it(m
     assert reader.got == ["+t"] and ada.receipts == {1: "refused"}
 
 
+@pytest.mark.parametrize("partition", [0, 3 * COLLECTED])
+@pytest.mark.parametrize("absence", [0, 3 * COLLECTED])
+def test_a_refused_message_does_not_accompany_a_subscription_ahead_of_its_predecessor(make_net, partition, absence):
+    net = make_net(1, 2, 3, copies=1)
+    ada, reader = net.attach(ada=1, reader=2)
+    reader.misses = (Msg,)
+    reader.subscribe()
+    reader.suspend()
+    ada.send("before", to="reader")
+    cut_off(net, 1)
+    configure(net, 2, 3, mute=[ada])
+    resend_at(net, ada, 2, "v")
+    net.run(partition)
+    net.release()
+    net.run(absence)
+    reader.misses = ()
+    reader.move(2)
+    net.drain()
+    assert reader.got == ["+t", "before"]
+
+
 @pytest.mark.rules("peer_clocks_ignored", copies=1)
 def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
     net.skews[1] = 600 * SECOND
