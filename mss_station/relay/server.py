@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 import socket
 import ssl
@@ -38,6 +39,13 @@ Find = Callable[[str], str | None]
 _log = logging.getLogger("roamcast.relay")
 _library_log = logging.getLogger("roamcast.relay.websockets")
 _library_log.setLevel(logging.CRITICAL)  # it would write lines, and tracebacks, for whatever any client sends
+
+
+def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Log an error of the event loop, unless asyncio merely half-closed a connection that its client had just reset."""
+    error = context.get("exception")
+    if not (isinstance(error, OSError) and error.errno == errno.ENOTCONN):
+        loop.default_exception_handler(context)
 
 
 class RelayServer:
@@ -78,6 +86,7 @@ class RelayServer:
 
     async def run(self, listeners: Sequence[socket.socket], until: Callable[[], Awaitable[object]]) -> None:
         """Serve the listening sockets until the call `until` returns. Then close them, and all connections."""
+        asyncio.get_running_loop().set_exception_handler(_report)
         async with AsyncExitStack() as servers:
             for plain in listeners:
                 listener = plain if self._tls is None else TlsListener(self.clients, plain)
