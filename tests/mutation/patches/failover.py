@@ -298,7 +298,7 @@ MUTANTS = (
     Mutant(
         "expiry_after_freeze",
         "A station that was frozen expires hosts before it has caught up.",
-        Edit("middleware/custody/expiry.py", "Expiry._was_frozen_since", "", "return False"),
+        Edit("middleware/custody/expiry.py", "Expiry.sweep", "station.was_frozen_since(previous_at)", "False"),
     ),
     # Stations that are cut off or stopping.
     Mutant(
