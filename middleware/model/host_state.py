@@ -120,6 +120,9 @@ class HostState:
     The acknowledgements of earlier incarnations count only up to here."""
     contenders: tuple[Contender, ...] = ()
     """The bindings that no other is known to follow. It is empty until a join order has been guessed."""
+    own_floor: Vector = ()
+    """The part of `floor` that the newest incarnation has reached itself. It is empty if that is all of it, and
+    without `joined_at`."""
 
     @property
     def has_expired(self) -> bool:
@@ -219,7 +222,7 @@ def _progress(plain: Any) -> HostProgress:
 
 def pack_state(state: HostState) -> bytes:
     """Encode a host's state for the store or a snapshot. Unused fields that older stations lack are omitted."""
-    added = [state.rekeys, state.lossy, state.joined_at, state.contenders]
+    added = [state.rekeys, state.lossy, state.joined_at, state.contenders, state.own_floor]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -258,8 +261,8 @@ def unpack_state(data: bytes) -> HostState:
         _integers((number, life, epoch, cursor, home, since, all_ended_in))
         gap_slot, gap_n = _integers(gap_entry)
         lost_incarnation, lost_first, lost_last = _integers(lost)
-        omitted: list[Any] = [0, (), (), ()]
-        rekeys, lossy, joined_at, contenders = added + omitted[len(added) :]
+        omitted: list[Any] = [0, (), (), (), ()]
+        rekeys, lossy, joined_at, contenders, own_floor = added + omitted[len(added) :]
         return HostState(
             number,
             _integers(floor),
@@ -282,6 +285,7 @@ def unpack_state(data: bytes) -> HostState:
             _integers(lossy),
             _integers(joined_at),
             tuple(Contender._make((*_integers(one[:4]), *map(bool, one[4:]))) for one in contenders),
+            _integers(own_floor),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

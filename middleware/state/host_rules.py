@@ -92,9 +92,11 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
     epoch, cursor = row.sender_cursor
     # A JOIN from store format 4 has no epoch. Only its record has the position of the new incarnation.
     without_epoch = Stage.PROVISIONAL if row.kind is Kind.JOIN else state.stage
+    floor, own_floor = _floors(state.floor, update.floor, ())
     return replace(
         without_subscriptions(state),
-        floor=_inherited(state.floor, update.floor),
+        floor=floor,
+        own_floor=own_floor,
         joined_at=update.floor,
         ephemeral=update.ephemeral if update.floor else state.ephemeral,
         subs=_listed_subs(update.inherited),
@@ -109,9 +111,11 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
 def after_second_binding(state: HostState, row: Row, update: HostProgress) -> HostState:
     """Return the state after a BIND or JOIN entry of the newest incarnation, by a station unaware of the first one.
 
-    The floor stays, although it may depend on which entry came first. The caller must publish what exceeds `joined_at`.
+    It inherits only what both stations had delivered, because it may have subscribed at either.
     """
-    state = replace(state, joined_at=_inherited(state.joined_at, update.floor) or update.floor)
+    joined_at = _inherited(state.joined_at, update.floor) or update.floor
+    floor, own_floor = _floors(state.floor, joined_at, state.own_floor or state.floor)
+    state = replace(state, floor=floor, own_floor=own_floor, joined_at=joined_at)
     epoch, cursor = row.sender_cursor
     return replace(state, epoch=epoch, cursor=cursor, home=row.slot) if epoch > state.epoch else state
 
@@ -119,6 +123,12 @@ def after_second_binding(state: HostState, row: Row, update: HostProgress) -> Ho
 def _inherited(floor: Vector, joined_at: Vector) -> Vector:
     """Return the part of an earlier incarnation's floor that holds for the newest one."""
     return minimum(floor, joined_at) if floor and joined_at else floor
+
+
+def _floors(earlier: Vector, joined_at: Vector, own: Vector) -> tuple[Vector, Vector]:
+    """Return `floor` and `own_floor` of an incarnation that inherits from `earlier` and has itself reached `own`."""
+    floor = raised(_inherited(earlier, joined_at), own)
+    return floor, (own or (0,)) if joined_at and floor != own else ()
 
 
 def without_subscriptions(state: HostState) -> HostState:
@@ -142,11 +152,13 @@ def after_progress(
         state = replace(state, gap_entry=row.id)
     if update.life and not update.life % 2:
         state = replace(state, home=row.slot)
+    earlier, own = state.floor, state.own_floor or state.floor
     if is_current:
-        state = _after_own_progress(state, update, row, covers)
+        state, own = _after_own_progress(state, update, row, covers), raised(own, update.floor)
     else:
-        update = update._replace(floor=_inherited(update.floor, state.joined_at))
-    state = replace(state, floor=raised(state.floor, update.floor), life=update.life or state.life, since=wall)
+        earlier = raised(earlier, update.floor)
+    floor, own_floor = _floors(earlier, state.joined_at, own)
+    state = replace(state, floor=floor, own_floor=own_floor, life=update.life or state.life, since=wall)
     return _settled(state, covers)
 
 

@@ -13,7 +13,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.delivery_log import SUBSCRIBED
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
-from roamcast.middleware.model.rows import HostId, Kind, Row, covers
+from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
 from roamcast.middleware.state import contenders
 from roamcast.middleware.state.host_rules import (
@@ -89,8 +89,6 @@ class ControlEntries:
             state = after_new_incarnation(state, row, update)
         elif was_current:
             state = after_second_binding(state, row, update)
-            if state.joined_at != before.joined_at and not covers(state.joined_at, state.floor):
-                station.next_tick.append(partial(self._publish_floor, host_id))
         state = replace(state, rekeys=max(state.rekeys, update.rekeys))
         state = contenders.after_binding(state, station.hosts.get(row.host), row, update)
         station.persist(place, self._put_entry(entry), station.registry.put(state))
@@ -109,12 +107,6 @@ class ControlEntries:
                     self._sessions.presence.bound_again(session, entry.stamp[0])
         if is_new and state.subs:
             self._inherit_subscriptions(row, before, state)
-
-    def _publish_floor(self, host_id: HostId) -> None:
-        """Publish an inherited floor, of which a station that delivers the bindings in another order keeps less."""
-        station = self.station
-        if station.may_write:
-            station.publish([HostProgress(*host_id, station.registry.state(host_id[0]).floor)])
 
     def _inherit_subscriptions(self, row: Row, before: HostState, state: HostState) -> None:
         if row.slot == self.station.own:

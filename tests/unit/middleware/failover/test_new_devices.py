@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import Ack, Msg, Ping, Welcome
+from roamcast.middleware.model.host_frames import JOINED_AT, Ack, Msg, Ping, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from tests.unit.middleware.failover.device import Device
@@ -196,6 +196,39 @@ def test_stations_agree_on_the_floor_of_a_device_that_has_joined_twice():
     net.run(SECOND)
     phone.suspend()
     net.drain()
+    assert len({tuple(disk.host_states[phone.number].floor) for disk in net.disks.values()}) == 1
+
+
+@pytest.mark.parametrize("delay", [SECOND, 3 * COLLECTED])
+@pytest.mark.parametrize("station", [1, 3])
+def test_a_device_that_has_joined_twice_gets_the_topic_messages_after_its_sub(station, delay):
+    """Its first JOIN is late, and covers what the old device has passed. It joins again beyond a partition."""
+    net = Group(1, 2, 3, 4)
+    office, old = net.attach(office=3, phone=1)
+    old.move(4)
+    net.run(SECOND)
+    phone = Device(net, "phone", old.number, is_old=False, boots=10)
+    phone.misses, phone.reach = (Ack, Ping, Msg), {3}
+    phone.boot(3)
+    assert phone.station == 3
+    net.lose = lambda source, target, frame: (source < 3) != (target < 3)
+    office.publish("price", retain=True)
+    office.send("news")
+    net.run(COLLECTED)
+    old.suspend()
+    net.up(phone.channel, Ping(phone.disk.epoch, JOINED_AT))  # the delayed confirmation
+    net.run(delay)
+    phone.misses = ()
+    net.hosts["new"] = phone
+    phone.move(1)
+    phone.subscribe()
+    net.wait_for(lambda: "+t" in phone.got, 2 * PROMISED)
+    phone.suspend()
+    net.lose = nothing
+    net.run(COLLECTED)
+    phone.move(station)
+    net.drain()
+    assert [label.lstrip("=") for label in phone.got] == ["StateLost", "+t", "price", "news"]
     assert len({tuple(disk.host_states[phone.number].floor) for disk in net.disks.values()}) == 1
 
 
