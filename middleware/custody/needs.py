@@ -19,8 +19,8 @@ CACHED_FROM = 256
 class Needs:
     """The needs of all hosts during one collection, for the entries up to `settled`.
 
-    The computation may take several ticks. That is safe: floors only rise, and a host that enrols, returns or
-    subscribes later does not need entries that were already settled.
+    The computation may take several ticks. That is safe: a host that enrols, joins, returns or subscribes later does
+    not need entries that were already settled, and only a join lowers a floor.
     """
 
     def __init__(self, station: StationState, settled: Vector) -> None:
