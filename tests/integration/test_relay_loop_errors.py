@@ -1,10 +1,9 @@
-"""What the relay logs of errors in its event loop."""
+"""Logging of errors in the relay's event loop."""
 
 from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import suppress
 
 from roamcast.mss_station.relay.server import RelayServer
 
@@ -19,17 +18,15 @@ def test_a_client_that_leaves_before_a_deferred_half_close_causes_no_traceback(c
             client = socket.create_connection(listener.getsockname())
             accepted, _ = listener.accept()
         _, writer = await asyncio.open_connection(sock=accepted)
-        while not writer.transport.get_write_buffer_size():
+        writer.transport.set_write_buffer_limits(0)
+        written = 0
+        while not (unsent := writer.transport.get_write_buffer_size()):
             writer.write(bytes(1_000))
+            written += 1_000
         writer.write_eof()  # deferred until the buffer is empty
-        with client:
-            client.shutdown(socket.SHUT_WR)
-            client.settimeout(0.5)
-            with suppress(TimeoutError):
-                while client.recv(1 << 20):
-                    pass
-        while writer.transport.get_write_buffer_size():  # the last bytes provoke a reset
-            await asyncio.sleep(0)
+        with client, client.makefile("rb") as stream:
+            stream.read(written - unsent)
+        await writer.drain()  # the last bytes provoke a reset
         writer.close()
 
     beside_a_relay(half_close_towards_a_closed_socket)
@@ -38,8 +35,10 @@ def test_a_client_that_leaves_before_a_deferred_half_close_causes_no_traceback(c
 
 def test_other_errors_are_logged(caplog):
     async def fail_in_a_callback():
-        asyncio.get_running_loop().call_soon(open, "")
-        await asyncio.sleep(0)
+        loop, has_run = asyncio.get_running_loop(), asyncio.Event()
+        loop.call_soon(open, "")
+        loop.call_soon(has_run.set)
+        await has_run.wait()
 
     beside_a_relay(fail_in_a_callback)
     assert "FileNotFoundError" in caplog.text
