@@ -49,6 +49,7 @@ nav:
       - applications/topics.md
       - applications/live.md
       - applications/web.md
+      - applications/react-native.md
       - applications/mobile.md
       - applications/mobile-networks.md
       - applications/wakeup.md

@@ -1,4 +1,4 @@
-"""The TypeScript in the guide to web apps agrees with the package's types."""
+"""The TypeScript in the guide to React Native agrees with the package's types."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.support.tools import run_tool
 from tests.typescript import built
 
-GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/web.md"
+GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/react-native.md"
 PHONE_PACKAGES = """
 declare module "react-native-get-random-values";
 declare module "expo-sqlite" {
