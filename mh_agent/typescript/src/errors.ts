@@ -10,6 +10,8 @@ export type ErrorCode =
   | "state-write"
   | "closed"
   | "ended"
+  | "signed-out"
+  | "enrolment"
   | "platform";
 
 /** An error of the agent. An argument of the wrong type or range causes a TypeError or a RangeError instead. */

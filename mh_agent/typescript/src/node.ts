@@ -3,6 +3,7 @@
 import type { Agent as HttpAgent } from "node:http";
 import { WebSocket } from "ws";
 import { secureRandomBytes } from "./agent/platform.js";
+import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { FileStore } from "./platform/file-store.js";
 
@@ -16,11 +17,11 @@ export interface NodeOptions extends AgentOptions {
 }
 
 /** Open the agent of a credential, given as text. */
-export async function open(credential: string, options: NodeOptions): Promise<Agent> {
+export function open(credential: string, options: NodeOptions): Promise<Agent> {
   if (typeof options?.state !== "string" || !options.state)
-    throw new TypeError("the option state must name the state file");
+    return Promise.reject(new TypeError("the option state must name the state file"));
   const platform: Platform = {
-    openStore: () => FileStore.open(options.state),
+    openStore: (_group, name) => inSuccession(name, () => FileStore.open(options.state), options.signal),
     openSocket: (url, protocol) =>
       new WebSocket(url, protocol, { agent: options.httpAgent, perMessageDeflate: false, maxPayload: 1 << 20 }),
     randomBytes: secureRandomBytes,

@@ -1,6 +1,7 @@
 /** The agent in React Native. It needs a polyfill for `crypto.getRandomValues`. */
 
 import { secureRandomBytes } from "./agent/platform.js";
+import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { type Database, SqliteStore } from "./platform/sqlite-store.js";
 
@@ -13,10 +14,10 @@ export interface ReactNativeOptions extends AgentOptions {
 }
 
 /** Open the agent of a credential, given as text. */
-export async function open(credential: string, options: ReactNativeOptions): Promise<Agent> {
-  if (!options?.database) throw new TypeError("the option database must be an open SQLite database");
+export function open(credential: string, options: ReactNativeOptions): Promise<Agent> {
+  if (!options?.database) return Promise.reject(new TypeError("the option database must be an open SQLite database"));
   const platform: Platform = {
-    openStore: () => SqliteStore.open(options.database),
+    openStore: (_group, name) => inSuccession(name, () => SqliteStore.open(options.database), options.signal),
     openSocket: (url, protocol) => new WebSocket(url, protocol),
     randomBytes: secureRandomBytes,
   };

@@ -4,25 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { generateKeys, type Message, openAgent } from "../src/index.js";
 import { encode } from "../src/wire/cbor.js";
-import { attached } from "./attached.js";
-import { CREDENTIAL, MemoryStore, mail, ScriptedPlatform, settle } from "./scripted.js";
+import { attached, copyOf, hold } from "./attached.js";
+import { CREDENTIAL, mail, ScriptedPlatform, settle } from "./scripted.js";
 
 const DATA = 3;
-
-function hold(store: MemoryStore): () => void {
-  let release = () => {};
-  const held = new Promise<void>((resolve) => {
-    release = resolve;
-  });
-  store.gate = () => held;
-  return release;
-}
-
-function copyOf(store: MemoryStore): MemoryStore {
-  const copy = new MemoryStore();
-  for (const [name, value] of store.records) copy.records.set(name, value);
-  return copy;
-}
 
 test("no frame, event or result precedes its write", async (t) => {
   const { agent, store, socket } = await attached(t);

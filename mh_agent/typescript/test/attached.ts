@@ -13,3 +13,20 @@ export async function attached(t: TestContext, options: AgentOptions = {}, store
   assert.equal(agent.status.state, "open");
   return { agent, store, socket: platform.socket, platform };
 }
+
+/** Delay the store's commits until the returned function is called. */
+export function hold(store: MemoryStore): () => void {
+  let release = () => {};
+  const held = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  store.gate = () => held;
+  return release;
+}
+
+/** Return what a crash at this moment would leave. */
+export function copyOf(store: MemoryStore): MemoryStore {
+  const copy = new MemoryStore();
+  for (const [name, value] of store.records) copy.records.set(name, value);
+  return copy;
+}

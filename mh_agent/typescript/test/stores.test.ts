@@ -6,8 +6,9 @@ import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { after, test } from "node:test";
 import sqlite from "node-sqlite3-wasm";
+import { open as openInNode } from "../src/node.js";
 import { FileStore } from "../src/platform/file-store.js";
-import { type Database, open } from "../src/react-native.js";
+import { type Agent, type AgentOptions, type Database, open } from "../src/react-native.js";
 import { filled } from "./recording.js";
 import { CREDENTIAL } from "./scripted.js";
 
@@ -135,9 +136,9 @@ for (const shape of ["expo-sqlite", "op-sqlite"]) {
     // expo-sqlite returns a new object for the same connection whenever a database is opened again.
     for (const again of [database, { ...database }])
       await assert.rejects(open(CREDENTIAL, { ...options, database: again }), { code: "state-in-use" });
-    const { key } = await agent.send("bob", "kept");
+    const { key } = await agent.send("bob", "kept", { idempotencyKey: "a\0雪" });
     isFull = true;
-    await assert.rejects(agent.send("bob", "not kept"), { code: "state-write" });
+    await assert.rejects(agent.send("bob", "not kept", { idempotencyKey: "a" }), { code: "state-write" });
     await agent.close();
     isFull = false;
     const next = await open(CREDENTIAL, options);
@@ -145,8 +146,41 @@ for (const shape of ["expo-sqlite", "op-sqlite"]) {
       next.receipts().map((receipt) => receipt.key),
       [key],
     );
-    assert.equal((await next.broadcast("x")).number, 2);
+    assert.deepEqual((await next.broadcast("x", { idempotencyKey: "a\0雪" })).key, key);
+    assert.equal((await next.broadcast("x", { idempotencyKey: "a" })).number, 2);
     await next.close();
+  });
+}
+
+for (const kind of ["SQLite", "a file"]) {
+  test(`a remount waits for the agent that is giving up ${kind}`, async (t) => {
+    const file = new sqlite.Database(`${folder}/remount.db`);
+    t.after(() => file.close());
+    const database: Database = { getAllAsync: async (sql, values) => file.all(sql, values) };
+    const mount = (options: AgentOptions = {}): Promise<Agent> =>
+      kind === "SQLite"
+        ? open(CREDENTIAL, { database, suspended: true, ...options })
+        : openInNode(CREDENTIAL, { state: `${folder}/remount`, suspended: true, ...options });
+    const first = await mount();
+    void first.send("bob", "last words", { idempotencyKey: "k" });
+    void first.close();
+    const second = await mount();
+    assert.equal((await second.send("bob", "x", { idempotencyKey: "k" })).repeated, true);
+    await second.close();
+
+    // StrictMode runs the cleanup and the effect again while the first call is still opening.
+    const controller = new AbortController();
+    const aborted = assert.rejects(mount({ signal: controller.signal }), { name: "AbortError" });
+    controller.abort();
+    const closed = mount().then((agent) => agent.close());
+    const last = await mount();
+    await Promise.all([aborted, closed]);
+    await last.close();
+
+    last.resume();
+    last.networkChanged();
+    await last.suspend();
+    await assert.rejects(last.drain()[Symbol.asyncIterator]().next(), { code: "closed" });
   });
 }
 

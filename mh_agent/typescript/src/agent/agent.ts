@@ -3,14 +3,24 @@
 import type { Outgoing } from "../core/outbox.js";
 import { AgentEnded, RoamcastError } from "../errors.js";
 import { Kind, type MessageKey } from "../wire/frames.js";
-import { type Body, type DurableOptions, durationOf, keyOf, outgoing, type SendOptions } from "./content.js";
-import { DrainProgress } from "./drain.js";
+import { CatchUp, flushCondition } from "./catch-up.js";
+import {
+  type Body,
+  callKeysOf,
+  type DurableOptions,
+  durationOf,
+  keyOf,
+  outgoing,
+  type SendOptions,
+} from "./content.js";
+import { Drains } from "./drain.js";
 import type { Driver } from "./driver.js";
 import type { AgentEvent, Message } from "./events.js";
-import type { Receipt } from "./receipts.js";
+import { type Receipt, repeatOf } from "./receipts.js";
 import { Receiver } from "./receiver.js";
 import { type Status, statusOf } from "./status.js";
-import { Listeners, timeLimit, type WaitOptions } from "./waiting.js";
+import { closings } from "./succession.js";
+import { Listeners, TimeLimit, type WaitOptions } from "./waiting.js";
 
 // Hermes lacks this symbol. Compiled `for await` loops use it once it exists.
 if (!Symbol.asyncIterator) Object.assign(Symbol, { asyncIterator: Symbol.for("Symbol.asyncIterator") });
@@ -34,15 +44,17 @@ export class Agent implements AsyncIterable<AgentEvent> {
   private readonly driver: Driver;
   private readonly receiver: Receiver;
   private readonly statusListeners = new Listeners<Status>();
-  /** The drain that is the application's latest word on the link, and so suspends the agent at its end. */
-  private latestDrain: DrainProgress | null = null;
+  private readonly drains: Drains;
   private closing: Promise<void> | null = null;
+  /** Whether `close` has given up the link. A listener for the app's state may outlive that, so its calls do nothing. */
+  private isDetached = false;
 
   /** @internal */
   constructor(driver: Driver, isAuto: boolean) {
     this.name = driver.core.context.name;
     this.driver = driver;
     this.receiver = new Receiver(driver, isAuto);
+    this.drains = new Drains(driver, () => this.suspend());
     let reported = "";
     driver.changes.add(() => {
       if (this.statusListeners.isEmpty) return;
@@ -95,17 +107,23 @@ export class Agent implements AsyncIterable<AgentEvent> {
   }
 
   /** Subscribe to a topic, a wildcard such as `pos.*`, or a `presenceTopic`. That lasts across moves and restarts. */
-  subscribe(topic: string): Promise<Receipt> {
-    return this.submit(Kind.sub, topic, "", {});
+  subscribe(topic: string): Promise<Receipt>;
+  /** @internal */
+  subscribe(topic: string, options: Pick<DurableOptions, "callKey">): Promise<Receipt>;
+  subscribe(topic: string, options?: DurableOptions): Promise<Receipt> {
+    return this.submit(Kind.sub, topic, "", { callKey: options?.callKey });
   }
 
-  unsubscribe(topic: string): Promise<Receipt> {
-    return this.submit(Kind.unsub, topic, "", {});
+  unsubscribe(topic: string): Promise<Receipt>;
+  /** @internal */
+  unsubscribe(topic: string, options: Pick<DurableOptions, "callKey">): Promise<Receipt>;
+  unsubscribe(topic: string, options?: DurableOptions): Promise<Receipt> {
+    return this.submit(Kind.unsub, topic, "", { callKey: options?.callKey });
   }
 
   /** Wait until no message queued before this call is pending. Return false if the agent stops or ends first. */
   async flush(options?: WaitOptions): Promise<boolean> {
-    const isFlushed = this.flushCondition();
+    const isFlushed = flushCondition(this.driver);
     const { core } = this.driver;
     await this.driver.waitFor(() => isFlushed() || core.end !== null, options);
     return isFlushed() && !(core.end && core.host.outbox.size);
@@ -132,14 +150,14 @@ export class Agent implements AsyncIterable<AgentEvent> {
   // ---- receiving ----
 
   /** Wait for the next event. In auto mode this acknowledges the previous one. */
-  async receive(options?: WaitOptions): Promise<AgentEvent> {
-    return (await this.receiveMany(1, options))[0] as AgentEvent;
+  receive(options?: WaitOptions): Promise<AgentEvent> {
+    return this.receiver.read(1, options?.signal, ([event]) => event as AgentEvent);
   }
 
   /** Wait for the next event, and return it with those that have arrived behind it. They share their writes. */
-  async receiveMany(limit: number, options?: WaitOptions): Promise<AgentEvent[]> {
-    if (!(limit >= 1)) throw new RangeError("limit must be at least 1");
-    return this.receiver.read(limit, options?.signal);
+  receiveMany(limit: number, options?: WaitOptions): Promise<AgentEvent[]> {
+    if (!(limit >= 1)) return Promise.reject(new RangeError("limit must be at least 1"));
+    return this.receiver.read(limit, options?.signal, (events) => events);
   }
 
   /** Yield events until the agent is closed or the host has left. */
@@ -155,8 +173,32 @@ export class Agent implements AsyncIterable<AgentEvent> {
   drain({ timeout = 30, signal }: WaitOptions & { timeout?: number | undefined } = {}): Drain {
     durationOf("timeout", timeout, DAY);
     const drain = { complete: false, [Symbol.asyncIterator]: () => events };
-    const events = this.runDrain(drain, timeout, signal);
+    const events = this.receiver.stream(signal, () => this.drains.begin(drain, timeout));
     return drain;
+  }
+
+  /**
+   * Wait as a drain does, while the caller's own loop reads the events. This neither resumes nor suspends the agent.
+   * Return false if the time passes first, or if the agent is suspended, stopped or ended.
+   *
+   * @internal
+   */
+  async catchUp({ timeout = 30, signal }: WaitOptions & { timeout?: number | undefined } = {}): Promise<boolean> {
+    durationOf("timeout", timeout, DAY);
+    const { driver } = this;
+    if (driver.stopped) return false;
+    const progress = new CatchUp(driver, timeout, true);
+    try {
+      await driver.waitFor(() => !driver.stopped && (driver.core.end !== null || progress.next() === "end"), {
+        signal,
+      });
+    } finally {
+      progress.stop();
+    }
+    return driver.durable().then(
+      () => progress.isComplete,
+      () => false,
+    );
   }
 
   // ---- the link ----
@@ -168,20 +210,22 @@ export class Agent implements AsyncIterable<AgentEvent> {
 
   /** Tell the station that the host is away, and close all sockets until `resume`. */
   async suspend(): Promise<void> {
-    this.latestDrain = null;
+    if (this.isDetached) return;
+    this.drains.cancelSuspension();
     this.driver.run((core) => core.suspend());
     await this.driver.durable();
     await this.driver.socketsClosed();
   }
 
   resume(): void {
-    this.latestDrain = null;
+    if (this.isDetached) return;
+    this.drains.cancelSuspension();
     this.driver.run((core) => core.resume());
   }
 
   /** Reconnect now, because the device has changed network. */
   networkChanged(): void {
-    this.driver.run((core) => core.networkChanged());
+    if (!this.isDetached) this.driver.run((core) => core.networkChanged());
   }
 
   /** Test the link every few seconds for this long, so that a silent station is noticed while you await a reply. */
@@ -199,7 +243,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
   /** End the host's membership permanently. If the wait is aborted, the agent keeps asking while it is open. */
   async leave(options?: WaitOptions): Promise<void> {
     const { driver } = this;
-    this.latestDrain = null;
+    this.drains.cancelSuspension();
     driver.run((core) => core.leave());
     await driver.waitFor(() => driver.core.end !== null, options);
     const { end } = driver.core;
@@ -231,17 +275,20 @@ export class Agent implements AsyncIterable<AgentEvent> {
    */
   close({ timeout }: { timeout?: number | undefined } = {}): Promise<void> {
     this.closing ??= this.runClose(timeout);
+    closings.add(this.name, this.closing);
     return this.closing;
   }
 
   private async runClose(timeout: number | undefined): Promise<void> {
     const { driver } = this;
-    const limit = timeLimit(driver.changes, timeout ?? CLOSE_TIMEOUT);
+    const limit = new TimeLimit(driver, timeout ?? CLOSE_TIMEOUT);
     const hopeless = timeout === undefined ? ["off", "ended", "paused"] : ["off", "ended"];
     try {
       const { host, attachment } = driver.core;
       await driver.waitFor(() => limit.isOver || !host.outbox.size || hopeless.includes(attachment.phase));
-      if (!driver.stopped) await this.suspend();
+      const suspended = driver.stopped ? null : this.suspend();
+      this.isDetached = true;
+      await suspended;
       if (!driver.stopped) await driver.durable(); // of the calls that were made while the sockets closed
     } finally {
       limit.cancel();
@@ -249,33 +296,14 @@ export class Agent implements AsyncIterable<AgentEvent> {
     }
   }
 
-  private async *runDrain(result: { complete: boolean }, timeout: number, signal?: AbortSignal) {
-    this.resume();
-    const progress = new DrainProgress(this.driver, this.flushCondition());
-    const limit = timeLimit(this.driver.changes, timeout);
-    this.latestDrain = progress;
-    try {
-      yield* this.receiver.stream(signal, () => (limit.isOver ? "end" : progress.next()));
-    } finally {
-      limit.cancel();
-      progress.stop();
-    }
-    result.complete = progress.isComplete;
-    if (this.latestDrain === progress && !this.driver.stopped) await this.suspend();
-  }
-
-  private flushCondition(): () => boolean {
-    const open = this.receipts();
-    return () => {
-      while (open.length && open[open.length - 1]?.state !== "pending") open.pop();
-      return !open.length;
-    };
-  }
-
   private async submit(kind: Kind, to: string | null, body: Body, options: SendOptions, key: MessageKey | null = null) {
     const message = outgoing(kind, to, body, options, key);
     if (options.deadline === undefined) return (await this.queue([message], options))[0] as Receipt;
     if (kind === Kind.retained || options.ttl !== undefined) throw new RangeError("deadline excludes retain and ttl");
+    if (options.idempotencyKey !== undefined)
+      throw new RangeError(
+        "a live message is never saved, so it takes no idempotencyKey; remove the key or the deadline",
+      );
     const deadline = durationOf("deadline", options.deadline, DAY);
     const { driver } = this;
     const outcome = driver.run((core) => core.sendLive(message, deadline, driver.hasRoomForLive));
@@ -292,11 +320,14 @@ export class Agent implements AsyncIterable<AgentEvent> {
     );
   }
 
-  private async queue(messages: readonly Outgoing[], { ttl }: DurableOptions): Promise<Receipt[]> {
+  private async queue(messages: readonly Outgoing[], options: DurableOptions): Promise<Receipt[]> {
+    const { driver } = this;
+    const { ttl } = options;
     const lifetime = ttl === undefined ? 0 : durationOf("ttl", ttl, 3650 * DAY);
-    const queued = this.driver.run((core) => core.submit(messages, lifetime));
-    const receipts = queued.map((message) => this.driver.receipts.of({ message, state: "pending" }));
-    await this.driver.durable();
-    return receipts;
+    const keys = callKeysOf(options);
+    const { queued, isRepeat } = driver.run((core) => core.submitOnce(messages, lifetime, keys));
+    const receipts = queued.map((message) => driver.receipts.of(driver.core.host.outcomes.find(message)));
+    await driver.durable(); // for a repeat too, because the first call's write may still be under way
+    return isRepeat ? receipts.map(repeatOf) : receipts;
   }
 }

@@ -6,7 +6,8 @@ import { CurveClient, type CurveOutput, HandshakeRefused, type KeyPair } from ".
 import { FragmentingCodec } from "../wire/fragments.js";
 import type { DownFrame, Station, UpFrame } from "../wire/frames.js";
 import { decodeKey } from "../wire/z85.js";
-import type { Platform, Socket } from "./platform.js";
+import type { Platform, Services, Socket } from "./platform.js";
+import { Timer } from "./timers.js";
 
 const SUBPROTOCOL = "roamcast.1";
 /** A fragment fits in one message. The relay forwards only whole messages, and allows 16 KiB. */
@@ -33,6 +34,8 @@ export interface ConnectionListener {
   accepted(): void;
   /** The station has proved its key, and frames may be sent. */
   established(): void;
+  /** The station has refused this host's key. `lost` follows. */
+  keyRefused(): void;
   received(frame: DownFrame): void;
   /** The last call. It is not made after `close`. */
   lost(reason: string): void;
@@ -48,6 +51,7 @@ export class Connection {
   /** Throws if the station's key is invalid, or the platform refuses the URL. */
   constructor(
     platform: Platform,
+    private readonly services: Services,
     relay: string,
     [id, , , key]: Station,
     keys: KeyPair,
@@ -55,7 +59,7 @@ export class Connection {
   ) {
     const stationKey = decodeKey(key);
     if (!stationKey) throw new DecodeError("the station's key is invalid");
-    this.curve = new CurveClient(keys, stationKey, platform.randomBytes);
+    this.curve = new CurveClient(keys, stationKey, services.randomBytes, services.primitives);
     const url = `${relay}/${encodeURIComponent(id)}?open=${base64url(this.curve.opening)}`;
     const socket = platform.openSocket(url, SUBPROTOCOL);
     this.socket = socket;
@@ -91,12 +95,9 @@ export class Connection {
     this.curve.destroy();
     if (isPolite || !this.socket.terminate) this.socket.close();
     if (isPolite) {
-      let timer: ReturnType<typeof setTimeout> | undefined;
-      const timeout = new Promise((resolve) => {
-        timer = setTimeout(resolve, POLITE_MS);
-      });
-      await Promise.race([this.closed, timeout]);
-      clearTimeout(timer);
+      const timer = new Timer(this.services.timers);
+      await Promise.race([this.closed, new Promise<void>((resolve) => timer.set(POLITE_MS, resolve))]);
+      timer.clear();
     }
     this.socket.terminate?.();
   }
@@ -116,6 +117,7 @@ export class Connection {
       this.curve.feed(new Uint8Array(data as ArrayBuffer), (output) => this.handle(output));
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
+      if (error instanceof HandshakeRefused && error.status === "400") this.listener.keyRefused();
       this.fail(
         error instanceof HandshakeRefused
           ? (ZAP_STATUSES[error.status] ?? error.message)

@@ -1,5 +1,6 @@
 /** Validate the arguments of the sending calls. */
 
+import type { CallKeys } from "../core/core.js";
 import { EXPIRED, type Outgoing } from "../core/outbox.js";
 import { SECOND } from "../core/settings.js";
 import { RoamcastError } from "../errors.js";
@@ -9,7 +10,16 @@ import { Kind, type MessageKey, type Properties } from "../wire/frames.js";
 /** Bytes, or text to send as UTF-8. */
 export type Body = string | Uint8Array;
 
+const KEY_BYTES_MAX = 1024;
+
 export interface DurableOptions {
+  /**
+   * Makes the call safe to repeat, also after a restart. A later call with this key queues nothing, and returns the
+   * first call's receipts with `repeated` set. A key has 1 to 1,024 bytes of UTF-8.
+   */
+  idempotencyKey?: string | undefined;
+  /** @internal The key of a call that a client forwards. It has a pool of its own, and never sets `repeated`. */
+  callKey?: string | undefined;
   /** Up to 64 names with their values, 8 KiB together. */
   headers?: Readonly<Record<string, string>> | undefined;
   /** Seconds after which the message is no longer given to an application. */
@@ -33,6 +43,18 @@ export function outgoing(
 ): Outgoing {
   if (kind !== Kind.broadcast) checkAddressee(kind, to);
   return { kind, to, body: bytesOf(body), properties: propertiesOf(options.headers ?? {}, inReplyTo) };
+}
+
+export function callKeysOf({ idempotencyKey, callKey }: DurableOptions): CallKeys {
+  for (const key of [idempotencyKey, callKey]) {
+    if (key === undefined) continue;
+    if (typeof key !== "string")
+      throw new TypeError('idempotencyKey must be a string; for the key of an event, pass event.key.join("/")');
+    // A lone surrogate would be stored as U+FFFD, so the key would be another one after a restart.
+    if (!key || encodeText(key).length > KEY_BYTES_MAX || /\p{Cs}/u.test(key))
+      throw new RangeError("idempotencyKey must be valid Unicode of 1 to 1,024 bytes; use an id such as a UUID");
+  }
+  return { idempotencyKey, callKey };
 }
 
 /** Convert seconds, more than 0 and at most `most`, to microseconds. */

@@ -4,8 +4,9 @@ import { parse } from "smol-toml";
 import { RoamcastError } from "../errors.js";
 import { type KeyPair, keyPairOf } from "../wire/curve.js";
 import type { Station } from "../wire/frames.js";
+import { PORTABLE } from "../wire/primitives.js";
 import { decodeKey, encodeKey } from "../wire/z85.js";
-import { secureRandomBytes } from "./platform.js";
+import { type ServiceOptions, servicesOf } from "./platform.js";
 
 const RELAY_URL = /^wss?:\/\/(\[[0-9a-f:.]+\]|[\w.-]+)(:\d+)?(\/[\w.~%+=@-]+)*$/i;
 
@@ -19,13 +20,18 @@ export interface Credential {
 }
 
 /** Return a key pair in Z85. Enrol the host with `publicKey`, and pass `secretKey` to `open`. */
-export function generateKeys(): { publicKey: string; secretKey: string } {
-  const { publicKey, secretKey } = keyPairOf(secureRandomBytes(32));
+export function generateKeys(options: ServiceOptions = {}): { publicKey: string; secretKey: string } {
+  const { randomBytes, primitives } = servicesOf(options);
+  const { publicKey, secretKey } = keyPairOf(randomBytes(32), primitives);
   return { publicKey: encodeKey(publicKey), secretKey: encodeKey(secretKey) };
 }
 
 /** Throws RoamcastError. No message shows a part of the text, which holds a secret. */
-export function readCredential(text: string, given: { secretKey?: string; relays?: readonly string[] }): Credential {
+export function readCredential(
+  text: string,
+  given: { secretKey?: string; relays?: readonly string[] },
+  primitives = PORTABLE,
+): Credential {
   if (typeof text !== "string") throw new TypeError("the credential must be the text of its file");
   const table = parsed(text);
   if (table.format !== 1) throw invalid("it does not have format 1; enrol the host again, or upgrade this package");
@@ -33,7 +39,7 @@ export function readCredential(text: string, given: { secretKey?: string; relays
   if (secret === undefined) throw invalid("it has no secret key; pass the device's key as the option secretKey");
   const secretKey = typeof secret === "string" && decodeKey(secret.trim());
   if (!secretKey) throw invalid("the secret key must be 40 characters of Z85");
-  const keys = keyPairOf(secretKey);
+  const keys = keyPairOf(secretKey, primitives);
   if (encodeKey(keys.publicKey) !== table.public)
     throw invalid("it was issued for another key; enrol this device's public key");
   if (!Array.isArray(table.stations) || !table.stations.length) throw invalid("it lists no stations");

@@ -1,62 +1,41 @@
 /**
- * One drain, in three stages:
- *
- * 1. The messages queued before it are sent. They may cause events, such as the host's own broadcasts.
- * 2. The backlog of that moment is delivered.
- * 3. The station confirms the acknowledgements, and the messages that the handlers have sent. No event is delivered,
- *    because its handler could send another.
+ * The drains of one agent. Two pushes can start two at once, so they take turns: none gets an event while another is
+ * handling one, and only the last to end suspends the agent.
  */
 
-import { BacklogMark } from "../core/backlog.js";
+import { CatchUp } from "./catch-up.js";
 import type { Driver } from "./driver.js";
-import type { Gate } from "./receiver.js";
+import type { Round } from "./receiver.js";
 
-/** The stream need not reach the end that a PONG has named, so a silent station is asked again. */
-const PROBE_MS = 200;
-
-export class DrainProgress {
-  isComplete = false;
-  private backlog: BacklogMark | null = null;
-  private confirmation: BacklogMark | null = null;
-  private readonly prober: ReturnType<typeof setInterval>;
+export class Drains {
+  private running = 0;
+  /** `planned` while a drain is the application's latest word on the link, and `due` once one has reached its end. */
+  private suspension: "none" | "planned" | "due" = "none";
 
   constructor(
     private readonly driver: Driver,
-    private readonly isFlushed: () => boolean,
-  ) {
-    this.prober = setInterval(() => {
-      if (driver.stopped) this.stop();
-      else if (this.backlog && !driver.core.host.inbox.buffer.length) this.probe();
-    }, PROBE_MS);
+    private readonly suspend: () => Promise<void>,
+  ) {}
+
+  /** The application has decided about the link itself, so the running drains leave it alone. */
+  cancelSuspension(): void {
+    this.suspension = "none";
   }
 
-  stop(): void {
-    clearInterval(this.prober);
-  }
-
-  readonly next: Gate = () => {
-    const { attachment, session, host } = this.driver.core;
-    if (attachment.phase === "off") return "end";
-    if (!session) return "take";
-    if (this.backlog?.session !== session) {
-      this.backlog = this.confirmation = null; // positions mean nothing in another session
-      if (!this.isFlushed()) return "take";
-      this.backlog = new BacklogMark(host, session);
-    }
-    if (!this.confirmation) {
-      if (!this.isAnswered(this.backlog) || !this.backlog.isAcknowledged) return "take";
-      this.confirmation = new BacklogMark(host, session);
-    }
-    this.isComplete = this.isAnswered(this.confirmation) && !host.outbox.size;
-    return this.isComplete ? "end" : "wait";
-  };
-
-  private isAnswered(mark: BacklogMark): boolean {
-    if (!mark.isAnswered) this.probe();
-    return mark.isAnswered;
-  }
-
-  private probe(): void {
-    this.driver.run((core) => core.session?.probe());
+  begin(result: { complete: boolean }, timeout: number): Round {
+    const { driver } = this;
+    driver.run((core) => core.resume());
+    const progress = new CatchUp(driver, timeout, false);
+    if (this.suspension === "none") this.suspension = "planned";
+    this.running++;
+    return {
+      gate: progress.next,
+      end: async (isAtEnd) => {
+        progress.stop();
+        result.complete = isAtEnd && progress.isComplete;
+        if (isAtEnd && this.suspension === "planned") this.suspension = "due";
+        if (--this.running === 0 && this.suspension === "due" && !driver.stopped) await this.suspend();
+      },
+    };
   }
 }

@@ -15,7 +15,9 @@ import type { DeviceClock } from "./device-clock.js";
 import type { Links } from "./links.js";
 import type { Store } from "./platform.js";
 import { Receipts } from "./receipts.js";
-import { DELAY_MS_MAX, Listeners, until, type WaitOptions } from "./waiting.js";
+import { closings } from "./succession.js";
+import { Timer, type Timers } from "./timers.js";
+import { Listeners, until, type WaitOptions } from "./waiting.js";
 
 /** Live messages that may wait behind a write. */
 const LIVE_WAITING_MAX = 2048;
@@ -33,14 +35,17 @@ export class Driver {
   private released: Promise<void> = Promise.resolve();
   private readonly committer = new Committer((changes) => this.write(changes));
   private flushing: Promise<void> | null = null;
-  private timer: { at: number; handle?: ReturnType<typeof setTimeout> } = { at: NEVER };
+  private readonly timer: Timer;
+  private timerAt = NEVER;
 
   constructor(
     readonly core: Core,
     private readonly clock: DeviceClock,
     private readonly store: Store,
     private readonly links: Links,
+    readonly timers: Timers,
   ) {
+    this.timer = new Timer(timers);
     this.receipts = new Receipts(core.context.name, (condition, options) => this.waitFor(condition, options));
     store.onLost?.((error) => void this.stop(error).catch(() => {}));
   }
@@ -76,6 +81,7 @@ export class Driver {
     this.links.keep([]);
     const written = this.committer.done.catch(() => {});
     this.released = Promise.all([written.then(() => this.store.close()), this.links.closing]).then(() => {});
+    closings.add(this.core.context.name, this.released);
     this.changes.emit();
     return this.released;
   }
@@ -116,23 +122,23 @@ export class Driver {
   }
 
   private setTimer(at: number): void {
-    if (at >= this.timer.at) return;
-    clearTimeout(this.timer.handle);
-    const delay = Math.min(Math.max(0, Math.ceil((at - this.core.context.now) / MS)), DELAY_MS_MAX);
-    this.timer = { at, handle: setTimeout(() => void this.runTimers(), delay) };
+    if (at >= this.timerAt) return;
+    this.timerAt = at;
+    this.timer.set((at - this.core.context.now) / MS, () => void this.runTimers());
   }
 
   private clearTimer(): void {
-    clearTimeout(this.timer.handle);
-    this.timer = { at: NEVER };
+    this.timer.clear();
+    this.timerAt = NEVER;
   }
 
   private async runTimers(): Promise<void> {
     // A frame that waits for a slow write has not been sent, so its answer is not overdue.
     await this.durable().catch(() => {});
-    const { at } = this.timer;
+    const at = this.timerAt;
     this.input(() => {});
-    if (this.core.context.now - at > LATE) await new Promise((resolve) => setTimeout(resolve, INPUT_GRACE_MS));
+    if (this.core.context.now - at > LATE)
+      await new Promise<void>((resolve) => this.timers.setTimeout(resolve, INPUT_GRACE_MS));
     this.clearTimer();
     this.input((core) => core.runTimers());
     this.changes.emit();
@@ -167,6 +173,7 @@ export class Driver {
     this.links.connect(connection, station, {
       accepted: () => pass((core) => core.attachment.accepted(connection)),
       established: () => pass((core) => core.established(connection)),
+      keyRefused: () => pass((core) => core.attachment.keyRefused()),
       received: (frame) => pass((core) => core.receive(connection, frame)),
       lost: (reason) => pass((core) => core.lost(connection, reason)),
     });

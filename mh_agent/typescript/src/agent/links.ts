@@ -4,7 +4,8 @@ import { messageOf } from "../errors.js";
 import type { Station, UpFrame } from "../wire/frames.js";
 import { Connection, type ConnectionListener } from "./connection.js";
 import type { Credential } from "./credential.js";
-import type { Platform } from "./platform.js";
+import type { Platform, Services } from "./platform.js";
+import { Timer } from "./timers.js";
 
 /** The head start of a relay over the next one, unless it fails sooner. */
 const HEAD_START_MS = 1000;
@@ -12,10 +13,10 @@ const HEAD_START_MS = 1000;
 class Race {
   winner: Connection | null = null;
   private readonly running = new Set<Connection>();
-  private timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
     private untried: string[],
+    private readonly timer: Timer,
     private readonly dial: (relay: string, listener: ConnectionListener) => Connection,
     private readonly listener: ConnectionListener,
     private readonly won: (relay: string) => void,
@@ -23,7 +24,7 @@ class Race {
 
   /** Dial the next relay. `problem` is the reason to report if none is left. */
   advance(problem = ""): void {
-    clearTimeout(this.timer);
+    this.timer.clear();
     const relay = this.untried.shift();
     if (relay === undefined) {
       if (!this.running.size) this.listener.lost(problem);
@@ -46,14 +47,14 @@ class Race {
         },
       });
       this.running.add(connection);
-      if (this.untried.length) this.timer = setTimeout(() => this.advance(), HEAD_START_MS);
+      if (this.untried.length) this.timer.set(HEAD_START_MS, () => this.advance());
     } catch (error) {
       this.advance(`relay ${relay}: ${messageOf(error)}`);
     }
   }
 
   async close(isPolite: boolean): Promise<void> {
-    clearTimeout(this.timer);
+    this.timer.clear();
     this.untried = [];
     const closing = [...this.running].map((connection) => connection.close(isPolite && connection === this.winner));
     this.running.clear();
@@ -70,6 +71,7 @@ export class Links {
 
   constructor(
     private readonly platform: Platform,
+    private readonly services: Services,
     private readonly credential: Credential,
   ) {
     this.relays = credential.relays;
@@ -78,7 +80,8 @@ export class Links {
   connect(number: number, station: Station, listener: ConnectionListener): void {
     const race = new Race(
       [...this.relays],
-      (relay, own) => new Connection(this.platform, relay, station, this.credential.keys, own),
+      new Timer(this.services.timers),
+      (relay, own) => new Connection(this.platform, this.services, relay, station, this.credential.keys, own),
       listener,
       (relay) => {
         this.relays = [...new Set([relay, ...this.relays])];

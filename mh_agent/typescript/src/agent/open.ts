@@ -13,12 +13,13 @@ import { readCredential } from "./credential.js";
 import { DeviceClock } from "./device-clock.js";
 import { Driver } from "./driver.js";
 import { Links } from "./links.js";
-import type { Platform, Store } from "./platform.js";
+import { type Platform, type ServiceOptions, type Store, servicesOf } from "./platform.js";
 import type { Receipt } from "./receipts.js";
 import type { Status } from "./status.js";
+import { openings } from "./succession.js";
 import { throwIfAborted, type WaitOptions } from "./waiting.js";
 
-export interface AgentOptions extends WaitOptions {
+export interface AgentOptions extends WaitOptions, ServiceOptions {
   /** URLs such as `wss://example.org/roamcast`. They replace those in the credential. */
   relays?: readonly string[] | undefined;
   /** The key from `generateKeys`, for a credential that was issued for its public key. It is never stored. */
@@ -40,41 +41,60 @@ export async function openAgent(
   platform: Platform,
   options: AgentOptions = {},
 ): Promise<Agent> {
-  const credential = readCredential(credentialText, options);
+  const services = servicesOf(options, (size) => platform.randomBytes(size));
+  const credential = readCredential(credentialText, options, services.primitives);
   const { group, name, stations, last, keys } = credential;
   const settings = settingsOf(options);
-  const { acknowledge = "auto" } = options;
+  const { acknowledge = "auto", signal } = options;
   if (acknowledge !== "auto" && acknowledge !== "manual")
     throw new RangeError('acknowledge must be "auto" or "manual"');
-  const random32 = () => readBigEndian(platform.randomBytes(4));
+  const random32 = () => readBigEndian(services.randomBytes(4));
   random32(); // an existing state would need no random bytes until its first connection
-  throwIfAborted(options.signal);
-  let store: Store | undefined;
-  let driver: Driver;
-  try {
-    store = await platform.openStore(group, name);
-    const state = new State(await store.load(), `${group}/${name}`);
-    const clock = new DeviceClock();
-    const context = new Context(name, settings, state, random32, clock.read());
-    const core = new Core(context, { stations, last, publicKey: encodeKey(keys.publicKey) });
-    driver = new Driver(core, clock, store, new Links(platform, credential));
-  } catch (error) {
-    await store?.close().catch(() => {});
-    throwIfAborted(options.signal);
-    if (error instanceof RoamcastError) throw error;
-    throw new RoamcastError("state", `the state cannot be opened: ${messageOf(error)}`, { cause: error });
+  throwIfAborted(signal);
+
+  async function load(): Promise<Driver> {
+    let store: Store | undefined;
+    try {
+      store = await platform.openStore(group, name);
+      throwIfAborted(signal);
+      const state = new State(await store.load(), `${group}/${name}`);
+      throwIfAborted(signal);
+      const clock = new DeviceClock();
+      const context = new Context(name, settings, state, random32, clock.read());
+      const core = new Core(context, { stations, last, publicKey: encodeKey(keys.publicKey) });
+      return new Driver(core, clock, store, new Links(platform, services, credential), services.timers);
+    } catch (error) {
+      await store?.close().catch(() => {});
+      throwIfAborted(signal);
+      if (error instanceof RoamcastError) throw error;
+      throw new RoamcastError("state", `the state cannot be opened: ${messageOf(error)}`, { cause: error });
+    }
   }
-  const agent = new Agent(driver, acknowledge === "auto");
+
+  const opening = load().then((driver) => start(driver, acknowledge === "auto", options));
+  openings.add(name, opening);
+  const agent = await opening;
+  if (signal?.aborted) await discard(agent);
+  throwIfAborted(signal);
+  return agent;
+}
+
+async function start(driver: Driver, isAuto: boolean, options: AgentOptions): Promise<Agent> {
+  const agent = new Agent(driver, isAuto);
   if (options.onStatus) agent.onStatus(options.onStatus);
   if (options.onReceipt) agent.onReceipt(options.onReceipt);
   try {
     driver.run((core) => options.suspended || core.resume());
     await driver.durable();
   } catch (error) {
-    await agent.close({ timeout: 0 }).catch(() => {});
+    await discard(agent);
     throw error;
   }
   return agent;
+}
+
+function discard(agent: Agent): Promise<void> {
+  return agent.close({ timeout: 0 }).catch(() => {});
 }
 
 function settingsOf({ settings = {}, pingIdle = 240 }: AgentOptions): Context["settings"] {
@@ -83,7 +103,12 @@ function settingsOf({ settings = {}, pingIdle = 240 }: AgentOptions): Context["s
     const usual = DEFAULT_SETTINGS[name as keyof Settings];
     if (usual === undefined) throw new TypeError(`${name} is not one of ${Object.keys(DEFAULT_SETTINGS).join(", ")}`);
     if (typeof value !== typeof usual) throw new TypeError(`the setting ${name} must be a ${typeof usual}`);
-    if (typeof value === "number" && !(value >= 1)) throw new RangeError(`the setting ${name} must be at least 1`);
+    if (name === "idempotencyKeys") {
+      if (!Number.isSafeInteger(value) || Number(value) < 0)
+        throw new RangeError(`the setting ${name} must be an integer of at least 0`);
+    } else if (typeof value === "number" && !(value >= 1)) {
+      throw new RangeError(`the setting ${name} must be at least 1`);
+    }
   }
   if (pingIdle < 1) throw new RangeError("pingIdle must be at least 1 second");
   return { ...DEFAULT_SETTINGS, ...Object.fromEntries(given), pingIdle: durationOf("pingIdle", pingIdle, 86_400) };

@@ -3,6 +3,8 @@
 import type { Changes, Records } from "../core/state.js";
 import { RoamcastError } from "../errors.js";
 import type { RandomBytes } from "../wire/curve.js";
+import { type Primitives, primitivesOf } from "../wire/primitives.js";
+import { GLOBAL_TIMERS, type Timers } from "./timers.js";
 
 /** The durable records of one agent, which has exclusive use of them until `close`. */
 export interface Store {
@@ -34,11 +36,43 @@ export interface Platform {
   randomBytes: RandomBytes;
 }
 
+/** Replacements for services that a platform lacks, or provides badly. */
+export interface ServiceOptions {
+  /** A cryptographically secure generator to use instead of `crypto.getRandomValues`. */
+  randomBytes?: RandomBytes | undefined;
+  /** Native cryptography with the interface of libsodium.js. JavaScript does the work of any function that it lacks. */
+  crypto?: Partial<Primitives> | undefined;
+  /** Timers that also run while the app is in the background. */
+  timers?: Timers | undefined;
+}
+
+export interface Services {
+  randomBytes: RandomBytes;
+  primitives: Primitives;
+  timers: Timers;
+}
+
+export function servicesOf(options: ServiceOptions, usualRandomBytes: RandomBytes = secureRandomBytes): Services {
+  const { randomBytes = usualRandomBytes, timers = GLOBAL_TIMERS } = options;
+  if (typeof timers?.setTimeout !== "function" || typeof timers.clearTimeout !== "function")
+    throw new TypeError("timers must be an object with the functions setTimeout and clearTimeout");
+  return {
+    timers,
+    primitives: primitivesOf(options.crypto),
+    randomBytes: (size) => {
+      const bytes = typeof randomBytes === "function" && randomBytes(size);
+      if (ArrayBuffer.isView(bytes) && bytes.length === size) return bytes;
+      throw new TypeError("randomBytes must be a synchronous function that returns a Uint8Array of the given size");
+    },
+  };
+}
+
 export function secureRandomBytes(size: number): Uint8Array {
   if (typeof globalThis.crypto?.getRandomValues !== "function") {
     throw new RoamcastError(
       "platform",
-      'crypto.getRandomValues is missing; in React Native, import "react-native-get-random-values" before this package',
+      "crypto.getRandomValues is missing; in React Native, pass the option randomBytes, for example from expo-crypto, " +
+        'or import "react-native-get-random-values" before this package',
     );
   }
   return globalThis.crypto.getRandomValues(new Uint8Array(size));

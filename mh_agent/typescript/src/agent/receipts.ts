@@ -18,11 +18,21 @@ export interface Receipt {
   readonly key: MessageKey | null;
   /** As `Message.id`, or null while the agent does not know it. */
   readonly id: MessageId | null;
+  /** Whether the call that returned this receipt queued nothing, because its idempotency key was known. */
+  readonly repeated: boolean;
   /** Wait until the state is no longer `pending`, or the agent stops. Return the state. */
   wait(options?: WaitOptions): Promise<ReceiptState>;
 }
 
 type Mutable = { -readonly [Key in keyof Receipt]: Receipt[Key] };
+
+/** Return a view of `first` for a call that has repeated its key. */
+export function repeatOf(first: Receipt): Receipt {
+  const view = { ...first, repeated: true };
+  for (const name of ["state", "reason", "number", "key", "id"] as const)
+    Object.defineProperty(view, name, { get: () => first[name] });
+  return view;
+}
 
 export class Receipts {
   readonly listeners = new Listeners<Receipt>();
@@ -31,6 +41,8 @@ export class Receipts {
   private readonly live = new Map<string, Mutable>();
   /** A second receipt of a message, which was asked for under its new number before the first had got that. */
   private readonly twins = new WeakMap<Mutable, Mutable>();
+  /** Receipts that were looked up with an outcome whose report may still be waiting for its write. */
+  private readonly unreported = new WeakSet<Mutable>();
 
   constructor(
     private readonly name: string,
@@ -47,11 +59,13 @@ export class Receipts {
       id,
       number: 0,
       key: null,
+      repeated: false,
       wait: async (options) => {
         await this.waitFor(() => receipt.state !== "pending", options);
         return receipt.state;
       },
     };
+    if (state !== "pending") this.unreported.add(receipt);
     this.index(receipt, message);
     return receipt;
   }
@@ -60,7 +74,7 @@ export class Receipts {
     const { message, state, reason = "", id } = outcome;
     const known = this.find(message);
     const receipt: Mutable = known ?? this.of(outcome);
-    const hasChanged = !known || known.state !== state;
+    const hasChanged = this.unreported.delete(receipt) || !known || known.state !== state;
     this.remove(message);
     Object.assign(receipt, { state, reason, id: id ?? receipt.id });
     this.index(receipt, message);

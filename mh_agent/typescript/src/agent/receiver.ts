@@ -5,7 +5,7 @@ import type { Delivery } from "../core/inbox.js";
 import { AgentEnded, RoamcastError } from "../errors.js";
 import type { Driver } from "./driver.js";
 import { type AgentEvent, eventOf } from "./events.js";
-import { until } from "./waiting.js";
+import { abortable, throwIfAborted, until } from "./waiting.js";
 
 interface Taken {
   delivery: Delivery;
@@ -14,6 +14,13 @@ interface Taken {
 
 /** Decides whether a read may take an event now, must wait, or is over. */
 export type Gate = () => "take" | "wait" | "end";
+
+/** A loop that ends by itself. Of all such loops, only one at a time has an event. */
+export interface Round {
+  gate: Gate;
+  /** `isAtEnd` is false if the loop was left or has failed. */
+  end(isAtEnd: boolean): Promise<void>;
+}
 
 export class Receiver {
   /** The number of the last event that `read` has returned, which the next request finishes. */
@@ -25,52 +32,117 @@ export class Receiver {
   private readonly held = new Set<Taken>();
   /** Events that were taken from the core and must be passed on again, in order. */
   private readonly returned: Taken[] = [];
+  /** Whether events are on their way to a reader. It may yet be aborted, so no other reader may take later ones. */
+  private isInTransit = false;
+  /** The round that has an event. */
+  private turn: Round | null = null;
+  /** Whether a reader is waiting for one of those two. */
+  private isContended = false;
 
   constructor(
     private readonly driver: Driver,
     private readonly isAuto: boolean,
   ) {}
 
-  /** Wait for up to `limit` events. */
-  async read(limit: number, signal?: AbortSignal): Promise<AgentEvent[]> {
-    return (await this.take(limit, signal)).map((taken) => {
+  /** Wait for up to `limit` events. The call settles in the step that checks the signal, so `shape` makes its result. */
+  async read<T>(limit: number, signal: AbortSignal | undefined, shape: (events: AgentEvent[]) => T): Promise<T> {
+    const batch = await this.take(limit, signal);
+    this.endTransit(batch, signal);
+    throwIfAborted(signal);
+    for (const taken of batch) {
       this.held.delete(taken);
       this.latest = Math.max(this.latest, taken.delivery.number);
-      return this.eventOf(taken);
-    });
+    }
+    return shape(batch.map((taken) => this.eventOf(taken)));
   }
 
   /**
-   * Yield events until the agent is closed, the host has left, or the gate ends the read.
+   * Yield events until the agent is closed, the host has left, or the round that `begin` returns is over.
    *
    * A generator cannot tell `break` from an exception in its loop. In auto mode, the event at which a loop was left is
    * therefore delivered again, unless it was acknowledged.
    */
-  async *stream(signal?: AbortSignal, gate?: Gate): AsyncGenerator<AgentEvent, void> {
-    for (;;) {
-      const [taken] = await this.take(1, signal, gate).catch((error) => {
-        if (isNormalEnd(error)) return [];
-        throw error;
-      });
-      if (!taken) return;
-      let isFinished = false;
-      try {
-        yield this.eventOf(taken);
-        isFinished = true;
-      } finally {
-        this.held.delete(taken);
-        if (isFinished) this.finish(taken.delivery.number);
-        else if (this.isAuto) this.giveBack(taken);
+  stream(signal?: AbortSignal, begin?: () => Round): AsyncGenerator<AgentEvent, void> {
+    const yielded: Taken[] = [];
+    const events = this.generate(yielded, signal, begin);
+    const next = events.next.bind(events);
+    // Other microtasks, such as React's, run between a yield and the loop's body. This reaction runs just before the
+    // body, so an event that arrives in an aborted loop is never taken for handled.
+    const arrive = () => yielded.length && this.endTransit(yielded.splice(0), signal);
+    events.next = () => {
+      const result = next();
+      result.then(arrive, arrive);
+      return result;
+    };
+    return events;
+  }
+
+  private async *generate(
+    yielded: Taken[],
+    signal?: AbortSignal,
+    begin?: () => Round,
+  ): AsyncGenerator<AgentEvent, void> {
+    if (begin) throwIfAborted(signal);
+    const round = begin?.();
+    let isAtEnd = false;
+    try {
+      for (;;) {
+        const [taken] = await this.take(1, signal, round).catch((error) => {
+          if (isNormalEnd(error)) return [];
+          throw error;
+        });
+        if (!taken) break;
+        if (signal?.aborted) this.endTransit([taken], signal);
+        throwIfAborted(signal);
+        const event = this.eventOf(taken);
+        taken.isRedelivered = true;
+        yielded.push(taken);
+        let isFinished = false;
+        try {
+          yield event;
+          isFinished = true;
+        } finally {
+          if (!isFinished && this.isAuto) this.giveBack([taken]);
+          else if (this.held.delete(taken)) this.finish(taken.delivery.number);
+        }
+        this.endTurn(round);
       }
+      isAtEnd = true;
+    } finally {
+      this.endTurn(round);
+      await round?.end(isAtEnd);
     }
   }
 
-  /** Wait for up to `limit` events, and hold them. Return none if the gate ends the read. */
-  private async take(limit: number, signal?: AbortSignal, gate: Gate = () => "take"): Promise<Taken[]> {
+  /** Wait for up to `limit` events, and hold them in transit. Return none if the round is over. */
+  private async take(limit: number, signal?: AbortSignal, round?: Round): Promise<Taken[]> {
     this.finish(this.latest);
-    const batch = await until(this.driver.changes, () => this.poll(limit, gate), signal);
-    await this.driver.durable();
+    const batch = await until(this.driver.changes, () => this.poll(limit, round), signal);
+    try {
+      await abortable(this.driver.durable(), signal);
+    } catch (error) {
+      if (batch.length) this.endTransit(batch, signal);
+      throw error;
+    }
     return batch;
+  }
+
+  private endTransit(batch: readonly Taken[], signal: AbortSignal | undefined): void {
+    this.isInTransit = false;
+    if (signal?.aborted) this.giveBack(batch);
+    else this.wakeContenders();
+  }
+
+  private endTurn(round: Round | undefined): void {
+    if (this.turn !== round) return;
+    this.turn = null;
+    this.wakeContenders();
+  }
+
+  private wakeContenders(): void {
+    if (!this.isContended) return;
+    this.isContended = false;
+    this.driver.changes.emit();
   }
 
   private eventOf({ delivery, isRedelivered }: Taken): AgentEvent {
@@ -83,8 +155,8 @@ export class Receiver {
     });
   }
 
-  private giveBack({ delivery }: Taken): void {
-    if (delivery.type !== "live") this.returned.push({ delivery, isRedelivered: true });
+  private giveBack(batch: readonly Taken[]): void {
+    this.returned.unshift(...batch.filter((taken) => this.held.delete(taken) && taken.delivery.type !== "live"));
     this.returned.sort((a, b) => a.delivery.number - b.delivery.number);
     this.driver.changes.emit();
   }
@@ -105,11 +177,15 @@ export class Receiver {
     this.acknowledged = Math.max(this.acknowledged, number);
   }
 
-  private poll(limit: number, gate: Gate): Taken[] | undefined {
+  private poll(limit: number, round: Round | undefined): Taken[] | undefined {
     if (this.driver.stopped) throw this.driver.stopped;
     this.finish();
-    const step = gate();
+    const step = round?.gate() ?? "take";
     if (step !== "take") return step === "end" ? [] : undefined;
+    if (this.isInTransit || (round && this.turn)) {
+      this.isContended = true;
+      return undefined;
+    }
     return this.driver.run((core) => {
       const batch = [];
       while (batch.length < limit) {
@@ -118,7 +194,11 @@ export class Receiver {
         this.held.add(next);
         batch.push(next);
       }
-      if (batch.length) return batch;
+      if (batch.length) {
+        this.isInTransit = true;
+        this.turn = round ?? this.turn;
+        return batch;
+      }
       if (core.end) throw new AgentEnded(core.end.reason, core.end.text);
       return undefined;
     });

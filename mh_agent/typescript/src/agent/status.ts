@@ -1,5 +1,6 @@
 import type { Phase } from "../core/attachment.js";
 import { SECOND } from "../core/settings.js";
+import type { EndReason } from "../errors.js";
 import type { Driver } from "./driver.js";
 
 /** A snapshot of the connection and the queues. */
@@ -12,6 +13,13 @@ export interface Status {
   stations: string[];
   /** The reason why the last attempt failed or the session is stalled. */
   problem: string | null;
+  /**
+   * Whether a station has refused this host's key since the last session. The key is revoked or replaced, or is too new
+   * for that station. A refusal in the handshake is not authenticated, so erase nothing because of it.
+   */
+  keyRefused: boolean;
+  /** Why the state is `ended`; otherwise null. */
+  ended: EndReason | null;
   /** Set while a station asks to wait. `since` is in Unix microseconds. */
   waiting: { reason: string; station: string | null; since: number } | null;
   /** Messages that no station has stored yet. */
@@ -42,6 +50,8 @@ export function statusOf({ core, live, stopped }: Driver): Status {
     station: context.connection && !stopped ? roaming.nameOf(attachment.station) : null,
     stations: roaming.stations.map(([id]) => id),
     problem: stopped?.message ?? attachment.problem ?? core.badFrame ?? session?.problem ?? null,
+    keyRefused: attachment.isKeyRefused || core.end?.reason === "revoked",
+    ended: core.end?.reason ?? null,
     waiting: wait && { reason: wait.reason, station: roaming.nameOf(wait.station), since: wait.since },
     outbox: outbox.size,
     inHand: inbox.buffer.length,

@@ -1,13 +1,33 @@
 /** Listeners, and waits for conditions. */
 
+import { Timer, type Timers } from "./timers.js";
+
 export interface WaitOptions {
   /** Ends the wait, which then rejects with the signal's reason. */
   signal?: AbortSignal | undefined;
 }
 
 export function throwIfAborted(signal: AbortSignal | undefined): void {
-  // React Native's signals have no reason.
-  if (signal?.aborted) throw signal.reason ?? Object.assign(new Error("aborted"), { name: "AbortError" });
+  if (signal?.aborted) throw reasonOf(signal);
+}
+
+/** React Native's signals have no reason. */
+function reasonOf(signal: AbortSignal): unknown {
+  return signal.reason ?? Object.assign(new Error("aborted"), { name: "AbortError" });
+}
+
+/** Wait for `work`, but reject as soon as the signal aborts. A result that comes later is passed to `discard`. */
+export function abortable<T>(work: Promise<T>, signal?: AbortSignal, discard?: (late: T) => unknown): Promise<T> {
+  if (!signal) return work;
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(reasonOf(signal));
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    work
+      .then((result) => (signal.aborted ? discard?.(result) : resolve(result)))
+      .catch(reject)
+      .then(() => signal.removeEventListener("abort", abort));
+  });
 }
 
 export class Listeners<T> {
@@ -58,18 +78,25 @@ export function until<T>(changes: Listeners<void>, poll: () => T | undefined, si
   });
 }
 
-/** The longest delay that `setTimeout` accepts. */
-export const DELAY_MS_MAX = 2 ** 31 - 1;
+/** A time limit whose end counts as a change. If its timer does not fire, the next change finds it over. */
+export class TimeLimit {
+  private end: number;
+  private readonly timer: Timer;
 
-/** A time limit whose end counts as a change. Call `cancel` when it is no longer needed. */
-export function timeLimit(changes: Listeners<void>, seconds: number): { isOver: boolean; cancel(): void } {
-  const limit = { isOver: seconds <= 0, cancel: () => clearTimeout(timer) };
-  const timer = setTimeout(
-    () => {
-      limit.isOver = true;
+  constructor({ changes, timers }: { changes: Listeners<void>; timers: Timers }, seconds: number) {
+    this.end = performance.now() + 1000 * seconds;
+    this.timer = new Timer(timers);
+    this.timer.set(1000 * seconds, () => {
+      this.end = 0;
       changes.emit();
-    },
-    Math.min(1000 * seconds, DELAY_MS_MAX),
-  );
-  return limit;
+    });
+  }
+
+  get isOver(): boolean {
+    return performance.now() >= this.end;
+  }
+
+  cancel(): void {
+    this.timer.clear();
+  }
 }

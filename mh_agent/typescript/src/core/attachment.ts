@@ -33,6 +33,8 @@ export class Attachment {
   station = 0;
   /** The reason why the host is not attached. */
   problem: string | null = null;
+  /** Whether a handshake has been refused for this host's key since the last session. */
+  isKeyRefused = false;
   /** The options of the current connection. */
   options: LinkOptions | null = null;
   /** The station that the application asked for. Its handshake continues during a session elsewhere. */
@@ -86,6 +88,10 @@ export class Attachment {
     else if (handshake.station[1] === preferred && current.station[1] !== preferred) return handshake;
     else if (this.phase === "open") this.closeUnused();
     return null;
+  }
+
+  keyRefused(): void {
+    if (this.phase !== "open") this.isKeyRefused = true;
   }
 
   /** Forget a connection other than the current one. */
@@ -157,6 +163,7 @@ export class Attachment {
     this.phase = "open";
     this.last = this.station;
     this.problem = null;
+    this.isKeyRefused = false;
     this.roaming.attached(this.station);
     this.roaming.update(stations);
     this.closeUnused();

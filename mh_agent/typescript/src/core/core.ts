@@ -29,6 +29,12 @@ export interface Enrolment {
   publicKey: string;
 }
 
+/** The keys of a sending call. `callKey` names one call of the application, which a client may try several times. */
+export interface CallKeys {
+  idempotencyKey?: string | undefined;
+  callKey?: string | undefined;
+}
+
 interface End {
   reason: EndReason;
   text: string;
@@ -160,6 +166,18 @@ export class Core {
     const numbers = this.host.outbox.extend(messages, ttl);
     this.session?.uplink.sendNew(numbers);
     return numbers.map((number) => this.host.outcomes.numbered(number));
+  }
+
+  /** As `submit`, but if a key is known, return the earlier call's messages, even if no more could be queued. */
+  submitOnce(messages: readonly Outgoing[], ttl: number, keys: CallKeys): { queued: Numbered[]; isRepeat: boolean } {
+    const { idempotencyKeys, callKeys } = this.host.outcomes;
+    const tried = callKeys.find(keys.callKey);
+    const earlier = tried ?? idempotencyKeys.find(keys.idempotencyKey);
+    if (earlier) return { queued: earlier, isRepeat: !tried };
+    const queued = this.submit(messages, ttl);
+    idempotencyKeys.add(keys.idempotencyKey, queued);
+    callKeys.add(keys.callKey, queued);
+    return { queued, isRepeat: false };
   }
 
   /** Send a live message now, or drop it. `hasRoom` is false if the driver cannot take another. */

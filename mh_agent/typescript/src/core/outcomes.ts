@@ -5,11 +5,14 @@
  */
 
 import type { Context, Numbered, Outcome, ReceiptState } from "./context.js";
+import { KeyPool } from "./idempotency.js";
 import type { Identity } from "./identity.js";
 import { isPlaceholder, type Outbox } from "./outbox.js";
 import type { Table } from "./state.js";
 
 const FAILURES_MAX = 1000;
+/** The newest forwarded calls that a client can try again safely. */
+export const CALL_KEYS_MAX = 10_000;
 /** The most numbers in `Seen.stored`. */
 const UNREPLICATED_MAX = 1000;
 
@@ -29,12 +32,19 @@ export class Outcomes {
   private forgotten: number;
   /** The stored numbers that may exist at only one station, ascending. A new process assumes that of all recent ones. */
   unreplicated: number[] = [];
+  /** The application's keys, and apart from them the keys of calls that a client has forwarded from another tab. */
+  readonly idempotencyKeys: KeyPool;
+  readonly callKeys: KeyPool;
 
   constructor(
     private readonly context: Context,
     private readonly identity: Identity,
     private readonly outbox: Outbox,
   ) {
+    const isQueued = ([incarnation32, number]: Numbered) =>
+      incarnation32 === identity.incarnation32 && number >= outbox.firstUnacked;
+    this.idempotencyKeys = new KeyPool(context.state.table("keys"), context.settings.idempotencyKeys, isQueued);
+    this.callKeys = new KeyPool(context.state.table("calls"), CALL_KEYS_MAX, isQueued);
     this.failures = context.state.table("failed");
     this.forgotten = context.state.cell("forgotten", () => this.forgotten) ?? 0;
     for (let number = Math.max(1, outbox.firstUnacked - UNREPLICATED_MAX); number < outbox.firstUnacked; number++) {
@@ -93,9 +103,10 @@ export class Outcomes {
     this.identity.draw();
     this.unreplicated = [];
     this.forgotten = 0;
-    for (const [before, after] of moved) {
+    const successors = new Map(moved.map(([before, after]) => [before, this.numbered(after)]));
+    for (const pool of [this.idempotencyKeys, this.callKeys]) pool.renumber(former, successors);
+    for (const [before, became] of successors) {
       const message = [former, before] as const;
-      const became = this.numbered(after);
       // A lower number is also that of a message from another copy of the state.
       if (before > lastNumber) this.save({ message, state: "pending", reason: "", became });
       this.context.emit({ type: "renumbered", message, became });

@@ -9,6 +9,8 @@ export interface Settings {
   outboxEntries: number;
   /** Bytes of bodies that may wait for a station. */
   outboxBytes: number;
+  /** The newest idempotency keys that are remembered. Those of pending messages always are. */
+  idempotencyKeys: number;
   /** Live messages that may wait to be read. Beyond this, the oldest are dropped. */
   liveInHand: number;
   liveInHandBytes: number;
@@ -19,6 +21,7 @@ export interface Settings {
 export const DEFAULT_SETTINGS: Settings = {
   outboxEntries: 1000,
   outboxBytes: 8 << 20,
+  idempotencyKeys: 10_000,
   liveInHand: 1000,
   liveInHandBytes: 2 << 20,
   mayTakeOver: true,

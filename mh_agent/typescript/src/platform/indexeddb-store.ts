@@ -3,13 +3,9 @@
 import type { Store } from "../agent/platform.js";
 import type { Changes, Records } from "../core/state.js";
 import { RoamcastError } from "../errors.js";
+import { type LockOptions, takeLock } from "./web-lock.js";
 
 const RECORDS = "records";
-
-interface LockOptions {
-  ifAvailable?: boolean | undefined;
-  signal?: AbortSignal | undefined;
-}
 
 export class IndexedDbStore implements Store {
   private database: IDBDatabase | null = null;
@@ -23,7 +19,7 @@ export class IndexedDbStore implements Store {
         "Web Locks or IndexedDB are missing; serve the page by HTTPS or from localhost",
       );
     }
-    const store = new IndexedDbStore(await lock(name, options));
+    const store = new IndexedDbStore(await takeLock(name, options));
     try {
       await store.connect(name);
     } catch (error) {
@@ -103,17 +99,6 @@ export class IndexedDbStore implements Store {
     this.stopAgent?.(error);
     void this.close();
   }
-}
-
-/** Take the lock, and return the function that releases it. */
-function lock(name: string, { ifAvailable, signal }: LockOptions): Promise<() => void> {
-  return new Promise((resolve, reject) => {
-    const granted = (held: Lock | null) => {
-      if (!held) throw new RoamcastError("state-in-use", "another tab has this state; close its agent, or wait for it");
-      return new Promise<void>((release) => resolve(release));
-    };
-    navigator.locks.request(name, ifAvailable ? { ifAvailable } : { signal }, granted).catch(reject);
-  });
 }
 
 function resultOf<T>(request: IDBRequest<T>): Promise<T> {

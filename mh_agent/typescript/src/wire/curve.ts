@@ -1,10 +1,10 @@
 /** The client of CurveZMQ (ZeroMQ RFC 26), as a DEALER. It performs no input or output. */
 
-import { hsalsa, xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
-import { x25519 } from "@noble/curves/ed25519.js";
+import { hsalsa } from "@noble/ciphers/salsa.js";
 import { DecodeError } from "../errors.js";
-import { bigEndian, concat, decodeText, equal, latin1 } from "./bytes.js";
+import { bigEndian, concat, decodeText, EMPTY, equal, latin1 } from "./bytes.js";
 import { DOWN_FRAME_BYTES_MAX } from "./frames.js";
+import { BASE_POINT, openBox, PORTABLE } from "./primitives.js";
 import { FrameReader, framed, GREETING, socketTypeIn, type ZmtpFrame } from "./zmtp.js";
 
 const WELCOME_BYTES = 160;
@@ -35,8 +35,8 @@ export class HandshakeRefused extends DecodeError {
 }
 
 /** `scalarMultBase` would first build a table, which costs more than it saves on a few keys. */
-export function keyPairOf(secretKey: Uint8Array): KeyPair {
-  return { publicKey: x25519.scalarMult(secretKey, x25519.GuBytes), secretKey };
+export function keyPairOf(secretKey: Uint8Array, primitives = PORTABLE): KeyPair {
+  return { publicKey: primitives.crypto_scalarmult(secretKey, BASE_POINT), secretKey };
 }
 
 /** One connection. After an exception it accepts and seals nothing more. */
@@ -55,9 +55,10 @@ export class CurveClient {
     private readonly permanent: KeyPair,
     private readonly stationKey: Uint8Array,
     private readonly randomBytes: RandomBytes,
+    private readonly primitives = PORTABLE,
   ) {
-    this.transient = keyPairOf(randomBytes(32));
-    this.boxKey = sharedKey(stationKey, this.transient.secretKey);
+    this.transient = keyPairOf(randomBytes(32), primitives);
+    this.boxKey = sharedKey(stationKey, this.transient.secretKey, primitives);
     const signature = this.box("CurveZMQHELLO---", new Uint8Array(64));
     const hello = command("HELLO", Uint8Array.of(1, 0), new Uint8Array(72), this.transient.publicKey, signature);
     this.opening = concat([GREETING, framed({ isCommand: true, body: hello })]);
@@ -121,13 +122,17 @@ export class CurveClient {
   }
 
   private initiate(welcome: Uint8Array): Uint8Array {
-    const plain = decrypt(this.boxKey, "WELCOME-", welcome.subarray(0, 16), welcome.subarray(16));
+    const plain = cipher(this.boxKey, "WELCOME-", welcome.subarray(0, 16), this.primitives).decrypt(
+      welcome.subarray(16),
+    );
     const theirs = plain.subarray(0, 32);
     const cookie = plain.subarray(32);
     const nonce = this.randomBytes(16);
-    const vouchKey = sharedKey(theirs, this.permanent.secretKey);
-    const vouch = cipher(vouchKey, "VOUCH---", nonce).encrypt(concat([this.transient.publicKey, this.stationKey]));
-    const sessionKey = sharedKey(theirs, this.transient.secretKey);
+    const vouchKey = sharedKey(theirs, this.permanent.secretKey, this.primitives);
+    const vouch = cipher(vouchKey, "VOUCH---", nonce, this.primitives).encrypt(
+      concat([this.transient.publicKey, this.stationKey]),
+    );
+    const sessionKey = sharedKey(theirs, this.transient.secretKey, this.primitives);
     for (const secret of [vouchKey, this.boxKey, this.transient.secretKey]) secret.fill(0);
     this.boxKey = sessionKey;
     this.state = "ready";
@@ -137,14 +142,14 @@ export class CurveClient {
 
   private box(prefix: string, plain: Uint8Array): Uint8Array {
     const nonce = bigEndian(++this.sent, 8);
-    return concat([nonce, cipher(this.boxKey, prefix, nonce).encrypt(plain)]);
+    return concat([nonce, cipher(this.boxKey, prefix, nonce, this.primitives).encrypt(plain)]);
   }
 
   /** RFC 26 only needs nonces to increase. libzmq counts from 1, so a gap shows that a frame was removed. */
   private unbox(prefix: string, data: Uint8Array): Uint8Array {
     const nonce = bigEndian(++this.received, 8);
     if (!equal(data.subarray(0, 8), nonce)) throw new DecodeError("a frame was dropped, repeated or reordered");
-    return decrypt(this.boxKey, prefix, nonce, data.subarray(8));
+    return cipher(this.boxKey, prefix, nonce, this.primitives).decrypt(data.subarray(8));
   }
 }
 
@@ -152,26 +157,27 @@ export function command(name: string, ...data: Uint8Array[]): Uint8Array {
   return concat([Uint8Array.of(name.length), latin1(name), ...data]);
 }
 
-export function cipher(key: Uint8Array, prefix: string, nonce: Uint8Array) {
-  return xsalsa20poly1305(key, concat([latin1(prefix), nonce]));
+export function cipher(key: Uint8Array, prefix: string, nonce: Uint8Array, primitives = PORTABLE) {
+  const whole = concat([latin1(prefix), nonce]);
+  return {
+    encrypt: (plain: Uint8Array) => primitives.crypto_secretbox_easy(plain, whole, key),
+    decrypt: (box: Uint8Array) => {
+      const plain = openBox(primitives, box, whole, key);
+      if (!plain) throw new DecodeError("a frame failed authentication");
+      return plain;
+    },
+  };
 }
 
-function decrypt(key: Uint8Array, prefix: string, nonce: Uint8Array, box: Uint8Array): Uint8Array {
-  try {
-    return cipher(key, prefix, nonce).decrypt(box);
-  } catch {
-    throw new DecodeError("a frame failed authentication");
-  }
-}
-
-/** NaCl's crypto_box_beforenm. The library refuses a public key of low order. */
-export function sharedKey(publicKey: Uint8Array, secretKey: Uint8Array): Uint8Array {
+/** NaCl's crypto_box_beforenm. A public key of low order is refused, also if the library returns zeros for it. */
+export function sharedKey(publicKey: Uint8Array, secretKey: Uint8Array, primitives = PORTABLE): Uint8Array {
   let point: Uint8Array;
   try {
-    point = x25519.getSharedSecret(secretKey, publicKey);
+    point = primitives.crypto_scalarmult(secretKey, publicKey);
   } catch {
-    throw new DecodeError("an invalid public key");
+    point = EMPTY;
   }
+  if (!point.reduce((bits, byte) => bits | byte, 0)) throw new DecodeError("an invalid public key");
   const words = (bytes: Uint8Array) => new Uint32Array(bytes.buffer, bytes.byteOffset, bytes.length / 4);
   const key = new Uint8Array(32);
   hsalsa(words(latin1("expand 32-byte k")), words(point), new Uint32Array(4), words(key));

@@ -1,0 +1,136 @@
+/** Several readers of one agent, and calls that are aborted. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Agent, type AgentEvent, type Message, openAgent } from "../src/index.js";
+import { EMPTY } from "../src/wire/bytes.js";
+import { attached, hold } from "./attached.js";
+import { CREDENTIAL, mail, ScriptedPlatform, settle } from "./scripted.js";
+import { Time } from "./time.js";
+
+const textOf = (event: AgentEvent) => (event as Message).text;
+const pong = (end: number) => [11, end, 0, [], 0, 0, EMPTY, 0, [], end];
+
+async function microtasks(count: number): Promise<void> {
+  for (let n = 0; n < count; n++) await null;
+}
+
+async function each(events: AsyncIterable<AgentEvent>, handle: (event: AgentEvent) => unknown): Promise<void> {
+  for await (const event of events) await handle(event);
+}
+
+const READERS: Record<string, (agent: Agent, signal: AbortSignal, shown: string[]) => Promise<unknown>> = {
+  events: (agent, signal, shown) => each(agent.events({ signal }), (one) => signal.aborted || shown.push(textOf(one))),
+  drain: (agent, signal, shown) => each(agent.drain({ signal }), (one) => signal.aborted || shown.push(textOf(one))),
+  receiveMany: async (agent, signal, shown) => shown.push(...(await agent.receiveMany(2, { signal })).map(textOf)),
+};
+
+for (const [name, read] of Object.entries(READERS)) {
+  for (const acknowledge of ["auto", "manual"] as const) {
+    test(`whenever ${name} is aborted, the next loop gets the rest in order (${acknowledge})`, async (t) => {
+      const { agent, socket } = await attached(t, { acknowledge });
+      for (let ticks = 0; ticks < 50; ticks++) {
+        const items = [1, 2, 3].flatMap((n) => [
+          1,
+          [1, 3 * ticks + n, "bob", 7, 3 * ticks + n, 1, Uint8Array.of(48 + n)],
+        ]);
+        await socket.say([9, 3 * ticks, 3 * ticks + 3, items]);
+        const [first, second] = [new AbortController(), new AbortController()];
+        const shown: string[] = [];
+        const calls = [read(agent, first.signal, shown).catch(() => {})];
+        await microtasks(ticks);
+        first.abort();
+        calls.push(each(agent.events(second), (event) => shown.push(textOf(event))));
+        await settle();
+        second.abort();
+        await Promise.allSettled(calls);
+        assert.deepEqual(shown, ["1", "2", "3"], `after ${ticks} microtasks`);
+      }
+    });
+  }
+}
+
+test("a read that is aborted during its write rejects at once, and a waiting reader gets its event as new", async (t) => {
+  const { agent, store, socket } = await attached(t);
+  await socket.say(mail("one", "two"));
+  const release = hold(store);
+  const controller = new AbortController();
+  const [aborted, waiting] = [agent.receive(controller), agent.receive()];
+  await settle();
+  controller.abort();
+  await assert.rejects(aborted, { name: "AbortError" });
+  release();
+  assert.deepEqual([textOf(await waiting), (await waiting).redelivered], ["one", false]);
+});
+
+for (const step of ["openStore", "load", "commit"] as const) {
+  test(`an open that is aborted during ${step} rejects, and releases its store and sockets`, async (t) => {
+    const platform = new ScriptedPlatform();
+    const controller = new AbortController();
+    const owner = step === "openStore" ? platform : platform.store;
+    const real = Reflect.get(owner, step);
+    Reflect.set(owner, step, (...given: unknown[]) => real.apply(owner, given).finally(() => controller.abort()));
+    const close = t.mock.method(platform.store, "close");
+    const opening = openAgent(CREDENTIAL, platform, { signal: controller.signal });
+    await assert.rejects(
+      opening.then((agent) => agent.close()),
+      { name: "AbortError" },
+    );
+    assert.deepEqual([close.mock.callCount(), platform.sockets.filter((one) => !one.isClosed)], [1, []]);
+  });
+}
+
+for (const acknowledge of ["auto", "manual"] as const) {
+  test(`simultaneous drains keep the order, all complete, and suspend (${acknowledge})`, async (t) => {
+    const { agent, socket } = await attached(t, { acknowledge });
+    const saved: string[] = [];
+    const save = async (event: AgentEvent) => {
+      if (textOf(event) === "question") await settle();
+      saved.push(textOf(event));
+      if (acknowledge === "manual") await event.ack();
+    };
+    const drains = [agent.drain(), agent.drain(), agent.drain()];
+    const loops = drains.map((drain) => each(drain, save));
+    await socket.say(mail("question", "answer", "thanks"));
+    while (!socket.isClosed) await socket.say(pong(3));
+    await Promise.all(loops);
+    assert.deepEqual(saved, ["question", "answer", "thanks"]);
+    assert.deepEqual([drains.map((drain) => drain.complete), agent.status.state], [[true, true, true], "off"]);
+  });
+}
+
+for (const isResumed of [false, true]) {
+  test(`a drain that times out leaves the link to a longer one${isResumed ? ", and resume keeps it" : ""}`, async (t) => {
+    const time = new Time(t);
+    const { agent, socket } = await attached(t);
+    const drains = [agent.drain(), agent.drain({ timeout: 0.1 })];
+    const loops = drains.map((drain) => each(drain, () => {}));
+    await time.pass(0.15);
+    if (isResumed) agent.resume();
+    for (let n = 0; n < 3; n++) await socket.say(pong(0));
+    await Promise.all(loops);
+    assert.deepEqual(
+      [drains.map((drain) => drain.complete), agent.status.state],
+      [[true, false], isResumed ? "open" : "off"],
+    );
+  });
+}
+
+test("catchUp waits for the application's loop and its replies, and leaves the link open", async (t) => {
+  const { agent, socket } = await attached(t);
+  const caughtUp = Promise.all([agent.catchUp(), agent.catchUp()]);
+  const answered = async () => {
+    for (let n = 0; n < 4; n++) await socket.say(pong(1));
+    return Promise.race([caughtUp, settle()]);
+  };
+  await socket.say(mail("job"));
+  assert.deepEqual([await answered(), agent.status.inHand], [undefined, 1]);
+  void each(agent, (event) => agent.reply(event as Message, "done"));
+  assert.equal(await answered(), undefined);
+  await socket.say([10, agent.status.epoch, 1, 1, 2]);
+  assert.deepEqual([await answered(), agent.status.state], [[true, true], "open"]);
+  const late = agent.catchUp();
+  assert.equal(await agent.catchUp({ timeout: 0.001 }), false);
+  await agent.close();
+  assert.equal(await late, false);
+});
