@@ -176,6 +176,7 @@ class Agent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a message to every host, or to the subscribers of a topic.
 
@@ -194,6 +195,9 @@ class Agent:
                 `body`. Agents of release 0.1.0 receive only the body, and stations of that release refuse the message.
             ttl: Seconds from this call, after which the durable message is no longer given to an application. If it
                 has not been sent by then, its receipt becomes `expired`. Agents before 0.3.0 still receive it.
+            idempotency_key: Text of 1 to 1,024 bytes, which is saved together with the durable message. A later call
+                with this key queues nothing, even with another body or in another run. It returns this message's
+                receipt, marked `repeated`. `AgentSettings.idempotency_keys` limits how many keys are remembered.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -207,9 +211,12 @@ class Agent:
             AgentEnded: The host's membership has ended.
             AgentClosed: The agent is closed.
             TypeError: An argument has the wrong type.
-            ValueError: `deadline` or `ttl` is out of range, or `deadline` was combined with `retain` or `ttl`.
+            ValueError: `deadline`, `ttl` or `idempotency_key` is out of range, or `deadline` was combined with
+                `retain`, `ttl` or `idempotency_key`.
         """
-        return self._submit(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline, ttl)
+        return self._submit(
+            payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline, ttl, idempotency_key
+        )
 
     def publish(
         self,
@@ -220,6 +227,7 @@ class Agent:
         deadline: float | None = None,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a message to the subscribers of a topic. This is `broadcast` with a `topic`.
 
@@ -230,6 +238,7 @@ class Agent:
             deadline: Seconds. Makes this a live message, as for `broadcast`.
             headers: As for `broadcast`.
             ttl: Seconds after which it is not delivered, as for `broadcast`.
+            idempotency_key: Makes the call safe to repeat, as for `broadcast`.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -237,7 +246,7 @@ class Agent:
         Raises:
             Error: As for `broadcast`.
         """
-        return self._submit(payload_of(body, headers), topic, topic_kind(retain), deadline, ttl)
+        return self._submit(payload_of(body, headers), topic, topic_kind(retain), deadline, ttl, idempotency_key)
 
     def broadcast_many(
         self,
@@ -246,6 +255,7 @@ class Agent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> list[Receipt]:
         """Send several durable messages to every host or to a topic, with one write and one sync.
 
@@ -257,6 +267,8 @@ class Agent:
             topic: As for `broadcast`.
             headers: The headers of each message, as for `broadcast`.
             ttl: Seconds after which it is not delivered, as for `broadcast`.
+            idempotency_key: One key for the whole batch, as for `broadcast`. A repeat returns the first batch's
+                receipts.
 
         Returns:
             One receipt for each body.
@@ -266,7 +278,9 @@ class Agent:
             TypeError: `bodies` is a single body, or holds something that is not a body.
             Error: As for `broadcast`.
         """
-        return self._runtime.sender.submit(payloads_of(bodies, headers), topic, broadcast_kind(topic), ttl)
+        return self._runtime.sender.submit(
+            payloads_of(bodies, headers), topic, broadcast_kind(topic), ttl, idempotency_key
+        )
 
     def send(
         self,
@@ -276,6 +290,7 @@ class Agent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a direct message to one host, in the same causal order as broadcasts.
 
@@ -285,6 +300,7 @@ class Agent:
             deadline: Seconds. Makes this a live message, as for `broadcast`.
             headers: As for `broadcast`.
             ttl: Seconds after which it is not delivered, as for `broadcast`.
+            idempotency_key: Makes the call safe to repeat, as for `broadcast`.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -293,10 +309,16 @@ class Agent:
             BadAddressee: `host` is not 1 to 64 bytes long.
             Error: As for `broadcast`.
         """
-        return self._submit(payload_of(body, headers), host, Kind.MAIL, deadline, ttl)
+        return self._submit(payload_of(body, headers), host, Kind.MAIL, deadline, ttl, idempotency_key)
 
     def send_many(
-        self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None, ttl: float | None = None
+        self,
+        host: str,
+        bodies: Iterable[Body],
+        *,
+        headers: Headers | None = None,
+        ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> list[Receipt]:
         """Send several durable messages to one host: all or none, with one write and one sync.
 
@@ -305,6 +327,7 @@ class Agent:
             bodies: As for `broadcast_many`.
             headers: As for `broadcast_many`.
             ttl: Seconds after which it is not delivered, as for `broadcast`.
+            idempotency_key: As for `broadcast_many`.
 
         Returns:
             One receipt for each body.
@@ -312,7 +335,7 @@ class Agent:
         Raises:
             Error: As for `send` and `broadcast_many`.
         """
-        return self._runtime.sender.submit(payloads_of(bodies, headers), host, Kind.MAIL, ttl)
+        return self._runtime.sender.submit(payloads_of(bodies, headers), host, Kind.MAIL, ttl, idempotency_key)
 
     def reply(
         self,
@@ -322,6 +345,7 @@ class Agent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a direct message to the sender of `message`, with `message.key` as its `in_reply_to`.
 
@@ -334,6 +358,7 @@ class Agent:
             deadline: Seconds. Makes the reply a live message, as for `broadcast`.
             headers: As for `broadcast`. Those of `message` are not copied.
             ttl: Seconds after which it is not delivered, as for `broadcast`.
+            idempotency_key: Makes the call safe to repeat, as for `broadcast`. A handler passes `message.key_text`.
 
         Returns:
             A receipt, which the agent updates as it learns the outcome.
@@ -343,7 +368,7 @@ class Agent:
             Error: As for `broadcast`.
         """
         key = key_to_answer(message)
-        return self._submit(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl)
+        return self._submit(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl, idempotency_key)
 
     def subscribe(self, topic: str) -> Receipt:
         """Subscribe to `topic`. The subscription lasts across moves and restarts.
@@ -423,10 +448,16 @@ class Agent:
         return self._runtime.sender.receipts()
 
     def _submit(
-        self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None, ttl_s: float | None = None
+        self,
+        payload: bytes,
+        to: str | None,
+        kind: Kind,
+        deadline_s: float | None = None,
+        ttl_s: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
-        if not is_live(deadline_s, ttl_s):
-            return self._runtime.sender.submit((payload,), to, kind, ttl_s)[0]
+        if not is_live(deadline_s, ttl_s, idempotency_key):
+            return self._runtime.sender.submit((payload,), to, kind, ttl_s, idempotency_key)[0]
         return self._runtime.sender.send_live(payload, to, kind, deadline_s, clock.now())
 
     # ---- receiving ----

@@ -229,9 +229,12 @@ class AsyncAgent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a message to every host or to a topic, like `Agent.broadcast`. A cancelled call may still send it."""
-        return await self._send(payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline, ttl)
+        return await self._send(
+            payload_of(body, headers), topic, broadcast_kind(topic, retain), deadline, ttl, idempotency_key
+        )
 
     async def publish(
         self,
@@ -242,9 +245,10 @@ class AsyncAgent:
         deadline: float | None = None,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a message to the subscribers of `topic`, like `Agent.publish`. A cancelled call may still send it."""
-        return await self._send(payload_of(body, headers), topic, topic_kind(retain), deadline, ttl)
+        return await self._send(payload_of(body, headers), topic, topic_kind(retain), deadline, ttl, idempotency_key)
 
     async def broadcast_many(
         self,
@@ -253,9 +257,10 @@ class AsyncAgent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> list[Receipt]:
         """Send all messages or none, like `Agent.broadcast_many`. A cancelled call may still send all of them."""
-        return await self._send_many(payloads_of(bodies, headers), topic, broadcast_kind(topic), ttl)
+        return await self._send_many(payloads_of(bodies, headers), topic, broadcast_kind(topic), ttl, idempotency_key)
 
     async def send(
         self,
@@ -265,15 +270,22 @@ class AsyncAgent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Send a direct message to one host, like `Agent.send`. A cancelled call may still send it."""
-        return await self._send(payload_of(body, headers), host, Kind.MAIL, deadline, ttl)
+        return await self._send(payload_of(body, headers), host, Kind.MAIL, deadline, ttl, idempotency_key)
 
     async def send_many(
-        self, host: str, bodies: Iterable[Body], *, headers: Headers | None = None, ttl: float | None = None
+        self,
+        host: str,
+        bodies: Iterable[Body],
+        *,
+        headers: Headers | None = None,
+        ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> list[Receipt]:
         """Send all messages or none, like `Agent.send_many`. A cancelled call may still send all of them."""
-        return await self._send_many(payloads_of(bodies, headers), host, Kind.MAIL, ttl)
+        return await self._send_many(payloads_of(bodies, headers), host, Kind.MAIL, ttl, idempotency_key)
 
     async def reply(
         self,
@@ -283,10 +295,11 @@ class AsyncAgent:
         *,
         headers: Headers | None = None,
         ttl: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
         """Answer a message, like `Agent.reply`. A cancelled call may still send the reply."""
         key = key_to_answer(message)
-        return await self._send(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl)
+        return await self._send(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl, idempotency_key)
 
     async def subscribe(self, topic: str) -> Receipt:
         """Subscribe to `topic`, like `Agent.subscribe`."""
@@ -435,18 +448,24 @@ class AsyncAgent:
         return guess_reader()
 
     async def _send(
-        self, payload: bytes, to: str | None, kind: Kind, deadline_s: float | None = None, ttl_s: float | None = None
+        self,
+        payload: bytes,
+        to: str | None,
+        kind: Kind,
+        deadline_s: float | None = None,
+        ttl_s: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
-        if not is_live(deadline_s, ttl_s):
-            return (await self._send_many((payload,), to, kind, ttl_s))[0]
+        if not is_live(deadline_s, ttl_s, idempotency_key):
+            return (await self._send_many((payload,), to, kind, ttl_s, idempotency_key))[0]
         return await self._call(self._runtime.sender.send_live, payload, to, kind, deadline_s, clock.now())
 
     async def _send_many(
-        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None
+        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None, idempotency_key: str | None
     ) -> list[Receipt]:
         """Join the sends that start in this turn of the loop, or while the worker commits earlier ones."""
         self._runtime.driver.require_own_process()
-        submission = self._runtime.sender.submission(payloads, to, kind, ttl_s)
+        submission = self._runtime.sender.submission(payloads, to, kind, ttl_s, idempotency_key)
         loop = asyncio.get_running_loop()
         if loop is not self._loop:  # it may run in another thread, or end before the commit
             await self._call(self._runtime.sender.commit, [submission])

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.mh_agent.agent import Agent
+from roamcast.mh_agent.delivery.content import digest_of
 from roamcast.mh_agent.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.mh_agent.key_files import complete_credential, ensure_keys
 from roamcast.mh_agent.status import Waiting
@@ -39,6 +40,7 @@ EXIT_OK = 0
 EXIT_FAILED = 3
 EXIT_UNCONFIRMED = 4
 NEVER_SENT = "never to be sent"
+REPEATED = "repeated: this key was used before, so no new message was queued"
 TAKEN_REMEDY = "; use that state, enrol another host, or pass --take-over to end the device that has it"
 
 EXIT_CODES_HELP = (
@@ -126,6 +128,12 @@ def parser() -> argparse.ArgumentParser:
     )
     send.add_argument("--ttl", type=seconds_argument, metavar="S", help="do not deliver the message after S seconds")
     send.add_argument(
+        "--idempotency-key",
+        type=_idempotency_key,
+        metavar="KEY",
+        help="if this host has already used KEY, queue nothing and report the first message's outcome",
+    )
+    send.add_argument(
         "--timeout",
         type=seconds_argument,
         default=30.0,
@@ -142,6 +150,14 @@ def _header(text: str) -> tuple[str, str]:
     if not separator:
         raise argparse.ArgumentTypeError("write a header as NAME=VALUE")
     return name, value
+
+
+def _idempotency_key(text: str) -> str:
+    try:
+        digest_of(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error).replace("idempotency_key", "KEY")) from None
+    return text
 
 
 def _add_key_commands(add_parser: Callable[..., argparse.ArgumentParser]) -> None:
@@ -178,6 +194,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             top.error("--ttl is for a durable message, and cannot be combined with --deadline")
         if not 0 < options.ttl <= TTL_S_MAX:
             top.error(f"--ttl must be greater than 0 and at most {TTL_S_MAX} seconds")
+    if options.command == "send" and options.idempotency_key is not None and options.deadline is not None:
+        top.error("--idempotency-key is for a durable message, and cannot be combined with --deadline")
     handler = logging.StreamHandler()
     if not options.verbose:  # `listen` reports a takeover as an event
         is_sender = options.command == "send"
@@ -284,13 +302,13 @@ def _send(options: argparse.Namespace) -> int:
             agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), options.timeout)
             # The refusal of a live message takes one round trip; attaching took about six.
             refusal_s = min(REFUSAL_S + (time.monotonic() - started) / 3, LIVE_REFUSAL_S_MAX)
-        headers = dict(options.header)
+        keywords = {"headers": dict(options.header), "ttl": options.ttl, "idempotency_key": options.idempotency_key}
         if options.to is None:
-            receipt = agent.broadcast(
-                options.text, options.topic, options.retain, options.deadline, headers=headers, ttl=options.ttl
-            )
+            receipt = agent.broadcast(options.text, options.topic, options.retain, options.deadline, **keywords)
         else:
-            receipt = agent.send(options.to, options.text, options.deadline, headers=headers, ttl=options.ttl)
+            receipt = agent.send(options.to, options.text, options.deadline, **keywords)
+        if receipt.repeated:
+            print(f"mh-agent: {REPEATED}", file=sys.stderr)
         receipt.wait(options.timeout)
         agent.wait_for(lambda: receipt.state != "sent" and not (addressee and receipt.state == "stored"), refusal_s)
         status = agent.status

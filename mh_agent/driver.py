@@ -337,6 +337,8 @@ class Driver:
             else:
                 self.receipts.renumber(receipt, effect.became)
                 receipt.key = self.key_of(effect.became)
+        elif effect.state == "renumbered":  # a receipt of the old incarnation must not follow this message
+            self.receipts.discard(effect.became)
 
     def watch(self, receipt: Receipt, callback: ReceiptCallback) -> bool:
         """Register a receipt's callback. Return False instead if the receipt has nothing to wait for."""

@@ -112,6 +112,11 @@ class Message(_WithBody):
     time: float | None = field(default=None, compare=False, kw_only=True)
     expires_at: float | None = field(default=None, compare=False, kw_only=True)
 
+    @property
+    def key_text(self) -> str:
+        """`key` as `SENDER/INCARNATION/NUMBER`, as in the bridge's tables. Use it as a reply's `idempotency_key`."""
+        return "/".join(map(str, self.key))
+
     if TYPE_CHECKING:  # the generated constructor, whose `body` may also be text
 
         def __init__(

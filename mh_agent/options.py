@@ -47,6 +47,10 @@ def settings_with(settings: AgentSettings | None, ping_idle: float | None) -> Ag
     settings = settings or AgentSettings()
     if not isinstance(settings, AgentSettings):
         raise TypeError(f"settings must be AgentSettings, not {type(settings).__name__}")
+    if isinstance(keys := settings.idempotency_keys, bool) or not isinstance(keys, int):
+        raise TypeError(f"idempotency_keys must be an int, the number of keys to remember, not {type(keys).__name__}")
+    if keys < 0:
+        raise ValueError(f"idempotency_keys must be at least 0, not {keys}")
     if ping_idle is None:
         return settings
     if isinstance(ping_idle, bool) or not isinstance(ping_idle, (int, float)):

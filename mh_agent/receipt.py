@@ -6,7 +6,7 @@ import functools
 import inspect
 import weakref
 from collections.abc import Callable
-from typing import Literal
+from typing import Any, Literal
 
 from roamcast.middleware.model.rows import MessageId
 from roamcast.transport.wire.properties import MessageKey
@@ -51,6 +51,8 @@ class Receipt:
         id: The message's `Message.id`, or None while the agent does not know it.
         key: The message's `Message.key`, which is known at once, also offline; None for a live message. It changes with
             `number`.
+        repeated: Whether the call that returned this receipt queued nothing, because an earlier call had used its
+            `idempotency_key`. The other attributes then describe that call's message.
     """
 
     def __init__(
@@ -61,12 +63,15 @@ class Receipt:
         reason: str = "",
         key: MessageKey | None = None,
         watch: WatchFunction | None = None,
+        *,
+        repeated: bool = False,
     ) -> None:
         self.number = number
         self.state: ReceiptState = state
         self.reason = reason
         self.id: MessageId | None = None
         self.key = key
+        self.repeated = repeated
         self._wait = wait
         self._watch = watch
 
@@ -104,6 +109,22 @@ class Receipt:
             callback(self)
 
 
+class RepeatedReceipt(Receipt):
+    """The receipt of a repeating call: a view of the first call's receipt, which the agent keeps updating."""
+
+    def __init__(self, first: Receipt) -> None:
+        self.repeated = True
+        self._first = first
+        watch = first._watch
+        self._watch = None if watch is None else lambda view, callback: watch(first, lambda _: callback(view))
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_first"), name)
+
+    def __repr__(self) -> str:
+        return f"{super().__repr__()[:-1]}, repeated=True)"
+
+
 class Receipts:
     """The receipts that the application still holds, by number.
 
@@ -123,6 +144,10 @@ class Receipts:
         """Return the receipt with this number, if it still exists."""
         reference = self._references.get(number)
         return None if reference is None else reference()
+
+    def discard(self, number: int) -> None:
+        """Stop updating the receipt with this number, if there is one."""
+        self._references.pop(number, None)
 
     def renumber(self, receipt: Receipt, number: int) -> None:
         """Give an indexed receipt a new number."""

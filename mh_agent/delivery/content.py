@@ -1,12 +1,13 @@
-"""Validate the body and headers that an application sends, and combine them into a payload."""
+"""Validate the body, headers and keys that an application passes, and convert them for the core."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from roamcast.mh_agent.events import Live, Message
 from roamcast.middleware.mobile_host.errors import BadHeaders
+from roamcast.middleware.mobile_host.key_table import DIGEST_BYTES
 from roamcast.middleware.model.payloads import join
 from roamcast.transport.limits import (
     HEADER_BYTES_MAX,
@@ -17,6 +18,8 @@ from roamcast.transport.limits import (
     UINT32_MAX,
 )
 from roamcast.transport.wire.properties import MessageKey, encode_properties
+
+IDEMPOTENCY_KEY_BYTES_MAX: Final = 1_024
 
 Body = bytes | bytearray | memoryview | str
 Headers = Mapping[str, str]
@@ -64,6 +67,24 @@ def checked_key(key: Any) -> MessageKey:
     ):
         raise ValueError("this is not the key of a message; pass Message.key or Receipt.key unchanged")
     return sender, incarnation32, number
+
+
+def digest_of(idempotency_key: object) -> bytes:
+    """Return the digest under which the state remembers a key. Raises TypeError, ValueError."""
+    import hashlib  # lazily: it loads OpenSSL, which a program without keys does not need
+
+    if not isinstance(idempotency_key, str):
+        raise TypeError(
+            f"idempotency_key must be a str, not {type(idempotency_key).__name__}; "
+            "pass message.key_text in a handler, or a saved str(uuid.uuid4())"
+        )
+    try:
+        encoded = idempotency_key.encode()
+    except UnicodeEncodeError:
+        raise ValueError("idempotency_key is not valid Unicode: it has a lone surrogate") from None
+    if not 0 < len(encoded) <= IDEMPOTENCY_KEY_BYTES_MAX:
+        raise ValueError(f"idempotency_key must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes, not {len(encoded)}")
+    return hashlib.sha256(encoded).digest()[:DIGEST_BYTES]
 
 
 def _body_bytes(body: Body) -> bytes:

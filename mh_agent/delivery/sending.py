@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Sequence
 from typing import TypeGuard, cast
 
-from roamcast.mh_agent.delivery.content import checked_key
+from roamcast.mh_agent.delivery.content import checked_key, digest_of
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
-from roamcast.mh_agent.receipt import Receipt, ReceiptState
+from roamcast.mh_agent.receipt import Receipt, ReceiptState, RepeatedReceipt
 from roamcast.mh_agent.state.group_commit import GroupCommit, Submission
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.core import AgentCore
@@ -19,11 +20,15 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.transport.wire.properties import MessageKey
 
 
-def is_live(deadline_s: float | None, ttl_s: float | None) -> TypeGuard[float]:
-    """Return whether these arguments make a message live. Raises ValueError if both are given."""
-    if deadline_s is not None and ttl_s is not None:
+def is_live(deadline_s: float | None, ttl_s: float | None, idempotency_key: str | None) -> TypeGuard[float]:
+    """Return whether these arguments make a message live. Raises ValueError if they contradict each other."""
+    if deadline_s is None:
+        return False
+    if ttl_s is not None:
         raise ValueError("pass deadline for a live message, or ttl for a durable one that expires, but not both")
-    return deadline_s is not None
+    if idempotency_key is not None:
+        raise ValueError("a live message is not saved, so it cannot have an idempotency_key; use ttl, not deadline")
+    return True
 
 
 class Sender:
@@ -35,15 +40,18 @@ class Sender:
         self._group_commit = GroupCommit(self.commit)
 
     def submit(
-        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None = None
+        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None, idempotency_key: str | None
     ) -> list[Receipt]:
         """Queue durable messages, all or none, in a commit that concurrent callers share."""
-        return self._group_commit.submit(self.submission(payloads, to, kind, ttl_s), self._driver.lock)
+        return self._group_commit.submit(self.submission(payloads, to, kind, ttl_s, idempotency_key), self._driver.lock)
 
-    def submission(self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None) -> Submission:
+    def submission(
+        self, payloads: Sequence[bytes], to: str | None, kind: Kind, ttl_s: float | None, idempotency_key: str | None
+    ) -> Submission:
         """Return the submission of one call. Its lifetime starts now. Raises TypeError, ValueError."""
         lifetime = None if ttl_s is None else Lifetime(ttl_of(ttl_s), self._driver.instant())
-        return Submission(payloads, to, kind, lifetime)
+        digest = b"" if idempotency_key is None else digest_of(idempotency_key)
+        return Submission(payloads, to, kind, lifetime, digest)
 
     def receipt(self, key: MessageKey) -> Receipt:
         """Return the receipt of a message of this host. Raises TypeError, ValueError, AgentClosed."""
@@ -81,14 +89,27 @@ class Sender:
 
     def commit(self, group: Sequence[Submission]) -> None:
         """Save the submissions in one tick, and set their outcomes. The caller holds the lock."""
-        accepted: list[tuple[Submission, range]] = []
+        for one in group:
+            if one.digest:
+                group = self._answer_repeats(group)
+                break
+        if not group:
+            return
+        accepted: list[tuple[Submission, range | None]] = []
 
         def queue(core: AgentCore) -> None:
             for one in group:
+                if one.digest and one.digest in core.keys:  # it repeats a call of this group, and shares its fate
+                    accepted.append((one, None))
+                    continue
                 try:
-                    accepted.append((one, core.submit_many(one.payloads, one.to, one.kind, one.lifetime)))
+                    numbers = core.submit_many(one.payloads, one.to, one.kind, one.lifetime)
                 except (LocalProtocolError, TypeError, UnicodeError) as error:
                     one.outcome = error
+                    continue
+                if one.digest:
+                    core.keys.add(one.digest, numbers)
+                accepted.append((one, numbers))
 
         try:
             self._driver.tick(queue, submits=True, size=sum([sum(map(len, one.payloads)) for one in group]))
@@ -98,7 +119,26 @@ class Sender:
                     one.fail(error)
             return
         for one, numbers in accepted:
-            one.outcome = self.new_receipts(numbers)
+            one.outcome = self._repeated_receipts(one.digest) if numbers is None else self.new_receipts(numbers)
+
+    def _answer_repeats(self, group: Sequence[Submission]) -> Sequence[Submission]:
+        """Set the outcomes of the submissions whose keys are saved, and return the others.
+
+        This writes nothing, so a repeat succeeds also while a new message would fail.
+        """
+
+        def answer(core: AgentCore) -> None:
+            core.keys.trim()
+            for one in group:
+                if one.digest in core.keys:
+                    one.outcome = self._repeated_receipts(one.digest)
+
+        with contextlib.suppress(AgentClosed):  # the commit reports it
+            self._driver.tick(answer)
+        return [one for one in group if one.outcome is None]
+
+    def _repeated_receipts(self, digest: bytes) -> list[Receipt]:
+        return [RepeatedReceipt(self._receipt_of(message)) for message in self._driver.core.keys.messages(digest)]
 
     def new_receipts(self, numbers: range) -> list[Receipt]:
         """Count messages that were just queued, and return their receipts. The caller holds the lock."""

@@ -39,6 +39,8 @@ class StateFile:
     def __init__(self, path: Path, deferred: bool = False) -> None:
         self._deferred = deferred
         self.path = path.absolute()  # the program may change its working directory
+        self.reserve_bytes = RESERVE_BYTES
+        """The size of a full reserve."""
         self._file: int | None = None
         self._last_append = 0
         """Size of the last append, while a failed sync must remove it."""
@@ -84,13 +86,13 @@ class StateFile:
         """Fill the reserve as far as possible. Return whether it is full, with room for `spare` bytes beside it."""
         try:
             _write_all(
-                self._lock, os.urandom(max(0, RESERVE_BYTES + spare - self._reserved))
+                self._lock, os.urandom(max(0, self.reserve_bytes + spare - self._reserved))
             )  # zeros may be compressed
         except OSError as error:
             return error.errno not in _NO_ROOM
         finally:
-            if self._reserved > RESERVE_BYTES:
-                os.ftruncate(self._lock, RESERVE_BYTES)
+            if self._reserved > self.reserve_bytes:
+                os.ftruncate(self._lock, self.reserve_bytes)
         return True
 
     def spend_reserve(self) -> bool:

@@ -24,13 +24,22 @@ from roamcast.middleware.model.rows import Kind
 class Submission:
     """The durable messages of one call, which are queued together or not at all."""
 
-    __slots__ = ("kind", "lifetime", "outcome", "payloads", "to")
+    __slots__ = ("digest", "kind", "lifetime", "outcome", "payloads", "to")
 
-    def __init__(self, payloads: Sequence[bytes], to: str | None, kind: Kind, lifetime: Lifetime | None = None) -> None:
+    def __init__(
+        self,
+        payloads: Sequence[bytes],
+        to: str | None,
+        kind: Kind,
+        lifetime: Lifetime | None = None,
+        digest: bytes = b"",
+    ) -> None:
         self.payloads = payloads
         self.to = to
         self.kind = kind
         self.lifetime = lifetime
+        self.digest = digest
+        """The digest of the idempotency key; empty without one."""
         self.outcome: list[Receipt] | Exception | None = None
         """None until the messages are saved or have failed."""
 

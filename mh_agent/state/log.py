@@ -18,15 +18,17 @@ log then goes on appending, in the file's reserve, and takes no new message unti
 
 from __future__ import annotations
 
+import contextlib
 import struct
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 from typing import Any, Final, Protocol, cast
 
-from roamcast.mh_agent.state.file import NoRoom, StateFile
+from roamcast.mh_agent.state.file import RESERVE_BYTES, NoRoom, StateFile
 from roamcast.middleware.mobile_host.errors import StateError
-from roamcast.middleware.mobile_host.optional_facts import Expiring
+from roamcast.middleware.mobile_host.key_table import ROW
+from roamcast.middleware.mobile_host.optional_facts import Expiring, Keyed
 from roamcast.middleware.mobile_host.state import (
     Acked,
     AgentImage,
@@ -42,6 +44,7 @@ from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.rows import Vector
 
 COMPACT_BYTES: Final = 1 << 20
+_RESERVE_STEP: Final = 16 << 10
 _HEAD: Final = struct.Struct(">II")
 _ACKED: Final = struct.Struct(">qq")
 _SEEN: Final = struct.Struct(">Hq")
@@ -170,6 +173,8 @@ class StateLog:
                 self._compact_on_close = True
             elif type(fact) is Queued and has_properties(fact.body):
                 self._has_headers = True
+            elif type(fact) is Keyed:
+                self._reserve_for_keys()
         if self.error is not None:
             if self._missed is not None:
                 self._missed += facts
@@ -190,6 +195,14 @@ class StateLog:
         self._appended += 1
         if self._size > self._compact_at or (self.is_short and had_outbox and not current.outbox):
             self._try_compact()
+
+    def _reserve_for_keys(self) -> None:
+        """Let the reserve grow with the idempotency keys, which every compacted state contains."""
+        wanted = RESERVE_BYTES + len(self._current.keys) * ROW.size // _RESERVE_STEP * _RESERVE_STEP
+        if self._file is not None and wanted > self._file.reserve_bytes:
+            self._file.reserve_bytes = wanted
+            with contextlib.suppress(OSError):  # the next write reports a broken volume
+                self.is_short |= not self._file.reserve()
 
     def has_room(self, size: int) -> bool:
         """Return whether new messages of `size` bytes leave the reserve alone. Ask this while `is_short`."""
@@ -229,10 +242,11 @@ class StateLog:
             self._current.outbox.pop(number, None)
             self._current.timestamps.pop(number, None)
             self._current.lifetimes.pop(number, None)
+        self._current.keys.withdraw(self._current.incarnation & 0xFFFFFFFF, first)
         self._current.highest = first - 1
         self._current.highest_sent = min(self._current.highest_sent, first - 1)
         if self._missed is not None:  # the tick of a submission stamps only its own messages
-            self._missed = [fact for fact in self._missed if not isinstance(fact, Queued | Stamped | Expiring)]
+            self._missed = [fact for fact in self._missed if not isinstance(fact, Queued | Stamped | Expiring | Keyed)]
 
     def repair(self) -> bool:
         """Try to rewrite the store after a failed write. Return whether it holds the current state."""
@@ -388,6 +402,7 @@ class StateLog:
             self._current.apply(fact)
         self._has_marks = image.given != Given()
         self._has_headers = any(has_properties(payload) for _, payload, _ in image.outbox.values())
+        self._reserve_for_keys()
         try:
             self._compact()
         except NoRoom:
@@ -397,6 +412,8 @@ class StateLog:
             self._size, self._compact_at = intact_bytes, intact_bytes + COMPACT_BYTES
             self.is_short = True
             self._appended += 1  # the last run may not have synced its end
+        if image.keys and self._sync is not None and (self._appended or not self.repairable):
+            self._sync()  # a repeating call writes nothing, yet promises that the first one is durable
         return image
 
     def _try_compact(self) -> None:

@@ -125,6 +125,7 @@ class AgentCore:
         self._effects = EffectBuffer(image)
         self.parking = Parking(image, self._effects)
         self._session = Session(name, image, settings, self._effects, opened)
+        self.keys = self._session.keys
         self.redelivery = Redelivery(image, settings, self._session, self._effects, boot)
         self._attachment = Attachment(
             name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
@@ -318,6 +319,7 @@ class AgentCore:
         The driver discards that tick's frames and ends the session.
         """
         self._session.outbox.withdraw(first)
+        self.keys.withdraw(first)
 
     def save_lazy_facts(self) -> None:
         """Save in this tick what could wait for the next fact, such as the confirmation of messages."""

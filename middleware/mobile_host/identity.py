@@ -50,5 +50,6 @@ class Identity:
         self._attachment.last = self._enrolled_at
         self._session.renew(incarnation)
         self._session.outcomes.renew(incarnation, unknown, moved, last_number)
+        self._session.keys.renew(incarnation, moved)
         queued = (Queued(n, entry.to, entry.body, False, entry.kind) for n, entry in outbox.entries.items())
         self._effects.save(NewIncarnation(incarnation, self._enrolled_at, lost), *queued, *expiring(outbox.lifetimes))

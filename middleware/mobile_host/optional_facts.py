@@ -16,6 +16,8 @@ drops it when it compacts the state, so each must have a safe meaning when it is
     Marking      nothing; it is saved with the Given that records any doubt
     Expiring     the application's call returns (the same Save as its Queued facts, after them)
     Dated        the Acked, LateAck or Told that covers its event (the same Save as its Parked)
+    Keyed        the application's call returns (the same Save as its Queued facts)
+    KeysTrimmed  the next Keyed; if it is lost, some keys are remembered for longer
 """
 
 from __future__ import annotations
@@ -120,7 +122,34 @@ class Dated:
     expires: int
 
 
-OptionalFact = Proof | Lost | LastChange | Received | Stable | Present | Marking | Excluded | Expiring | Dated
+@dataclass(frozen=True, slots=True)
+class Keyed:
+    """Messages were queued under idempotency keys, or such messages have new numbers; see key_table.py."""
+
+    rows: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class KeysTrimmed:
+    """Only the newest `keep` idempotency keys are remembered."""
+
+    keep: int
+
+
+OptionalFact = (
+    Proof
+    | Lost
+    | LastChange
+    | Received
+    | Stable
+    | Present
+    | Marking
+    | Excluded
+    | Expiring
+    | Dated
+    | Keyed
+    | KeysTrimmed
+)
 OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Proof,
     Lost,
@@ -132,6 +161,8 @@ OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Excluded,
     Expiring,
     Dated,
+    Keyed,
+    KeysTrimmed,
 )
 """Append only. An unknown index is skipped."""
 
@@ -177,13 +208,13 @@ def pack(fact: OptionalFact) -> list[Any]:
     match fact:
         case Received(rows) | Present(rows):
             values = [value for row in rows for value in row]
-        case Proof(proof):
-            values = [proof]
+        case Proof(data) | Keyed(data):
+            values = [data]
         case Stable(vector):
             values = list(vector)
         case Lost(incarnation32, first, last):
             values = [incarnation32, first, last]
-        case LastChange(number):
+        case LastChange(number) | KeysTrimmed(number):
             values = [number]
         case Excluded(code, text, key):
             values = [code, text, key]

@@ -16,6 +16,7 @@ from collections.abc import Collection, Container, Iterable, Sequence
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
+from roamcast.middleware.mobile_host.idempotency import IdempotencyKeys
 from roamcast.middleware.mobile_host.inbox import Inbox
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, NO_LIFETIMES, NO_LIFETIMES_HOST, Instant, Lifetime
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
@@ -115,6 +116,7 @@ class Session:
         self.inbox = Inbox(image, settings)
         self.outbox = Outbox(image, settings, opened)
         self.outcomes = Outcomes(image, self.outbox, effects)
+        self.keys = IdempotencyKeys(image, settings.idempotency_keys, self.outbox, effects)
         self.liveness = Liveness(settings)
         self.is_open = False
         self.opened_at = 0

@@ -59,6 +59,9 @@ class AgentSettings:
     """Messages that may wait for a station. Beyond this, sending raises `OutboxFull`."""
     outbox_bytes: int = 8 * MIB
     """Bytes of bodies that may wait for a station. Beyond this, sending raises `OutboxFull`."""
+    idempotency_keys: int = 10_000
+    """The newest idempotency keys that are remembered, at 32 bytes of state each. The key of a pending message is
+    remembered in any case."""
     message_bytes_max: int = 256 << 10
     """The largest body in bytes, until a station reports the group's limit."""
     name_bytes_max: int = 64

@@ -35,11 +35,14 @@ from itertools import takewhile
 from typing import Any, Final
 
 from roamcast.middleware.mobile_host import optional_facts
+from roamcast.middleware.mobile_host.key_table import KeyTable
 from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.mobile_host.optional_facts import (
     Dated,
     Excluded,
     Expiring,
+    Keyed,
+    KeysTrimmed,
     LastChange,
     Lost,
     Marking,
@@ -432,6 +435,8 @@ class AgentImage:
     """Sequence number -> lifetime, for the messages in the outbox that have one."""
     dates: dict[int, Dated] = field(default_factory=dict)
     """By key, for the parked messages that have a time."""
+    keys: KeyTable = field(default_factory=KeyTable)
+    """The idempotency keys. They outlive an incarnation."""
 
     def apply(self, fact: Fact) -> None:
         """Apply one fact."""
@@ -468,6 +473,10 @@ class AgentImage:
                 optional_facts.update_presences(self.presences, fact)
             case Expiring(first, last, lifetime):
                 self.lifetimes.update(dict.fromkeys(range(first, last + 1), lifetime))
+            case Keyed():
+                self.keys.update(fact.rows)
+            case KeysTrimmed():
+                self.keys.trim(fact.keep)
             case Dated():
                 self.dates[fact.key] = fact
             case Lost():
@@ -562,6 +571,7 @@ class AgentImage:
             (LastChange(self.last_change), self.last_change != self.highest),
             (optional_facts.received(self.unstable), self.unstable),
             (Present(tuple((*host, *order) for host, order in self.presences.items())), self.presences),
+            (Keyed(bytes(self.keys)), self.keys),
         ]
         used = [fact for fact, content in optional if content]
         used += [*self.failed.values(), *self.lost_ranges]
@@ -600,6 +610,7 @@ class AgentImage:
         self.timestamps = {}
         self.lifetimes = {}
         self.dates = {}
+        self.keys = KeyTable()
 
     def _end(self, fact: SubsEnded) -> None:
         self.ended.update({(slot, n): topic for slot, n, topic in fact.ended})

@@ -7,14 +7,14 @@ from contextlib import closing
 
 import cbor2
 
-from roamcast.mh_agent import Presence
+from roamcast.mh_agent import Agent, Presence
 from roamcast.mh_agent.state_file import StateFile
 from roamcast.mh_agent.state_log import StateLog
 from roamcast.middleware.mobile_host import optional_facts as facts
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.mss_station.testing import LocalGroup
 from tests.compat.conftest import only
-from tests.compat.releases import V0_2
+from tests.compat.releases import V0_2, V0_3
 from tests.compat.test_released_fields import python
 from tests.support.waiting import TIMEOUT_S
 
@@ -29,6 +29,8 @@ EXAMPLES = (
     facts.Excluded("replaced", "a newer incarnation of this host has joined", "key"),
     facts.Expiring(1, 0, Lifetime(5, Instant("boot", 6, 7))),
     facts.Dated(1, 8, 9),
+    facts.Keyed(bytes(32)),
+    facts.KeysTrimmed(1),
 )
 RELEASED_APPLICATION = """
 import sys
@@ -97,3 +99,15 @@ def test_a_released_agent_opens_a_credential_with_relays(released_code):
         assert "wss://relay.invalid/roamcast" in credential.read_text()
         assert python(SENDING_APPLICATION, str(credential), code=released_code).split() == ["stored"]
         assert ada.receive(TIMEOUT_S).text == "hello"
+
+
+@only(V0_3)
+def test_a_released_agent_sends_keyed_messages_and_forgets_their_keys(released_code):
+    with LocalGroup(1) as group:
+        ada, credential = group.agent("ada"), group.credential("bob")
+        with Agent(credential, suspended=True) as bob:
+            bob.send("ada", "keyed", idempotency_key="k")
+        assert python(SENDING_APPLICATION, str(credential), code=released_code).split() == ["stored"]
+        with Agent(credential) as bob:
+            assert [bob.send("ada", "upgraded", idempotency_key="k").repeated for _ in range(2)] == [False, True]
+            assert [ada.receive(TIMEOUT_S).text for _ in range(3)] == ["keyed", "hello", "upgraded"]

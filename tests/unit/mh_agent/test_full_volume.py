@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import errno
 import os
-from contextlib import suppress
+import zlib
+from contextlib import closing, suppress
 from pathlib import Path
 
+import cbor2
 import pytest
 
 from roamcast.mh_agent import StateWriteError
+from roamcast.mh_agent.state.file import StateFile
+from roamcast.mh_agent.state.log import StateLog
+from roamcast.middleware.mobile_host.key_table import ROW
+from roamcast.middleware.mobile_host.optional_facts import Keyed
 from roamcast.middleware.model.host_frames import Data, Uack
 
 
@@ -103,3 +109,26 @@ def test_a_new_state_without_room_is_a_write_error(make_agent, volume):
     with pytest.raises(StateWriteError, match="space") as raised:
         make_agent()
     assert isinstance(raised.value, OSError) and raised.value.errno == errno.ENOSPC
+
+
+def test_a_message_without_room_leaves_no_key(make_agent, volume, saved_state):
+    agent = make_agent(suspended=True)
+    agent.send("bob", bytes(200_000), idempotency_key="saved")  # too large for the reserve, so the repair appends
+    volume.size = volume.used
+    with pytest.raises(StateWriteError, match="space"):
+        agent.send("bob", b"", idempotency_key="failed")
+    assert agent.send("bob", bytes(200_000), idempotency_key="saved").repeated
+    assert len(saved_state().keys) == 1
+
+
+def test_all_remembered_keys_fit_into_the_reserve(make_agent, station, volume, credential):
+    volume.size = 1_300_000
+    make_agent(suspended=True).close()
+    with closing(StateLog(StateFile(credential.with_suffix(".state")), cbor2.dumps, cbor2.loads, zlib.crc32)) as log:
+        log.save((Keyed(b"".join(ROW.pack(n.to_bytes(16), 7, n, 1) for n in range(10_000))),))
+    agent = make_agent(suspended=True)
+    count = len(fill(agent))
+    agent.resume()
+    station.send(Uack(station.welcome().epoch, count, 1, count))
+    assert agent.flush(10)
+    assert agent.send("bob", bytes(100_000)).state == "pending"
