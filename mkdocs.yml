@@ -80,6 +80,7 @@ nav:
   - Reference:
       - APIs:
           - reference/api.md
+          - reference/client.md
           - reference/typescript.md
           - reference/bridge.md
           - reference/worker-api.md

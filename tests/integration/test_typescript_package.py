@@ -12,7 +12,7 @@ from tests.conformance.tabs import Browser
 from tests.support.waiting import TIMEOUT_S
 from tests.typescript import built, npm
 
-BUNDLE_BYTES_MAX = 57_000
+BUNDLE_BYTES_MAX = 69_000
 IN_NODE = """
 import { readFileSync } from "node:fs";
 import { open } from "roamcast/node";

@@ -1,9 +1,10 @@
-/** The agent in a page or a worker. */
+/** The client and the agent in a page or a worker. */
 
 import { secureRandomBytes } from "./agent/platform.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { IndexedDbStore } from "./platform/indexeddb-store.js";
 
+export { type BrowserClientOptions, createClient } from "./client/browser.js";
 export * from "./index.js";
 
 export interface BrowserOptions extends AgentOptions {

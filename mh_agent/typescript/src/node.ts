@@ -1,12 +1,13 @@
-/** The agent in Node. */
+/** The client and the agent in Node. */
 
 import type { Agent as HttpAgent } from "node:http";
-import { WebSocket } from "ws";
 import { secureRandomBytes } from "./agent/platform.js";
 import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { FileStore } from "./platform/file-store.js";
+import { nodeSockets } from "./platform/node-sockets.js";
 
+export { createClient, type NodeClientOptions } from "./client/node.js";
 export * from "./index.js";
 
 export interface NodeOptions extends AgentOptions {
@@ -22,8 +23,7 @@ export function open(credential: string, options: NodeOptions): Promise<Agent> {
     return Promise.reject(new TypeError("the option state must name the state file"));
   const platform: Platform = {
     openStore: (_group, name) => inSuccession(name, () => FileStore.open(options.state), options.signal),
-    openSocket: (url, protocol) =>
-      new WebSocket(url, protocol, { agent: options.httpAgent, perMessageDeflate: false, maxPayload: 1 << 20 }),
+    openSocket: nodeSockets(options.httpAgent),
     randomBytes: secureRandomBytes,
   };
   return openAgent(credential, platform, options);

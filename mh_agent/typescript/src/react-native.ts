@@ -1,10 +1,11 @@
-/** The agent in React Native. It needs a polyfill for `crypto.getRandomValues`. */
+/** The client and the agent in React Native. They need `randomBytes`, or a polyfill for `crypto.getRandomValues`. */
 
 import { secureRandomBytes } from "./agent/platform.js";
 import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { type Database, SqliteStore } from "./platform/sqlite-store.js";
 
+export { createClient, type ReactNativeClientOptions } from "./client/react-native.js";
 export * from "./index.js";
 export type { Database };
 

@@ -97,7 +97,7 @@ function discard(agent: Agent): Promise<void> {
   return agent.close({ timeout: 0 }).catch(() => {});
 }
 
-function settingsOf({ settings = {}, pingIdle = 240 }: AgentOptions): Context["settings"] {
+export function settingsOf({ settings = {}, pingIdle = 240 }: AgentOptions): Context["settings"] {
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
   for (const [name, value] of given) {
     const usual = DEFAULT_SETTINGS[name as keyof Settings];

@@ -1,0 +1,135 @@
+/**
+ * One user's key, credential and latest sign-out. They share a store with the agent's state, so that all are erased in
+ * one transaction, and a browser cannot evict one without the others.
+ */
+
+import { generateKeys } from "../agent/credential.js";
+import type { Store } from "../agent/platform.js";
+import { damaged, type Records } from "../core/state.js";
+import { RoamcastError } from "../errors.js";
+import { decodeText, encodeText } from "../wire/bytes.js";
+import type { ErasableStore, Setup } from "./environment.js";
+import type { SignOut } from "./protocol.js";
+
+/** The names of the client's records, whose values are JSON. They are a stored format. */
+const PROFILE = "client";
+const SENDS = "client-sends";
+const FORMAT = 1;
+
+export interface Identity {
+  device: string;
+  publicKey: string;
+  /** Absent if the keystore has it. */
+  secretKey?: string | undefined;
+  /** Absent until the backend has answered. */
+  credential?: string | undefined;
+}
+
+interface Profile {
+  format: number;
+  identity: Identity | null;
+  /** It outlasts an erasure, because a tab that was frozen at the time must still learn of it. */
+  signOut: SignOut;
+  isSignedIn: boolean;
+  /** Whether the store from which the state was adopted may still hold a copy. */
+  isAdopting: boolean;
+}
+
+const NEW: Profile = {
+  format: FORMAT,
+  identity: null,
+  signOut: { serial: 0, isErased: false },
+  isSignedIn: false,
+  isAdopting: false,
+};
+
+export class Account {
+  profile: Profile;
+  /** The number of sending calls so far, and how many of them the store has counted. */
+  sends: number;
+  savedSends: number;
+
+  constructor(
+    private readonly setup: Setup,
+    private readonly store: ErasableStore,
+    private readonly records: Records,
+  ) {
+    this.profile = takeRecord(records, PROFILE) ?? NEW;
+    this.sends = this.savedSends = takeRecord(records, SENDS) ?? 0;
+    if (this.profile.format > FORMAT)
+      throw new RoamcastError("state", "the client's state is from a later release; upgrade this package");
+  }
+
+  /** Save changes of the profile, together with records of the agent. */
+  async update(changes: Partial<Profile>, state: Records = new Map()): Promise<void> {
+    const profile = { ...this.profile, ...changes };
+    await this.store.commit(new Map(state).set(PROFILE, recordOf(profile)));
+    this.profile = profile;
+    for (const [name, value] of state) this.records.set(name, value);
+  }
+
+  /** Return an identity for `update`. If there is a keystore, the secret key goes there. */
+  async newIdentity(device: string | null, keys = generateKeys(this.setup.options)): Promise<Identity> {
+    const { keystore } = this.setup.environment;
+    await keystore?.set(keys.secretKey);
+    return { ...keys, device: device ?? this.setup.randomId(), secretKey: keystore ? undefined : keys.secretKey };
+  }
+
+  async secretKey(): Promise<string> {
+    const key = this.profile.identity?.secretKey ?? (await this.setup.environment.keystore?.get());
+    if (key) return key;
+    throw new RoamcastError(
+      "bad-credential",
+      "the keystore lacks this state's key, as after a restore on another device; sign out, and sign in again",
+    );
+  }
+
+  async signOut(isErased: boolean): Promise<void> {
+    // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
+    const signOut = { serial: Math.max(Date.now(), this.profile.signOut.serial + 1), isErased };
+    if (!isErased) return this.update({ signOut, isSignedIn: false });
+    await replaceAll(this.store, new Map([[PROFILE, recordOf({ ...NEW, signOut })]]));
+    this.profile = { ...NEW, signOut };
+    await this.setup.environment.keystore?.delete();
+  }
+
+  /** Return the agent's view of the store, which stays open when the agent closes. */
+  agentStore(): Store {
+    return {
+      load: async () => this.records,
+      commit: async (changes) => {
+        const { sends } = this;
+        await this.store.commit(sends === this.savedSends ? changes : new Map(changes).set(SENDS, recordOf(sends)));
+        this.savedSends = sends;
+      },
+      close: async () => {},
+      onLost: (stop) => this.store.onLost?.(stop),
+    };
+  }
+}
+
+export function isUnreadable(error: unknown): boolean {
+  return error instanceof RoamcastError && (error.code === "state" || error.code === "bad-credential");
+}
+
+/** Replace everything in a store, even if it is damaged. */
+export async function replaceAll(store: ErasableStore, records: Records): Promise<void> {
+  const former = await store.load().catch((error) => (isUnreadable(error) ? [] : Promise.reject(error)));
+  const deletions = [...former].map(([name]) => [name, null] as const);
+  await store.commit(new Map<string, Uint8Array | null>([...deletions, ...records]));
+  await store.compact?.();
+}
+
+function recordOf(value: unknown): Uint8Array {
+  return encodeText(JSON.stringify(value));
+}
+
+function takeRecord<T>(records: Records, name: string): T | undefined {
+  const value = records.get(name);
+  records.delete(name);
+  try {
+    return value && JSON.parse(decodeText(value));
+  } catch {
+    throw damaged(`its record ${name} cannot be read`);
+  }
+}

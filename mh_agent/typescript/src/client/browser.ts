@@ -1,0 +1,57 @@
+/** The client in a page, a worker or a service worker. */
+
+import { IndexedDbStore } from "../platform/indexeddb-store.js";
+import type { Client } from "./client.js";
+import type { Activity, Environment } from "./environment.js";
+import { FencedStore } from "./fenced-store.js";
+import type { Adoption, ClientOptions } from "./options.js";
+import { newClient, sharedClient, storageName } from "./registry.js";
+
+export interface BrowserClientOptions extends ClientOptions {
+  /** `state` is the option of `open`, if the application has set it. */
+  adopt?: (Adoption & { state?: string | undefined }) | undefined;
+}
+
+/** Return the user's client. This has no effect until the client is used, so a render may call it, also on a server. */
+export function createClient(options: BrowserClientOptions): Client {
+  const name = storageName(options);
+  const environment: Environment = {
+    isServiceWorker: "ServiceWorkerGlobalScope" in globalThis,
+    openSocket: (url, protocol) => new WebSocket(url, protocol),
+    openStore: (lost) => FencedStore.open(name, lost),
+    openFormerStore: (group, host, signal) =>
+      IndexedDbStore.open(options.adopt?.state ?? `roamcast/${group}/${host}`, { signal }),
+    withLock: async (lockOptions, work) => {
+      if (!globalThis.navigator?.locks || !globalThis.indexedDB)
+        throw new Error("Web Locks or IndexedDB are missing; serve the page by HTTPS or from localhost");
+      await navigator.locks.request(name, lockOptions, work);
+    },
+    openChannel: (receive) => {
+      const channel = new BroadcastChannel(name);
+      channel.onmessage = ({ data }) => receive(data);
+      return { post: (message) => channel.postMessage(message), close: () => channel.close() };
+    },
+    watch: watchPage,
+  };
+  // A server that renders pages must not keep a client for every user that it has seen.
+  return "location" in globalThis ? sharedClient(name, options, environment) : newClient(options, environment).client;
+}
+
+function watchPage(onActivity: (activity: Activity) => void, onNetwork: () => void): () => void {
+  const { document } = globalThis as { document?: Document };
+  const watching = new AbortController();
+  const { signal } = watching;
+  const page = { isFrozen: false, isLeft: false };
+  const report = (change: Partial<typeof page>) => () => {
+    Object.assign(page, change);
+    onActivity(page.isFrozen || page.isLeft ? "frozen" : (document?.visibilityState ?? "hidden"));
+  };
+  document?.addEventListener("visibilitychange", report({}), { signal });
+  document?.addEventListener("freeze", report({ isFrozen: true }), { signal });
+  document?.addEventListener("resume", report({ isFrozen: false }), { signal });
+  globalThis.addEventListener?.("pagehide", report({ isLeft: true }), { signal });
+  globalThis.addEventListener?.("pageshow", report({ isLeft: false, isFrozen: false }), { signal });
+  globalThis.addEventListener?.("online", onNetwork, { signal });
+  report({})();
+  return () => watching.abort();
+}

@@ -1,0 +1,246 @@
+/** The client's interface. See docs/reference/client.md. */
+
+import { type Body, type DurableOptions, durationOf, keyOf, type SendOptions } from "../agent/content.js";
+import type { Listeners, WaitOptions } from "../agent/waiting.js";
+import { RoamcastError } from "../errors.js";
+import type { MessageKey } from "../wire/frames.js";
+import type { EventHandler } from "./handlers.js";
+import type { SendRequest } from "./protocol.js";
+import { sendRequest } from "./requests.js";
+import { type ClientEvent, type ClientReceipt, type ClientStatus, isSame } from "./snapshots.js";
+import type { Tab } from "./tab.js";
+import { within } from "./time-limits.js";
+
+const DAY = 86_400;
+const CLOSE_TIMEOUT = 5;
+
+export interface SignOutOptions {
+  /** Delete the key, the credential and the state, including unsent messages. True by default. */
+  erase?: boolean | undefined;
+  /** If a station is reachable, also end the host's membership. Its name can then never be used again. */
+  leave?: boolean | undefined;
+  /** The longest wait for a running handler and for the stations; 5 s by default. */
+  timeout?: number | undefined;
+}
+
+/**
+ * One user's messaging on one installation, shared by all tabs and the service worker.
+ *
+ * It enrols the device, and keeps an agent open in one tab. It starts at its first call or listener. The sending calls
+ * are those of `Agent`, and resolve when the message is durable on this device. All durations are seconds.
+ */
+export class Client {
+  readonly user: string;
+  private readonly tab: Tab;
+  private closing: Promise<void> | null = null;
+
+  /** @internal */
+  constructor(tab: Tab) {
+    this.user = tab.setup.options.user;
+    this.tab = tab;
+  }
+
+  // ---- sending ----
+
+  /** Send a message to every host, including this one. */
+  broadcast(body: Body, options?: SendOptions): Promise<ClientReceipt> {
+    return this.submit("broadcast", [body], options);
+  }
+
+  /** Send a direct message. */
+  send(host: string, body: Body, options?: SendOptions): Promise<ClientReceipt> {
+    return this.submit("send", [host, body], options);
+  }
+
+  /** Send a message to a topic's subscribers. With `retain`, later subscribers get it too. */
+  publish(topic: string, body: Body, options?: SendOptions & { retain?: boolean | undefined }): Promise<ClientReceipt> {
+    return this.submit("publish", [topic, body], options);
+  }
+
+  /** Send a direct message to the sender of `message`, with its key as `inReplyTo`. */
+  async reply(message: { key: MessageKey } | MessageKey, body: Body, options?: SendOptions): Promise<ClientReceipt> {
+    const key = keyOf(Array.isArray(message) ? message : (message as { key: MessageKey } | null)?.key);
+    return this.submit("reply", [key, body], options);
+  }
+
+  /** Send several durable messages to every host or to a topic: all or none. */
+  broadcastMany(
+    bodies: readonly Body[],
+    options?: DurableOptions & { topic?: string | undefined },
+  ): Promise<ClientReceipt[]> {
+    return this.submit("broadcastMany", [bodies], options);
+  }
+
+  /** Send several durable messages to one host: all or none. */
+  sendMany(host: string, bodies: readonly Body[], options?: DurableOptions): Promise<ClientReceipt[]> {
+    return this.submit("sendMany", [host, bodies], options);
+  }
+
+  /** Subscribe the host, and so all its tabs, to a topic. That lasts across restarts. */
+  subscribe(topic: string): Promise<ClientReceipt> {
+    return this.submit("subscribe", [topic]);
+  }
+
+  unsubscribe(topic: string): Promise<ClientReceipt> {
+    return this.submit("unsubscribe", [topic]);
+  }
+
+  /** Wait until no message queued before this call is pending. Return false if the membership ends first. */
+  flush(options?: WaitOptions): Promise<boolean> {
+    return this.tab.call({ type: "flush" }, options?.signal);
+  }
+
+  // ---- receipts ----
+
+  /** Return the current receipt of a durable message from any tab or run. */
+  async receipt(key: MessageKey): Promise<ClientReceipt> {
+    return this.tab.call({ type: "receipt", key: keyOf(key) });
+  }
+
+  /** Return the receipts of the pending messages and of the newest 1,000 failures. */
+  receipts(): Promise<ClientReceipt[]> {
+    return this.tab.call({ type: "receipts" });
+  }
+
+  /** Call `listener` with a message's current receipt, and then at each change. Return a function that stops that. */
+  watchReceipt(key: MessageKey, listener: (receipt: ClientReceipt) => void): () => void {
+    const first = keyOf(key);
+    checkFunction(listener);
+    let latest: ClientReceipt | null = null;
+    let changes = 0;
+    const report = (receipt: ClientReceipt) => {
+      changes++;
+      const before = latest;
+      latest = { ...receipt, id: receipt.id ?? before?.id ?? null };
+      if (!isSame(latest, before)) listener(latest);
+    };
+    const ask = () => {
+      const asked = changes;
+      this.receipt(latest?.key ?? first).then(
+        (receipt) => asked === changes && report(receipt),
+        () => {}, // the next agent is asked again
+      );
+    };
+    const removers = [
+      this.tab.receipts.add((receipt) => isSame(receipt.key, latest?.key ?? first) && report(receipt)),
+      this.tab.runs.add(ask),
+    ];
+    ask();
+    return () => {
+      changes++; // which discards the answers that are on their way
+      for (const remove of removers) remove();
+    };
+  }
+
+  /** Wait until a message is no longer `pending`, and return its receipt. */
+  async settled(key: MessageKey, options?: WaitOptions): Promise<ClientReceipt> {
+    return this.tab.call({ type: "settled", key: keyOf(key) }, options?.signal);
+  }
+
+  /** Call `listener` when a message's state changes while this tab runs. Return a function that stops that. */
+  onReceipt(listener: (receipt: ClientReceipt) => void): () => void {
+    return this.listen(this.tab.receipts, listener);
+  }
+
+  // ---- receiving ----
+
+  /**
+   * Register a handler that saves events, and return a function that removes it.
+   *
+   * The handlers of one tab get each event, in order. It is acknowledged when all have finished. If one throws, they
+   * get it again later. While no tab has a handler, events wait.
+   */
+  onEvent(handler: EventHandler): () => void {
+    checkFunction(handler);
+    const remove = this.tab.handlers.add(handler);
+    this.tab.start();
+    return remove;
+  }
+
+  /** Call `listener` in this tab for each event that has been saved in any. Return a function that stops that. */
+  observe(listener: (event: ClientEvent) => void): () => void {
+    return this.listen(this.tab.events, listener);
+  }
+
+  /** Send the outbox and let the handlers save what is waiting, as after a push. Return whether that was completed. */
+  async sync({ timeout = 20, signal }: WaitOptions & { timeout?: number | undefined } = {}): Promise<boolean> {
+    durationOf("timeout", timeout, DAY);
+    const call = (over: AbortSignal) => this.tab.call<boolean>({ type: "sync", timeout }, over);
+    return (await within(this.tab.setup.timers, timeout, call, signal)) ?? false;
+  }
+
+  // ---- the link ----
+
+  /** Reconnect now, because the device has changed network. In a browser the client notices that by itself. */
+  networkChanged(): void {
+    this.tab.networkChanged();
+  }
+
+  /** Move to one of `status.stations`. */
+  move(station: string): Promise<void> {
+    return this.tab.call({ type: "move", station: String(station) });
+  }
+
+  /** Test the link every few seconds for this long, so that a silent station is noticed while you await a reply. */
+  async expectMessages(seconds: number): Promise<void> {
+    checkSeconds("seconds", seconds);
+    return this.tab.call({ type: "expectMessages", seconds });
+  }
+
+  /** Continue after another device has replaced this one. That replaces the other one, so let a person decide. */
+  rejoin(): Promise<void> {
+    return this.tab.call({ type: "rejoin" });
+  }
+
+  // ---- status and ending ----
+
+  /** The same object until something changes. Reading it does not start the client. */
+  get status(): ClientStatus {
+    return this.tab.status;
+  }
+
+  /** Call `listener` whenever the status changes. Return a function that stops that. */
+  onStatus(listener: (status: ClientStatus) => void): () => void {
+    return this.listen(this.tab.statuses, listener);
+  }
+
+  /** End this user's client in all tabs, after an attempt to send the outbox. This also works offline. */
+  async signOut({ erase = true, leave = false, timeout = CLOSE_TIMEOUT }: SignOutOptions = {}): Promise<void> {
+    checkSeconds("timeout", timeout);
+    if (typeof erase !== "boolean" || typeof leave !== "boolean")
+      throw new TypeError("erase and leave must be booleans");
+    if (leave && !erase) throw new RangeError("leave requires erase, because the host cannot be used afterwards");
+    try {
+      await this.tab.call({ type: "signOut", erase, leave, timeout });
+    } catch (error) {
+      const isSignedOut = error instanceof RoamcastError && error.code === "signed-out";
+      if (!isSignedOut || (erase && !this.tab.signOut?.isErased)) throw error;
+    }
+  }
+
+  /** End the client in this tab only, and keep the state. Wait up to `timeout` for a running handler and the outbox. */
+  async close({ timeout = CLOSE_TIMEOUT }: { timeout?: number | undefined } = {}): Promise<void> {
+    checkSeconds("timeout", timeout);
+    this.closing ??= this.tab.close(timeout);
+    return this.closing;
+  }
+
+  private async submit<T>(method: SendRequest["method"], values: unknown[], options: SendOptions = {}): Promise<T> {
+    return this.tab.call(sendRequest(method, values, options));
+  }
+
+  private listen<T>(listeners: Listeners<T>, listener: (value: T) => void): () => void {
+    checkFunction(listener);
+    const remove = listeners.add((value) => listener(value)); // two components may pass one function
+    this.tab.start();
+    return () => void remove();
+  }
+}
+
+function checkFunction(listener: unknown): void {
+  if (typeof listener !== "function") throw new TypeError("a handler or listener must be a function");
+}
+
+function checkSeconds(name: string, seconds: number): void {
+  if (seconds !== 0) durationOf(name, seconds, DAY);
+}

@@ -1,0 +1,59 @@
+/** The services that a client needs from its platform, for one user. */
+
+import type { Platform, Store } from "../agent/platform.js";
+import type { Timers } from "../agent/timers.js";
+import type { ClientOptions } from "./options.js";
+import type { TabMessage } from "./protocol.js";
+
+/** An app in the `background` detaches, and a `hidden` page does not. A `frozen` page is about to run no more code. */
+export type Activity = "visible" | "hidden" | "background" | "frozen";
+
+export interface ErasableStore extends Store {
+  /** Remove what the file still holds of deleted records. */
+  compact?(): Promise<unknown>;
+}
+
+export interface Channel {
+  post(message: TabMessage): void;
+  close(): void;
+}
+
+export interface Environment extends Pick<Platform, "openSocket"> {
+  /** A service worker takes part only while it has a call, and never signs a user in. */
+  readonly isServiceWorker?: boolean;
+  /** Keeps the secret key outside the store. */
+  readonly keystore?: { get(): Promise<string | null>; set(key: string): Promise<void>; delete(): Promise<void> };
+  /** Open the user's store under the lock. `lost` aborts if the lock is lost before the store is closed. */
+  openStore(lost: AbortSignal): Promise<ErasableStore>;
+  /** Open the store that the option `adopt` names. */
+  openFormerStore(group: string, name: string, signal: AbortSignal): Promise<ErasableStore>;
+  /** Run `work` under the user's lock. Rejects if the request is withdrawn or the lock is stolen. */
+  withLock(options: { signal: AbortSignal } | { steal: true }, work: () => Promise<void>): Promise<void>;
+  /** Connect to the user's other tabs, on a platform that has tabs. */
+  openChannel?(receive: (message: TabMessage) => void): Channel;
+  /** Report the activity now and at each change, and changes of network. Return a function that stops that. */
+  watch?(onActivity: (activity: Activity) => void, onNetwork: () => void): () => void;
+}
+
+/** What the parts of one client share. */
+export interface Setup {
+  /** `enrol` is that of the latest `createClient`, because it may hold a newer token. */
+  options: ClientOptions;
+  readonly environment: Environment;
+  readonly timers: Timers;
+  /** Return 16 random hex digits. */
+  randomId(): string;
+}
+
+const queues = new Map<string, Promise<void>>();
+
+/** Return the lock of a platform without tabs, where a new client only has to wait for one that is closing. */
+export function processLock(name: string): Environment["withLock"] {
+  return (_, work) => {
+    const done = (queues.get(name) ?? Promise.resolve()).then(work, work).finally(() => {
+      if (queues.get(name) === done) queues.delete(name);
+    });
+    queues.set(name, done);
+    return done;
+  };
+}

@@ -1,0 +1,229 @@
+/** Keep an agent open for one term: read the account, adopt or enrol, open, and do so again after any failure. */
+
+import type { Agent } from "../agent/agent.js";
+import { openAgent } from "../agent/open.js";
+import { secureRandomBytes } from "../agent/platform.js";
+import { Timer } from "../agent/timers.js";
+import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
+import { messageOf, RoamcastError } from "../errors.js";
+import { Account, isUnreadable } from "./account.js";
+import { adopt } from "./adoption.js";
+import { Delivery } from "./delivery.js";
+import { enrol } from "./enrolment.js";
+import type { Activity, ErasableStore, Setup } from "./environment.js";
+import type { Handlers } from "./handlers.js";
+import { Operations } from "./operations.js";
+import type { FromOwner, SignOut } from "./protocol.js";
+import { receiptSnapshot, type SharedStatus, STARTING } from "./snapshots.js";
+import { retryDelay, within } from "./time-limits.js";
+
+/** An agent that has run for this many milliseconds ends a series of failures. */
+const STABLE_MS = 30_000;
+/** Seconds for which a sign-out waits for a state that a tab still uses with `open`. */
+const FORMER_STORE_TIMEOUT = 10;
+
+/** What an owner needs from its own tab. */
+export interface Home {
+  readonly setup: Setup;
+  readonly handlers: Handlers;
+  readonly activity: Activity;
+  /** The device id that the tab has last heard of. */
+  readonly device: string | null;
+  /** Return false, and end the client, if the user has signed out since it started or `isAllowed` is false. */
+  admit(signOut: SignOut, isAllowed: boolean): boolean;
+}
+
+interface Reports {
+  changed(): void;
+  opened(): void;
+  failed(error: RoamcastError): void;
+  post(message: FromOwner): void;
+}
+
+export class Keeper {
+  account: Account | null = null;
+  /** Set while an agent takes calls. */
+  running: { id: string; agent: Agent; operations: Operations; delivery: Delivery } | null = null;
+  private failure: RoamcastError | null = null;
+  private failures = 0;
+  private isEnrolling = false;
+  private isRetryDue = false;
+  private readonly retries = new Listeners<void>();
+  private readonly stopping = new AbortController();
+  /** Aborts when a stop may wait no longer. */
+  private readonly overdue = new AbortController();
+  private readonly deadlines: Timer[] = [];
+  private farewell: { leave: boolean } | null = null;
+
+  /** When `lost` aborts, the lock is gone, and the store stops the agent. */
+  constructor(
+    private readonly home: Home,
+    private readonly lost: AbortSignal,
+    private readonly report: Reports,
+  ) {
+    lost.addEventListener("abort", () => {
+      this.running?.delivery.abandon();
+      this.stopping.abort();
+      this.overdue.abort();
+    });
+  }
+
+  get status(): SharedStatus {
+    const base = { ...STARTING, saving: !this.home.handlers.isEmpty };
+    const { running, failure } = this;
+    if (!running) {
+      if (failure) return { ...base, state: "failed", problem: failure.message, problemCode: failure.code };
+      return { ...base, state: this.isEnrolling ? "enrolling" : "starting" };
+    }
+    const { state, name, station, stations, outbox, problem, ended, keyRefused } = running.agent.status;
+    const status = { ...base, state, name, station, stations, outbox, problem };
+    if (ended || keyRefused) return { ...status, problemCode: ended ?? "key-refused" };
+    if (running.delivery.problem) return { ...status, problem: running.delivery.problem, problemCode: "handler" };
+    return { ...status, problemCode: problem ? "link" : null };
+  }
+
+  /** Resolves after `stop`, when the store is closed. */
+  async run(): Promise<void> {
+    const { signal } = this.stopping;
+    while (!signal.aborted) {
+      try {
+        await this.withStore((store) => this.serve(store));
+      } catch (error) {
+        if (!signal.aborted) await this.pauseAfter(error).catch(() => {});
+      }
+    }
+    this.overdue.abort();
+    for (const timer of this.deadlines) timer.clear();
+  }
+
+  /** End the pause after a failure. */
+  retry(): void {
+    this.isRetryDue = true;
+    this.retries.emit();
+  }
+
+  /** Close the agent once the current event is saved. With `farewell`, also send the outbox, all within its timeout. */
+  stop(farewell?: { timeout: number; leave: boolean }): void {
+    this.stopping.abort();
+    if (!farewell || this.overdue.signal.aborted) return;
+    const timer = new Timer(this.home.setup.timers);
+    timer.set(1000 * farewell.timeout, () => this.overdue.abort());
+    this.deadlines.push(timer);
+    if (!this.farewell?.leave) this.farewell = farewell;
+  }
+
+  /** Record a sign-out, after `run` has ended. */
+  async signOut(erase: boolean): Promise<void> {
+    const { setup } = this.home;
+    await this.withStore(async (store) => {
+      let account = new Account(setup, store, new Map());
+      try {
+        account = new Account(setup, store, await store.load());
+        if (erase) await this.adoptToErase(account);
+      } catch (error) {
+        if (!(erase && isUnreadable(error))) throw error; // erasure is the remedy for a damaged state
+      }
+      await account.signOut(erase);
+      this.account = account;
+    }).catch((error) => Promise.reject(asRoamcastError(error)));
+  }
+
+  private async adoptToErase(account: Account): Promise<void> {
+    const { setup } = this.home;
+    const move = (signal: AbortSignal) => adopt(setup, account, signal).then(() => true);
+    if (!(await within(setup.timers, FORMER_STORE_TIMEOUT, move, this.lost)))
+      throw new RoamcastError("state-in-use", "an agent from open still has the user's state; close its tab");
+  }
+
+  private async withStore(work: (store: ErasableStore) => Promise<void>): Promise<void> {
+    const store = await this.home.setup.environment.openStore(this.lost);
+    try {
+      await work(store);
+    } finally {
+      await store.close().catch(() => {}); // everything is durable, or `work` has the better error
+    }
+  }
+
+  private async serve(store: ErasableStore): Promise<void> {
+    const { setup } = this.home;
+    const { signal } = this.stopping;
+    const account = new Account(setup, store, await store.load());
+    const { signOut, isSignedIn, identity } = account.profile;
+    const isAllowed = !setup.environment.isServiceWorker || (isSignedIn && !!identity?.credential);
+    throwIfAborted(signal);
+    if (!this.home.admit(signOut, isAllowed)) return this.stop();
+    this.account = account;
+    this.report.changed();
+    // A client that was made only to sign out neither enrols nor attaches, unless its host has to say goodbye.
+    if (!identity?.credential) throwIfAborted(signal);
+    if (!isSignedIn) await account.update({ isSignedIn: true });
+    await adopt(setup, account, signal);
+    const credential = account.profile.identity?.credential ?? (await this.enrol(account));
+    const { relays, pingIdle, settings, randomBytes, timers, crypto } = setup.options;
+    const suspended = this.home.activity === "background" || signal.aborted;
+    const { openSocket } = setup.environment;
+    const agent = await openAgent(
+      credential,
+      { openStore: async () => account.agentStore(), openSocket, randomBytes: secureRandomBytes },
+      { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey: await account.secretKey() },
+    );
+    await this.runAgent(agent, new Operations(agent, account, setup.timers, suspended));
+  }
+
+  private async enrol(account: Account): Promise<string> {
+    this.isEnrolling = true;
+    this.report.changed();
+    try {
+      return await enrol(this.home.setup, account, this.home.device, this.stopping.signal);
+    } finally {
+      this.isEnrolling = false;
+    }
+  }
+
+  private async runAgent(agent: Agent, operations: Operations): Promise<void> {
+    const { home, report } = this;
+    const delivery = new Delivery(agent, home.handlers, home.setup.timers, {
+      saved: (event) => report.post({ type: "event", event }),
+      changed: report.changed,
+    });
+    const openedAt = Date.now();
+    this.running = { id: home.setup.randomId(), agent, operations, delivery };
+    this.failure = null;
+    agent.onStatus(report.changed);
+    agent.onReceipt((receipt) => report.post({ type: "receipt", receipt: receiptSnapshot(receipt) }));
+    const stopped = agent.waitFor(() => false);
+    try {
+      report.opened();
+      await abortable(stopped, this.stopping.signal).catch(() => {});
+      if (!this.stopping.signal.aborted) {
+        if (Date.now() - openedAt > STABLE_MS) this.failures = 0;
+        throw new RoamcastError("state-write", causeOf(agent.status.problem));
+      }
+      // The handler's own calls are still served.
+      await abortable(Promise.race([delivery.stop(), stopped]), this.overdue.signal).catch(() => {});
+      if (this.farewell) await operations.finish(this.farewell.leave, this.overdue.signal).catch(() => {});
+    } finally {
+      this.running = null;
+      delivery.abandon();
+      await agent.close({ timeout: 0 }).catch(() => {});
+    }
+  }
+
+  private async pauseAfter(error: unknown): Promise<void> {
+    this.failure = asRoamcastError(error);
+    this.isRetryDue = false;
+    this.report.failed(this.failure);
+    const retried = (signal: AbortSignal) => until(this.retries, () => this.isRetryDue || undefined, signal);
+    await within(this.home.setup.timers, retryDelay(++this.failures), retried, this.stopping.signal);
+  }
+}
+
+/** Drop the agent's advice to open it again, which the client follows by itself. */
+function causeOf(problem: string | null): string {
+  return String(problem).replace(/; [^;]*open (it|the agent) again$/, "");
+}
+
+function asRoamcastError(error: unknown): RoamcastError {
+  if (error instanceof RoamcastError) return new RoamcastError(error.code, causeOf(error.message));
+  return new RoamcastError("state", `the state cannot be used: ${messageOf(error)}`);
+}

@@ -1,0 +1,125 @@
+/** Perform the calls of all tabs on an open agent, and keep it attached for as long as it is needed. */
+
+import type { Agent } from "../agent/agent.js";
+import type { Receipt } from "../agent/receipts.js";
+import type { Timers } from "../agent/timers.js";
+import { CALL_KEYS_MAX } from "../core/outcomes.js";
+import { RoamcastError } from "../errors.js";
+import type { Account } from "./account.js";
+import type { Call, SendRequest } from "./protocol.js";
+import { type ClientReceipt, receiptSnapshot, unrecorded } from "./snapshots.js";
+import { within } from "./time-limits.js";
+
+/** Seconds for which an app in the background stays attached to send its outbox. */
+const LINGER = 3;
+
+export class Operations {
+  /** The tasks that need the link even in the background. */
+  private holds = 0;
+  private isClosing = false;
+
+  constructor(
+    private readonly agent: Agent,
+    private readonly account: Account,
+    private readonly timers: Timers,
+    private isBackground: boolean,
+  ) {}
+
+  setBackground(isBackground: boolean): void {
+    if (isBackground === this.isBackground) return;
+    this.isBackground = isBackground;
+    this.linger();
+  }
+
+  /** Send the outbox and, if asked, end the membership. Give up when `signal` aborts or no station is reachable. */
+  async finish(leave: boolean, signal: AbortSignal): Promise<void> {
+    const { agent } = this;
+    this.isClosing = true;
+    if (signal.aborted || !(leave || agent.status.outbox)) return;
+    this.attach();
+    const isHopeless = () => agent.status.state === "paused" || agent.status.state === "ended";
+    await agent.waitFor(() => !agent.status.outbox || isHopeless(), { signal });
+    if (leave) await Promise.race([agent.leave({ signal }), agent.waitFor(isHopeless, { signal })]);
+  }
+
+  /** The agent gets a send before this returns, which keeps the order of the calls. */
+  async perform(call: Call, signal: AbortSignal): Promise<unknown> {
+    const { agent } = this;
+    const { request } = call;
+    switch (request.type) {
+      case "send":
+        return this.send(call, request);
+      case "sync":
+        return this.attached(() => this.completed(agent.catchUp({ timeout: request.timeout, signal })));
+      case "flush":
+        return this.attached(() => this.completed(agent.flush({ signal })));
+      case "receipt":
+      case "settled": {
+        // The user may have had a host of another name before.
+        if (request.key[0] !== agent.name) return { ...unrecorded("unknown", "another host's"), key: request.key };
+        const receipt = agent.receipt(request.key);
+        if (request.type === "settled")
+          await this.completed(agent.waitFor(() => receipt.state !== "pending", { signal }));
+        return receiptSnapshot(receipt);
+      }
+      case "receipts":
+        return agent.receipts().map(receiptSnapshot);
+      case "move":
+        return this.attached(async () => agent.move(request.station));
+      case "expectMessages":
+        return agent.expectMessages(request.seconds);
+      case "rejoin":
+        return this.attached(() => agent.rejoin());
+      default:
+        throw new RoamcastError("platform", "another tab runs an older release, which lacks this call; reload it");
+    }
+  }
+
+  private async send({ id, triedAt }: Call, request: SendRequest): Promise<ClientReceipt | ClientReceipt[]> {
+    const { method, values } = request;
+    const options = { ...request.options, callKey: id };
+    const waited = Math.max(0, Date.now() - request.time) / 1000;
+    if (typeof options.ttl === "number" && options.ttl > 0) options.ttl = Math.max(1e-6, options.ttl - waited);
+    if (typeof options.deadline === "number" && options.deadline > 0) {
+      if (triedAt !== undefined) return unrecorded("unknown", "the agent stopped while it had the message");
+      options.deadline -= waited;
+      if (options.deadline <= 0) return unrecorded("dropped", "expired");
+    } else if (triedAt !== undefined && this.account.savedSends - triedAt > CALL_KEYS_MAX && !options.idempotencyKey) {
+      // The caller was frozen for so long that the agent may have forgotten the call's key.
+      const receipt = unrecorded("unknown", "the tab was frozen before it learned whether the message was queued");
+      return method.endsWith("Many") ? (values[values.length - 1] as unknown[]).map(() => receipt) : receipt;
+    } else {
+      this.account.sends++;
+    }
+    const result: Receipt | Receipt[] = await Reflect.apply(this.agent[method], this.agent, [...values, options]);
+    if (this.isBackground && this.agent.status.outbox) this.linger();
+    return Array.isArray(result) ? result.map(receiptSnapshot) : receiptSnapshot(result);
+  }
+
+  /** Throw if a wait has ended only because this agent is closing. The owner then repeats it with the next one. */
+  private async completed(wait: Promise<boolean>): Promise<boolean> {
+    const isComplete = await wait;
+    if (!isComplete && this.agent.status.state === "off") throw new RoamcastError("closed", "the agent is closed");
+    return isComplete;
+  }
+
+  private linger(): void {
+    const flush = (signal: AbortSignal) => this.agent.waitFor(() => !this.agent.status.outbox, { signal });
+    this.attached(() => within(this.timers, LINGER, flush)).catch(() => {}); // the agent has stopped
+  }
+
+  private async attached<T>(work: () => Promise<T>): Promise<T> {
+    this.holds++;
+    try {
+      if (!this.isClosing) this.attach();
+      return await work();
+    } finally {
+      if (!--this.holds && this.isBackground && !this.isClosing) await this.agent.suspend();
+    }
+  }
+
+  private attach(): void {
+    if (this.agent.status.state === "paused") this.agent.networkChanged();
+    else this.agent.resume();
+  }
+}

@@ -1,0 +1,41 @@
+/** The options of `createClient` that all platforms share. */
+
+import { type AgentOptions, settingsOf } from "../agent/open.js";
+
+export interface EnrolRequest {
+  /** The client's user. The backend compares it with its own session, and refuses any other. */
+  user: string;
+  /** 16 hex digits that identify this user's installation. They are a part of the host's name. */
+  device: string;
+  publicKey: string;
+  /** Aborts when the client no longer waits for the answer. */
+  signal: AbortSignal;
+}
+
+/** A host that the application has run with `open`. */
+export interface Adoption {
+  /** The name of this user's host. A credential of another host is left alone, because it is another user's. */
+  host: string;
+  /** As given to `open`. Without a credential there is nothing to adopt. */
+  credential: string | null | undefined;
+  secretKey?: string | undefined;
+}
+
+export interface ClientOptions
+  extends Pick<AgentOptions, "relays" | "pingIdle" | "settings" | "randomBytes" | "timers" | "crypto"> {
+  /** The id of the signed-in user. Each user has a key, a credential and a state of their own. */
+  user: string;
+  /** Ask the backend to enrol the key, and return the credential as text or a response. A failure is retried. */
+  enrol(request: EnrolRequest): Promise<string | { ok: boolean; status: number; text(): Promise<string> }>;
+  adopt?: Adoption | undefined;
+}
+
+export function checkOptions(options: ClientOptions): void {
+  if (typeof options?.user !== "string" || !options.user)
+    throw new TypeError("the option user must be the id of the signed-in user, as a string");
+  if (typeof options.enrol !== "function")
+    throw new TypeError("the option enrol must be a function that fetches a credential from your backend");
+  if (options.adopt && typeof options.adopt.host !== "string")
+    throw new TypeError("the option adopt needs host, the name of this user's existing host");
+  settingsOf(options);
+}

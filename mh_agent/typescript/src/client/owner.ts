@@ -1,0 +1,139 @@
+/** One term of ownership: answer the calls of all tabs, and tell them what happens. */
+
+import { RoamcastError } from "../errors.js";
+import { type Home, Keeper } from "./keeper.js";
+import { type Announcement, type Answer, type Call, type FromOwner, packError, type TabMessage } from "./protocol.js";
+import { isSame } from "./snapshots.js";
+
+/** A call is rejected when the agent has failed, or failed to open, this many times while the call waited. */
+const FAILURES_MAX = 2;
+
+interface OpenCall extends Call {
+  failures: number;
+  cancelled: AbortController;
+}
+
+export class Owner {
+  readonly term: string;
+  readonly keeper: Keeper;
+  /** The unanswered calls, in order. Each new agent gets them again. */
+  private readonly calls = new Map<string, OpenCall>();
+  private readonly signOuts = new Map<string, { erase: boolean }>();
+  private announced: Announcement | null = null;
+
+  constructor(
+    private readonly home: Home,
+    lost: AbortSignal,
+    private readonly post: (message: FromOwner) => void,
+  ) {
+    this.term = home.setup.randomId();
+    this.keeper = new Keeper(home, lost, {
+      post,
+      changed: () => this.announce(),
+      opened: () => {
+        for (const call of [...this.calls.values()]) void this.perform(call);
+        this.refresh();
+      },
+      failed: (error) => this.failed(error),
+    });
+  }
+
+  /** Resolves when the lock can be released. The tabs repeat their unanswered calls to the next owner. */
+  async run(): Promise<void> {
+    await this.keeper.run();
+    if (!this.signOuts.size) return;
+    for (const [id, { erase }] of this.signOuts) {
+      await this.keeper.signOut(erase).then(
+        () => this.answer({ id, value: this.keeper.account?.profile.signOut }),
+        (error) => this.answer({ id, error: packError(error) }),
+      );
+    }
+    this.announce();
+  }
+
+  /** Follow a change of the tab's activity or handlers. */
+  refresh(): void {
+    this.keeper.running?.operations.setBackground(this.home.activity === "background");
+    this.announce();
+  }
+
+  receive(message: TabMessage): void {
+    switch (message.type) {
+      case "hello":
+        this.announced = null;
+        this.announce();
+        break;
+      case "network":
+        this.keeper.retry();
+        this.keeper.running?.agent.networkChanged();
+        break;
+      case "claim":
+        if (message.term === this.term) this.keeper.stop();
+        break;
+      case "call":
+        if (message.term === this.term) this.accept(message.call);
+        break;
+      case "cancel":
+        this.calls.get(message.id)?.cancelled.abort();
+        this.calls.delete(message.id);
+        break;
+    }
+  }
+
+  private accept(call: Call): void {
+    if (call.request.type === "signOut") {
+      this.signOuts.set(call.id, call.request);
+      this.keeper.stop(call.request);
+    } else if (!this.calls.has(call.id)) {
+      const open = { ...call, failures: 0, cancelled: new AbortController() };
+      this.calls.set(call.id, open);
+      this.keeper.retry();
+      void this.perform(open);
+    }
+  }
+
+  private async perform(call: OpenCall): Promise<void> {
+    const { running, account } = this.keeper;
+    if (!running) return;
+    const result = running.operations.perform({ ...call }, call.cancelled.signal);
+    call.triedAt ??= account?.savedSends;
+    try {
+      this.answer({ id: call.id, value: await result });
+    } catch (error) {
+      const isInterrupted = error instanceof RoamcastError && ["state-write", "closed"].includes(error.code);
+      if (!isInterrupted) this.answer({ id: call.id, error: packError(error) });
+    }
+  }
+
+  private failed(error: RoamcastError): void {
+    for (const call of [...this.calls.values()]) {
+      if (++call.failures >= FAILURES_MAX) this.answer({ id: call.id, error: packError(error) });
+    }
+    if (this.calls.size) this.keeper.retry();
+    this.announce();
+  }
+
+  private answer(answer: Omit<Answer, "type">): void {
+    this.calls.delete(answer.id);
+    this.post({ type: "answer", ...answer });
+  }
+
+  private announce(): void {
+    const { status, running, account } = this.keeper;
+    const announcement: Announcement = {
+      type: "announcement",
+      term: this.term,
+      status,
+      isVisible: this.home.activity === "visible",
+      run: running && `${running.id}/${running.agent.status.incarnation}`,
+      account: account && {
+        device: account.profile.identity?.device ?? null,
+        signOut: account.profile.signOut,
+        sends: account.savedSends,
+      },
+    };
+    if (isSame(announcement, this.announced)) return;
+    this.announced = announcement;
+    this.post(announcement);
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * The messages among the tabs of one user. Tabs may run different releases, so fields are only ever added.
+ *
+ * One tab, the owner, holds the lock and runs the agent. A term is one tab's period of ownership. Each tab, including
+ * the owner, keeps its calls until they are answered, and repeats them in order for every new term. The id of a call is
+ * an idempotency key in the agent's state, so a repeated send is queued once.
+ */
+
+import type { SendOptions } from "../agent/content.js";
+import { AgentEnded, type EndReason, type ErrorCode, messageOf, RoamcastError } from "../errors.js";
+import type { MessageKey } from "../wire/frames.js";
+import type { ClientEvent, ClientReceipt, SharedStatus } from "./snapshots.js";
+
+export interface SendRequest {
+  type: "send";
+  method: "send" | "broadcast" | "publish" | "reply" | "sendMany" | "broadcastMany" | "subscribe" | "unsubscribe";
+  /** The arguments before the options. */
+  values: unknown[];
+  options: SendOptions & { retain?: boolean | undefined; topic?: string | undefined };
+  /** When the application made the call, in Unix milliseconds. */
+  time: number;
+}
+
+export interface SignOutRequest {
+  type: "signOut";
+  erase: boolean;
+  leave: boolean;
+  timeout: number;
+}
+
+export type Request =
+  | SendRequest
+  | SignOutRequest
+  | { type: "sync"; timeout: number }
+  | { type: "receipt" | "settled"; key: MessageKey }
+  | { type: "move"; station: string }
+  | { type: "expectMessages"; seconds: number }
+  | { type: "receipts" | "flush" | "rejoin" };
+
+export interface Call {
+  id: string;
+  request: Request;
+  /** Set if an earlier term has been given the call: the announcement's `sends` at that time. */
+  triedAt?: number | undefined;
+}
+
+/** The user's latest sign-out. `serial` rises with each one, and is 0 before the first. */
+export interface SignOut {
+  serial: number;
+  isErased: boolean;
+}
+
+/** The owner sends this at every change, and in answer to `hello`. */
+export interface Announcement {
+  type: "announcement";
+  term: string;
+  status: SharedStatus;
+  isVisible: boolean;
+  /** Changes when receipts may have changed without a message. Null while no agent is open. */
+  run: string | null;
+  /** Null while the store cannot be read. */
+  account: { device: string | null; signOut: SignOut; sends: number } | null;
+}
+
+export type ToOwner =
+  | { type: "hello" | "network" }
+  | { type: "claim"; term: string }
+  | { type: "call"; term: string; call: Call }
+  | { type: "cancel"; id: string };
+
+export type Answer = { type: "answer"; id: string; value?: unknown; error?: PackedError };
+
+export type FromOwner =
+  | Announcement
+  | Answer
+  | { type: "event"; event: ClientEvent }
+  | { type: "receipt"; receipt: ClientReceipt }
+  | { type: "released"; term: string };
+
+export type TabMessage = ToOwner | FromOwner;
+
+/** Cloning an error would drop its class and its fields. */
+interface PackedError {
+  name: string;
+  message: string;
+  code?: ErrorCode | undefined;
+  reason?: EndReason | undefined;
+}
+
+export function packError(error: unknown): PackedError {
+  const { code, reason }: Partial<AgentEnded> = error instanceof RoamcastError ? error : {};
+  return { name: error instanceof Error ? error.name : "Error", message: messageOf(error), code, reason };
+}
+
+export function unpackError({ name, message, code, reason }: PackedError): Error {
+  if (reason) return Object.assign(new AgentEnded(reason, message), { message });
+  if (code) return new RoamcastError(code, message);
+  return new (name === "TypeError" ? TypeError : name === "RangeError" ? RangeError : Error)(message);
+}

@@ -1,0 +1,93 @@
+/** The client in React Native. The application passes in the native modules, so the package depends on none. */
+
+import { type Database, SqliteStore } from "../platform/sqlite-store.js";
+import type { Client } from "./client.js";
+import { type ErasableStore, processLock } from "./environment.js";
+import type { Adoption, ClientOptions } from "./options.js";
+import { sharedClient, storageName } from "./registry.js";
+
+export interface ReactNativeClientOptions extends ClientOptions {
+  /** Open or create a database, as expo-sqlite's `openDatabaseAsync` does. The client chooses a name for each user. */
+  openDatabase(name: string): Database | Promise<Database>;
+  /** React Native's `AppState`. The client detaches while the app is in the background. */
+  appState: {
+    readonly currentState: string | null | undefined;
+    addEventListener(type: "change", listener: (state: string) => void): { remove(): void } | undefined;
+  };
+  /** The module expo-secure-store, or one like it. Without it, the secret key is kept in the database. */
+  keystore?:
+    | {
+        getItemAsync(name: string): Promise<string | null>;
+        setItemAsync(name: string, value: string): Promise<void>;
+        deleteItemAsync(name: string): Promise<void>;
+      }
+    | undefined;
+  /** Subscribe to changes of network, as NetInfo's `addEventListener` and expo-network's `addNetworkStateListener` do. */
+  watchNetwork?: ((listener: (network: Network) => void) => (() => void) | { remove(): void }) | undefined;
+  /** `database` is the name of the database that was given to `open`. */
+  adopt?: (Adoption & { database: string }) | undefined;
+}
+
+interface Network {
+  type?: string | undefined;
+  isConnected?: boolean | null | undefined;
+}
+
+/** Return the user's client. This has no effect until the client is used, so a render may call it. */
+export function createClient(options: ReactNativeClientOptions): Client {
+  const name = storageName(options);
+  const { openDatabase, appState, keystore, watchNetwork, adopt } = options;
+  if (typeof openDatabase !== "function")
+    throw new TypeError("the option openDatabase must be a function, such as openDatabaseAsync of expo-sqlite");
+  if (typeof appState?.addEventListener !== "function")
+    throw new TypeError("the option appState must be the AppState of react-native");
+  if (adopt && typeof adopt.database !== "string")
+    throw new TypeError("the option adopt needs database, the name of the database that was given to open");
+  return sharedClient(name, options, {
+    openSocket: (url, protocol) => new WebSocket(url, protocol),
+    openStore: async () => storeIn(await openDatabase(`${name}.db`)),
+    openFormerStore: async () => storeIn(await openDatabase(adopt?.database as string)),
+    withLock: processLock(name),
+    keystore: keystore && {
+      get: () => keystore.getItemAsync(name),
+      set: (key) => keystore.setItemAsync(name, key),
+      delete: () => keystore.deleteItemAsync(name),
+    },
+    watch: (onActivity, onNetwork) => {
+      // `inactive` is a brief state of iOS, as under the control centre.
+      const report = (state: unknown) => onActivity(state === "background" ? state : "visible");
+      const subscriptions = [appState.addEventListener("change", report), watchNetwork?.(onNewNetwork(onNetwork))];
+      report(appState.currentState);
+      return () => {
+        for (const one of subscriptions) typeof one === "function" ? one() : one?.remove();
+      };
+    },
+  });
+}
+
+/** The libraries also report changes of signal strength, which are no reason to reconnect. */
+function onNewNetwork(action: () => void): (network: Network) => void {
+  let current: string | null = null;
+  return ({ type = "unknown", isConnected }) => {
+    const before = current;
+    current = isConnected === false ? null : type;
+    if (current && current !== before) action();
+  };
+}
+
+/** Return a store that closes its database, so that a broken connection is replaced at the next opening. */
+async function storeIn(database: Database & { closeAsync?(): unknown; close?(): unknown }): Promise<ErasableStore> {
+  const run = (sql: string): Promise<unknown> =>
+    "getAllAsync" in database ? database.getAllAsync(sql, []) : database.execute(sql, []);
+  const close = async () => (database.closeAsync ?? database.close)?.call(database);
+  const store = await SqliteStore.open(database).catch(async (error) => {
+    await close().catch(() => {});
+    throw error;
+  });
+  return {
+    load: () => store.load(),
+    commit: (changes) => store.commit(changes),
+    compact: () => run("VACUUM").then(() => run("PRAGMA wal_checkpoint(TRUNCATE)")),
+    close: () => store.close().finally(close),
+  };
+}

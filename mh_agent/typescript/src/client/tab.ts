@@ -1,0 +1,245 @@
+/** The side of a client that every tab has: its unanswered calls, and what it has heard from the owner. */
+
+import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
+import { messageOf, RoamcastError } from "../errors.js";
+import { type Candidate, Election } from "./election.js";
+import type { Activity, Setup } from "./environment.js";
+import { Handlers } from "./handlers.js";
+import {
+  type Announcement,
+  type Answer,
+  type Call,
+  type Request,
+  type SignOut,
+  type TabMessage,
+  unpackError,
+} from "./protocol.js";
+import { type ClientEvent, type ClientReceipt, type ClientStatus, isSame, STARTING } from "./snapshots.js";
+import { within } from "./time-limits.js";
+
+/** Seconds for which a service worker's last call waits for the agent to detach. */
+const DETACH_TIMEOUT = 1;
+
+interface OpenCall extends Call {
+  resolve(value: unknown): void;
+  reject(error: unknown): void;
+}
+
+export class Tab implements Candidate {
+  readonly handlers = new Handlers();
+  readonly statuses = new Listeners<ClientStatus>();
+  readonly events = new Listeners<ClientEvent>();
+  readonly receipts = new Listeners<ClientReceipt>();
+  /** Called when this tab may have missed changes of receipts. */
+  readonly runs = new Listeners<void>();
+  /** Called when a call is finished, and when the client ends. */
+  readonly changes = new Listeners<void>();
+  status = STARTING;
+  activity: Activity = "visible";
+  device: string | null = null;
+  /** The latest sign-out that the tab knows of. A later one ends it. */
+  signOut: SignOut | null = null;
+  /** Set once the client has ended: the error of all later calls. */
+  ended: RoamcastError | null = null;
+  private readonly calls = new Map<string, OpenCall>();
+  private election: Election | null = null;
+  private announcement: Announcement | null = null;
+  private lastMessage = "";
+  private isStarted = false;
+  private isClosing = false;
+  private unwatch: (() => void) | undefined;
+
+  /** `retire` is called when `createClient` must no longer return this client. */
+  constructor(
+    readonly setup: Setup,
+    private readonly retire: () => void,
+  ) {
+    this.handlers.changes.add(() => this.update());
+  }
+
+  get hasCalls(): boolean {
+    return this.calls.size > 0;
+  }
+
+  start(): void {
+    if (this.isStarted || this.isClosing) return;
+    this.isStarted = true;
+    const onActivity = (activity: Activity) => {
+      this.activity = activity;
+      this.update();
+    };
+    // Every tab gets this event, so only the owner acts on it.
+    const onNetwork = () => this.election?.owner?.receive({ type: "network" });
+    this.unwatch = this.setup.environment.watch?.(onActivity, onNetwork);
+    this.update();
+  }
+
+  networkChanged(): void {
+    this.election?.tellOwner({ type: "network" });
+  }
+
+  async call<T>(request: Request, signal?: AbortSignal): Promise<T> {
+    if (this.ended) throw this.ended;
+    throwIfAborted(signal);
+    const id = this.setup.randomId();
+    const answered = new Promise((resolve, reject) => {
+      const call = { id, request, resolve, reject };
+      this.calls.set(id, call);
+      this.forward(call);
+    });
+    this.start();
+    if (!this.election) this.update();
+    try {
+      return (await abortable(answered, signal)) as T;
+    } finally {
+      if (this.calls.delete(id)) this.election?.tellOwner({ type: "cancel", id });
+      this.changes.emit();
+      if (this.setup.environment.isServiceWorker && !this.hasCalls) await this.rest();
+    }
+  }
+
+  async close(timeout: number): Promise<void> {
+    this.retire();
+    const start = Date.now();
+    const mustFinish = ({ request }: Call) => request.type === "send" || request.type === "signOut";
+    const isFinished = () => ![...this.calls.values()].some(mustFinish) || undefined;
+    await within(this.setup.timers, timeout, (signal) => until(this.changes, isFinished, signal));
+    this.isClosing = true;
+    this.election?.leave(Math.max(0, timeout - (Date.now() - start) / 1000));
+    await this.election?.done;
+    this.end(new RoamcastError("closed", "the client is closed; call createClient for a new one"));
+  }
+
+  admit(signOut: SignOut, isAllowed = true): boolean {
+    this.signOut ??= signOut;
+    if (isAllowed && signOut.serial <= this.signOut.serial) return true;
+    this.signOut = signOut;
+    this.end(
+      new RoamcastError("signed-out", "the user is signed out; call createClient in a page after the next sign-in"),
+    );
+    return false;
+  }
+
+  refused(error: unknown): void {
+    this.end(new RoamcastError("platform", `the client cannot lock its state: ${messageOf(error)}`, { cause: error }));
+  }
+
+  receive(message: TabMessage): void {
+    if (this.ended) return;
+    switch (message.type) {
+      case "announcement":
+        this.announced(message);
+        break;
+      case "answer":
+        this.answered(message);
+        break;
+      case "event":
+        this.observed(message.event);
+        break;
+      case "receipt":
+        this.receipts.emit(message.receipt);
+        break;
+      case "released":
+        if (message.term !== this.announcement?.term) break;
+        this.forgetOwner();
+        this.election?.tellOwner({ type: "hello" });
+        break;
+    }
+  }
+
+  /** Join or leave the other tabs, as the activity and the calls require. */
+  private update(): void {
+    const { election, announcement } = this;
+    if (this.activity === "frozen") {
+      election?.abandon();
+    } else if (election) {
+      election.owner?.refresh();
+      if (announcement) election.challenge(announcement);
+    } else if (this.isStarted && !this.isClosing && (this.hasCalls || !this.setup.environment.isServiceWorker)) {
+      this.election = new Election(this);
+      void this.election.done.then(() => this.left());
+    }
+  }
+
+  private left(): void {
+    this.election = null;
+    if (this.ended) return;
+    // A service worker serves whichever sign-in is current at its next call.
+    if (this.setup.environment.isServiceWorker) this.signOut = null;
+    this.forgetOwner();
+    this.update();
+  }
+
+  private async rest(): Promise<void> {
+    const { election } = this;
+    election?.leave();
+    if (election) await within(this.setup.timers, DETACH_TIMEOUT, (signal) => abortable(election.done, signal));
+  }
+
+  private forgetOwner(): void {
+    this.announcement = null;
+    this.setStatus({ ...this.status, state: "starting", station: null, owner: false });
+  }
+
+  private announced(announcement: Announcement): void {
+    const { term, account, status, run } = announcement;
+    // Until the owner has read the store, nobody knows whether the user is still signed in.
+    if (account ? !this.admit(account.signOut) : status.state !== "failed") return;
+    const before = this.announcement;
+    this.announcement = announcement;
+    this.device = account?.device ?? this.device;
+    if (term !== before?.term) for (const call of [...this.calls.values()]) this.forward(call);
+    const { name, stations, outbox } = run ? status : this.status;
+    this.setStatus({ ...status, name, stations, outbox, owner: !!this.election?.owner });
+    if (run && run !== before?.run) this.runs.emit();
+    this.election?.challenge(announcement);
+  }
+
+  private forward(call: OpenCall): void {
+    if (!this.announcement) return;
+    const { term, account } = this.announcement;
+    const { id, request, triedAt } = call;
+    call.triedAt ??= account?.sends ?? Number.POSITIVE_INFINITY;
+    this.election?.tellOwner({ type: "call", term, call: { id, request, triedAt } });
+  }
+
+  private answered({ id, value, error }: Answer): void {
+    const call = this.calls.get(id);
+    if (!call) return;
+    this.calls.delete(id);
+    if (error) call.reject(unpackError(error));
+    else call.resolve(value);
+    if (!error && call.request.type === "signOut") this.admit(value as SignOut, false);
+  }
+
+  /** A new agent repeats the one event whose acknowledgement was not yet durable. */
+  private observed(event: ClientEvent): void {
+    if (event.type !== "live") {
+      const before = this.lastMessage;
+      this.lastMessage = event.type === "message" ? event.key.join("/") : "";
+      if (event.redelivered && before && before === this.lastMessage) return;
+    }
+    this.events.emit(event);
+  }
+
+  private setStatus(status: ClientStatus): void {
+    if (isSame(status, this.status)) return;
+    this.status = status;
+    this.statuses.emit(status);
+  }
+
+  private end(error: RoamcastError): void {
+    if (this.ended) return;
+    this.ended = error;
+    this.isClosing = true;
+    this.retire();
+    this.unwatch?.();
+    this.election?.leave(0);
+    for (const call of this.calls.values()) call.reject(error);
+    this.calls.clear();
+    const { code, message } = error;
+    const problem = code === "platform" ? { problem: message, problemCode: code } : {};
+    this.setStatus({ ...STARTING, state: code === "signed-out" ? code : "closed", ...problem });
+    this.changes.emit();
+  }
+}

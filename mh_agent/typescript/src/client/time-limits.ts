@@ -1,0 +1,36 @@
+/** Time limits without `AbortSignal.timeout` and `AbortSignal.any`, which React Native lacks. */
+
+import { Timer, type Timers } from "../agent/timers.js";
+import { throwIfAborted } from "../agent/waiting.js";
+
+const RETRY_DELAY_MAX = 30;
+
+/** Return the result of `work`, or undefined after `seconds`. `work` must reject when its signal aborts. */
+export async function within<T>(
+  timers: Timers,
+  seconds: number,
+  work: (signal: AbortSignal) => Promise<T>,
+  signal?: AbortSignal,
+): Promise<T | undefined> {
+  throwIfAborted(signal);
+  const limit = new AbortController();
+  const abort = () => limit.abort();
+  const timer = new Timer(timers);
+  timer.set(1000 * seconds, abort);
+  signal?.addEventListener("abort", abort);
+  try {
+    return await work(limit.signal);
+  } catch (error) {
+    throwIfAborted(signal);
+    if (limit.signal.aborted) return undefined;
+    throw error;
+  } finally {
+    timer.clear();
+    signal?.removeEventListener("abort", abort);
+  }
+}
+
+/** Return the seconds to wait after this many failures in a row. */
+export function retryDelay(failures: number): number {
+  return Math.min(RETRY_DELAY_MAX, 2 ** (failures - 2));
+}

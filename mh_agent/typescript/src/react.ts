@@ -1,0 +1,52 @@
+/** React hooks for a client of any platform. */
+
+import { useCallback, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from "react";
+import { STARTING } from "./client/snapshots.js";
+import type { Client, ClientEvent, ClientReceipt, ClientStatus, EventHandler, MessageKey } from "./index.js";
+
+/** Return the client's status, and render again when it changes. */
+export function useStatus(client: Client): ClientStatus {
+  const subscribe = useCallback((changed: () => void) => client.onStatus(changed), [client]);
+  return useSyncExternalStore(
+    subscribe,
+    () => client.status,
+    () => STARTING,
+  );
+}
+
+/** Save events while the component is mounted, as with `client.onEvent`. The handler runs in only one tab. */
+export function useEvents(client: Client, handler: EventHandler): void {
+  const latest = useLatest(client, handler);
+  useEffect(() => client.onEvent((event, context) => latest.current(event, context)), [client, latest]);
+}
+
+/** Be told of each saved event while the component is mounted, as with `client.observe`. This works in every tab. */
+export function useObserver(client: Client, listener: (event: ClientEvent) => void): void {
+  const latest = useLatest(client, listener);
+  useEffect(() => client.observe((event) => latest.current(event)), [client, latest]);
+}
+
+/** Return the current receipt of the message with this key. It is null without a key, and until the agent answers. */
+export function useReceipt(client: Client, key: MessageKey | null | undefined): ClientReceipt | null {
+  const text = key ? JSON.stringify(key) : null; // a key from a database is a new array at each render
+  const [known, setKnown] = useState<{ client: Client; text: string; receipt: ClientReceipt }>();
+  useEffect(() => {
+    if (text) return client.watchReceipt(JSON.parse(text), (receipt) => setKnown({ client, text, receipt }));
+  }, [client, text]);
+  return known?.client === client && known.text === text ? known.receipt : null;
+}
+
+/**
+ * Return a box with the value of the latest render for this client.
+ *
+ * When the user changes, the former client stays subscribed until the effects have run. It keeps its own box, so that
+ * its events cannot reach the next user's handler.
+ */
+function useLatest<T>(client: Client, value: T): { current: T } {
+  // biome-ignore lint/correctness/useExhaustiveDependencies: one box for each client, whatever its content
+  const box = useMemo(() => ({ current: value }), [client]);
+  useInsertionEffect(() => {
+    box.current = value;
+  });
+  return box;
+}
