@@ -1,4 +1,4 @@
-"""The chat's web server: its files, enrolment, and the button that kills a station. No message passes through it.
+"""The chat's web server: its files, login, enrolment, and the button that kills a station. It sees no message.
 
 Another site in the same browser must not enrol hosts or kill stations, so a POST needs this server's own Origin, and
 no page may frame the chat.
@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Final
 
 from examples.support.loopback_http import LoopbackHandler, LoopbackServer
+from examples.webchat.sessions import Refused, Sessions
 from examples.webchat.stations import Stations
 from roamcast.mh_agent import Error
-from roamcast.mss_station import NameTaken
 
 APP: Final = Path(__file__).with_name("app")
 TYPES: Final = {
@@ -35,6 +35,7 @@ class ChatServer(LoopbackServer):
     def __init__(self, port: int, bundle: Path) -> None:
         self.files = {f"/{file.name}": file for file in APP.iterdir() if file.suffix in TYPES}
         self.files |= {"/": APP / "index.html", "/roamcast.js": bundle}
+        self.sessions = Sessions()
         super().__init__(port, _Handler)
 
 
@@ -60,18 +61,24 @@ class _Handler(LoopbackHandler):
         if "Origin" not in self.headers:
             self._answer(HTTPStatus.FORBIDDEN, "only the chat's page may do this\n")
             return
-        stations = self.server.stations
+        stations, sessions = self.server.stations, self.server.sessions
         try:
             match self.path, self._fields():
-                case "/enrol", {"name": str(name), "publicKey": str(public_key)}:
-                    answer = {"credential": stations.enrol(name, public_key), "group": stations.id}
+                case "/join", {"name": str(name)}:
+                    user, token = sessions.begin(name)
+                    answer = {"user": user, "token": token, "group": stations.id}
+                case "/enrol", {"token": str(token), "device": str(device), "publicKey": str(public_key)}:
+                    answer = {"credential": stations.enrol(sessions.host(token, device), public_key)}
+                case "/leave", {"token": str(token)}:
+                    sessions.end(token)
+                    answer = {}
                 case "/kill", {"station": str(station)}:
                     answer = {"notice": stations.kill(station)}
                 case _:
                     self._answer(HTTPStatus.BAD_REQUEST, "unknown action or invalid body\n")
                     return
-        except NameTaken:
-            self._answer(HTTPStatus.CONFLICT, f"the name {name!r} is taken; choose another")
+        except Refused as refusal:
+            self._answer(refusal.status, str(refusal))
         except Error as error:
             self._answer(HTTPStatus.CONFLICT, str(error).encode(errors="replace"))
         else:

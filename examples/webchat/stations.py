@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from roamcast.mh_agent import Agent, Error, Message
+from roamcast.mss_station import NameTaken
 from roamcast.mss_station.testing import LocalGroup
 
 DOWN_S: Final = 10
@@ -20,7 +21,7 @@ class Stations:
 
     def __init__(self, group: LocalGroup) -> None:
         self.id = secrets.token_hex(8)
-        """Tells a page that its credential is from an earlier run."""
+        """Tells a page that its session is from an earlier run."""
         self.relay = group.relay.url
         self._group = group
         self._lock = threading.Lock()
@@ -28,9 +29,13 @@ class Stations:
         threading.Thread(target=echo, args=[group.agent("echo", via="direct")], daemon=True).start()
 
     def enrol(self, name: str, public_key: str) -> str:
-        """Return the credential for a key that a browser has made. A real backend would first check who asks."""
+        """Return the credential for a key that a browser has made. It replaces any earlier key of the host."""
         with self._lock:
-            credential = self._group.admin.hosts.enrol(name, public_key=public_key).credential
+            hosts = self._group.admin.hosts
+            try:
+                credential = hosts.enrol(name, public_key=public_key).credential
+            except NameTaken:
+                credential = hosts.rekey(name, public_key=public_key).credential
             self._group.sync()
             return self._group.route(credential)
 
@@ -55,4 +60,5 @@ def echo(agent: Agent) -> None:
     with suppress(Error):
         for event in agent:
             if isinstance(event, Message):
-                agent.reply(event, f"You said: {event.body.decode(errors='replace')[:ECHO_CHARS_MAX]}")
+                text = event.body.decode(errors="replace")[:ECHO_CHARS_MAX]
+                agent.reply(event, f"You said: {text}", idempotency_key=event.key_text)

@@ -9,12 +9,28 @@ from contextlib import closing
 
 from playwright.sync_api import Page, expect
 
+from roamcast.mh_agent import generate_keys
 from tests.support.browser import open_page
 from tests.support.programs import Example
 from tests.typescript import built
 
 TEXTS = ['<img src=x onerror="alert(1)"> **bold** &amp;', "雪が降る 👩‍👩‍👧", "مرحبا  بالعالم"]
 PHONE = {"viewport": {"width": 390, "height": 780}, "is_mobile": True, "has_touch": True}
+INTERRUPTIONS = {
+    "saved but not sent": """async () => {
+        const { user } = JSON.parse(localStorage["session ada"]);
+        const client = (await import("/roamcast.js")).createClient({ user, enrol() {} });
+        client.broadcast = () => new Promise(() => { document.title = "interrupted" });
+    }""",
+    "sent but not marked": """() => {
+        const { put } = IDBObjectStore.prototype;
+        IDBObjectStore.prototype.put = function (row, key) {
+            if (row.state === "pending") document.title = "interrupted";
+            else return put.call(this, row, key);
+        };
+    }""",
+}
+"""Scripts that stop the next message between two of its steps."""
 
 expect.set_options(timeout=60_000)
 
@@ -79,6 +95,9 @@ def test_two_people_chat_through_a_killed_station_and_without_a_network(tmp_path
         assert post(address, "/kill", kill, Host="other.invalid", Origin=own) == 403
         assert post(address, "/kill", [], Origin=own) == post(address, "/enrol", {"name": 1}, Origin=own) == 400
         assert post(address, "/kill", {"station": "s9"}, Origin=own) == 409
+        enrolment = {"token": "guessed", "device": "0" * 16, "publicKey": generate_keys().public, "name": "ada"}
+        assert post(address, "/enrol", enrolment, Origin=own) == 403
+        assert [post(address, "/join", {"name": name}, Origin=own) for name in ("ada.2", "echo")] == [400, 409]
         assert "killed" not in example.output
 
         ada.get_by_role("button", name="Kill station").click()
@@ -87,7 +106,7 @@ def test_two_people_chat_through_a_killed_station_and_without_a_network(tmp_path
         say(ada, "still here", "Stored ✓")
 
         bob.evaluate("document.dispatchEvent(new Event('freeze'))")
-        expect(bob.get_by_role("button", name="Send")).to_be_disabled()
+        expect(bob.get_by_role("status")).to_have_text("Offline")
         bob.evaluate("document.dispatchEvent(new Event('resume'))")
 
         ada.context.set_offline(True)
@@ -96,15 +115,40 @@ def test_two_people_chat_through_a_killed_station_and_without_a_network(tmp_path
         expect(ada.get_by_role("status")).to_have_text("Offline · 1 waiting")
         say(bob, "where are you?", "Stored ✓")
         second_tab = visit(ada.context)
-        expect(second_tab.get_by_role("status")).to_contain_text("other tab")
+        expect(second_tab.get_by_role("status")).to_have_text("Offline · 1 waiting")
+        say(second_tab, "from a second tab", "Waiting to send")
+        expect(ada.get_by_role("status")).to_have_text("Offline · 2 waiting")
+        expect(ada.locator("li .text").last).to_have_text("from a second tab")
         ada.close()
         ada = second_tab
         expect(ada.locator(".state").last).to_have_text("Waiting to send")
+        for waiting, (text, interruption) in enumerate(INTERRUPTIONS.items(), 3):
+            ada.evaluate(interruption)
+            say(ada, text, "Waiting to send")
+            expect(ada).to_have_title("interrupted")
+            expect(ada.locator("li.unsent")).to_have_count(1)
+            ada.reload()
+            expect(ada.locator("li.pending")).to_have_count(waiting)
+            expect(ada.get_by_role("status")).to_have_text(f"Offline · {waiting} waiting")
         ada.context.set_offline(False)
-        said += ["still here", "from a tunnel"]
+        said += ["still here", "from a tunnel", "from a second tab", *INTERRUPTIONS]
         expect(ada.locator(".state")).to_have_text(["Stored ✓"] * len(said))
         sees(bob, "ada", said)
         sees(ada, "bob", ["where are you?"])
+
+        bob.context.new_cdp_session(bob).send(
+            "Storage.clearDataForOrigin", {"origin": own, "storageTypes": "indexeddb"}
+        )
+        expect(bob.get_by_role("alert")).to_contain_text("cleared")
+        say(bob, "a secret", "Stored ✓")
+        other_tab = visit(bob.context)
+        assert "a secret" in str(bob.context.storage_state(indexed_db=True))
+        with other_tab.expect_response("**/leave"):
+            other_tab.get_by_role("button", name="Sign out").click()
+        join(bob, "bob")  # somebody else, under the name that is free again
+        say(bob, "hello", "Stored ✓")
+        expect(bob.locator("li .text")).to_have_text(["hello", "You said: hello"])
+        assert "a secret" not in str(bob.context.storage_state(indexed_db=True))
 
         assert example.finish(signal.SIGINT) == 130
         example.assert_clean_exit()

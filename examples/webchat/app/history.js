@@ -1,30 +1,50 @@
-// The messages that the chat shows, in IndexedDB. The agent keeps only those that are still on their way.
+// The chat's own database, in IndexedDB. The client keeps only the messages that are still on their way.
 
-/** Open the database `name`. Returns its messages by key, oldest first, and a function that saves one durably. */
-export async function openHistory(name) {
-  const result = (request) =>
-    new Promise((resolve, reject) => {
-      request.onsuccess = () => resolve(request.result);
-      request.onerror = () => reject(request.error);
-    });
-  const opening = indexedDB.open(name);
-  opening.onupgradeneeded = () => opening.result.createObjectStore("messages", { keyPath: "place" });
-  const database = await result(opening);
-  const saved = await result(database.transaction("messages").objectStore("messages").getAll());
-  const messages = new Map(saved.map((message) => [String(message.key), message]));
-  let last = saved.at(-1)?.place ?? 0;
+/** Return the history `name`. `onChange` is called whenever any tab has changed it. */
+export function openHistory(name, onChange) {
+  const tabs = Object.assign(new BroadcastChannel(name), { onmessage: onChange });
 
-  /** A message that is delivered again has the same key, so it keeps its place and appears once. */
-  function save(fields) {
-    const message = { ...(messages.get(String(fields.key)) ?? { place: ++last }), ...fields };
-    messages.set(String(message.key), message);
-    const transaction = database.transaction("messages", "readwrite", { durability: "strict" });
-    transaction.objectStore("messages").put(message);
+  /** Each transaction has a connection of its own, because a browser may close one at any time. */
+  function transact(mode, work) {
     return new Promise((resolve, reject) => {
-      transaction.oncomplete = () => resolve(message);
-      transaction.onabort = () => reject(transaction.error);
+      const opening = indexedDB.open(name);
+      opening.onerror = () => reject(opening.error);
+      opening.onupgradeneeded = () => {
+        const rows = opening.result.createObjectStore("rows", { keyPath: "place", autoIncrement: true });
+        rows.createIndex("id", "id", { unique: true });
+      };
+      opening.onsuccess = () => {
+        const transaction = opening.result.transaction("rows", mode, { durability: "strict" });
+        const request = work(transaction.objectStore("rows"));
+        transaction.oncomplete = () => resolve(request?.result);
+        transaction.onabort = () => reject(transaction.error);
+        opening.result.close();
+      };
     });
   }
 
-  return { messages, save };
+  async function write(work) {
+    await transact("readwrite", work);
+    tabs.postMessage(null);
+    onChange();
+  }
+
+  /** Save the row that `change` makes of the one with this id, if it makes any. */
+  const edit = (id, change) =>
+    write((rows) => {
+      rows.index("id").get(id).onsuccess = ({ target }) => {
+        const row = change(target.result);
+        if (row) rows.put(row);
+      };
+    });
+
+  return {
+    /** Return all rows, oldest first. */
+    all: () => transact("readonly", (rows) => rows.getAll()),
+    /** A message that is delivered again has the same id, so it appears once. */
+    add: (row, signal) => edit(row.id, (known) => !known && !signal?.aborted && row),
+    /** Change a row, unless another tab has already moved it on from its state. */
+    mark: ({ id, state }, fields) => edit(id, (known) => known?.state === state && { ...known, ...fields }),
+    erase: () => write((rows) => rows.clear()),
+  };
 }

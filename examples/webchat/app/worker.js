@@ -1,5 +1,6 @@
 // The service worker: the app starts from the cache without waiting for a network, and updates it in the background.
-const FILES = ["./", "app.webmanifest", "chat.css", "chat.js", "history.js", "icon.svg", "roamcast.js"];
+const SCRIPTS = ["chat.js", "history.js", "roamcast.js", "session.js", "view.js"];
+const FILES = ["./", "app.webmanifest", "chat.css", "icon.svg", ...SCRIPTS];
 const URLS = FILES.map((file) => new URL(file, location).href);
 
 self.addEventListener("install", (event) => event.waitUntil(caches.open("app").then((cache) => cache.addAll(URLS))));
