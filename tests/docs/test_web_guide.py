@@ -6,6 +6,7 @@ import http.client
 import itertools
 import json
 import os
+import random
 import secrets
 import subprocess
 import sys
@@ -104,7 +105,8 @@ class Peer:
     def gets(self, host: str, *texts: str) -> None:
         received = []
         while len(received) < len(texts):
-            assert isinstance(event := self.agent.receive(TIMEOUT_S), Message), received
+            event = self.agent.receive(TIMEOUT_S)
+            assert isinstance(event, Message), received
             received.append((event.sender, event.text))
         assert received == [(host, text) for text in texts]
 
@@ -197,6 +199,28 @@ def test_three_tabs_chat_while_the_owner_is_killed_and_the_next_is_frozen(device
     third.expect(SHOWN, [*said, "awake"])
 
 
+@pytest.mark.long
+def test_owners_are_killed_and_frozen_at_random_moments_under_traffic(device, bob, seed):
+    chance, tabs = random.Random(seed), [device.open("ada") for _ in range(3)]
+    ada, sent, mailed = host_of(tabs[0]), [], []
+    for turn in range(16):
+        [owner] = until(lambda: [tab for tab in tabs if tab.run("client.status.owner")], "a tab takes over")
+        sender = chance.choice([tab for tab in tabs if tab is not owner])
+        sent += (texts := [f"up {turn}.{n}" for n in range(20)])
+        mailed += (mails := [f"down {turn}.{n}" for n in range(20)])
+        bob.agent.send_many(ada, mails)
+        sender.run(f"void (async () => {{ for (const text of {texts}) await client.broadcast(text) }})()")
+        bob.gets(ada, *texts[: (before := chance.randrange(10))])
+        (owner.freeze if turn % 4 else owner.kill)()
+        bob.gets(ada, *texts[before:])
+        sender.expect(f"{SHOWN}.filter((text) => text.startsWith('up'))", sent)
+        sender.expect(f"{SHOWN}.filter((text) => text.startsWith('down'))", mailed)
+        if turn % 4:
+            owner.thaw()
+        else:
+            tabs[tabs.index(owner)] = device.open("ada")
+
+
 def test_an_owner_that_hangs_loses_the_lock_and_cannot_write_when_it_wakes(device, bob):
     first, second = device.open("ada"), device.open("ada")
     ada = host_of(first)
@@ -236,7 +260,8 @@ def test_signing_out_offline_with_a_frozen_tab_leaves_nothing_for_the_next_user(
     assert frozen.run("client.broadcast('as ada').catch((error) => error.code)") == "signed-out"
     frozen.expect(STATUS, "Signed out")
     say(tab, "as eve")
-    assert (eve := host_of(tab)).startswith("web-eve-")
+    eve = host_of(tab)
+    assert eve.startswith("web-eve-")
     bob.gets(eve, "as eve")
     tab.expect(SHOWN, ["as eve"])
     sign_out(tab)

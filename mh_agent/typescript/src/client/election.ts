@@ -5,7 +5,7 @@ import { abortable } from "../agent/waiting.js";
 import type { Channel } from "./environment.js";
 import type { Home } from "./keeper.js";
 import { Owner } from "./owner.js";
-import type { Announcement, TabMessage } from "./protocol.js";
+import { type Announcement, outranks, type TabMessage } from "./protocol.js";
 
 /** An owner that ignores this many pings in a row loses the lock. Pings are counted, because clocks include sleep. */
 const PINGS_MAX = 5;
@@ -46,14 +46,11 @@ export class Election {
     else this.channel?.post(message);
   }
 
-  /** Ask for the lock if this tab can save events and the owner cannot, or would reconnect sooner. */
-  challenge({ term, status, isVisible }: Announcement): void {
-    if (this.owner || this.isLeaving) return;
-    const isSaving = !this.tab.handlers.isEmpty;
-    // A browser delays the timers of a hidden page by up to a minute. That matters only while the link is down.
-    const isDown = ["paused", "attaching", "failed"].includes(status.state);
-    const isFaster = isDown && !isVisible && this.tab.activity === "visible";
-    if (isSaving === status.saving ? isFaster : isSaving) this.tellOwner({ type: "claim", term });
+  /** Ask for the lock if this tab would be a better owner. */
+  challenge(announcement: Announcement): void {
+    const { handlers, activity } = this.tab;
+    const claim = { type: "claim", isSaving: !handlers.isEmpty, isVisible: activity === "visible" } as const;
+    if (!this.owner && !this.isLeaving && outranks(claim, announcement)) this.tellOwner(claim);
   }
 
   /** Leave when the agent is closed. Without a `timeout`, the outbox is left to the next owner. */

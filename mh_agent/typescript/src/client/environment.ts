@@ -45,10 +45,12 @@ export interface Setup {
   randomId(): string;
 }
 
-const queues = new Map<string, Promise<void>>();
-
 /** Return the lock of a platform without tabs, where a new client only has to wait for one that is closing. */
 export function processLock(name: string): Environment["withLock"] {
+  // The queues are global, because a bundle may contain two copies of this package.
+  const key = Symbol.for("roamcast.locks");
+  const queues: Map<string, Promise<void>> = Reflect.get(globalThis, key) ?? new Map();
+  Reflect.set(globalThis, key, queues);
   return (_, work) => {
     const done = (queues.get(name) ?? Promise.resolve()).then(work, work).finally(() => {
       if (queues.get(name) === done) queues.delete(name);

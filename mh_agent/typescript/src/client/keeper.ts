@@ -225,5 +225,5 @@ function causeOf(problem: string | null): string {
 
 function asRoamcastError(error: unknown): RoamcastError {
   if (error instanceof RoamcastError) return new RoamcastError(error.code, causeOf(error.message));
-  return new RoamcastError("state", `the state cannot be used: ${messageOf(error)}`);
+  return new RoamcastError("platform", `the storage or the keystore has failed: ${messageOf(error)}`);
 }

@@ -2,7 +2,15 @@
 
 import { RoamcastError } from "../errors.js";
 import { type Home, Keeper } from "./keeper.js";
-import { type Announcement, type Answer, type Call, type FromOwner, packError, type TabMessage } from "./protocol.js";
+import {
+  type Announcement,
+  type Answer,
+  type Call,
+  type FromOwner,
+  outranks,
+  packError,
+  type TabMessage,
+} from "./protocol.js";
 import { isSame } from "./snapshots.js";
 
 /** A call is rejected when the agent has failed, or failed to open, this many times while the call waited. */
@@ -68,7 +76,7 @@ export class Owner {
         this.keeper.running?.agent.networkChanged();
         break;
       case "claim":
-        if (message.term === this.term) this.keeper.stop();
+        if (this.announced && outranks(message, this.announced)) this.keeper.stop();
         break;
       case "call":
         if (message.term === this.term) this.accept(message.call);

@@ -62,11 +62,22 @@ export interface Announcement {
   account: { device: string | null; signOut: SignOut; sends: number } | null;
 }
 
+/** A tab's request for the lock. The owner judges it again, because it may have changed since its announcement. */
+export interface Claim {
+  type: "claim";
+  isSaving: boolean;
+  isVisible: boolean;
+}
+
+/** Return whether the tab can save events while the owner cannot, or would reconnect sooner. */
+export function outranks(tab: Claim, { status, isVisible }: Announcement): boolean {
+  if (tab.isSaving !== status.saving) return tab.isSaving;
+  // A browser delays the timers of a hidden page by up to a minute. That matters only while the link is down.
+  return tab.isVisible && !isVisible && ["paused", "attaching", "failed"].includes(status.state);
+}
+
 export type ToOwner =
-  | { type: "hello" | "network" }
-  | { type: "claim"; term: string }
-  | { type: "call"; term: string; call: Call }
-  | { type: "cancel"; id: string };
+  { type: "hello" | "network" } | Claim | { type: "call"; term: string; call: Call } | { type: "cancel"; id: string };
 
 export type Answer = { type: "answer"; id: string; value?: unknown; error?: PackedError };
 

@@ -45,7 +45,7 @@ export function createClient(options: ReactNativeClientOptions): Client {
     throw new TypeError("the option adopt needs database, the name of the database that was given to open");
   return sharedClient(name, options, {
     openSocket: (url, protocol) => new WebSocket(url, protocol),
-    openStore: async () => storeIn(await openDatabase(`${name}.db`)),
+    openStore: async () => storeIn(await reclaimed(await openDatabase(`${name}.db`))),
     openFormerStore: async () => storeIn(await openDatabase(adopt?.database as string)),
     withLock: processLock(name),
     keystore: keystore && {
@@ -77,8 +77,6 @@ function onNewNetwork(action: () => void): (network: Network) => void {
 
 /** Return a store that closes its database, so that a broken connection is replaced at the next opening. */
 async function storeIn(database: Database & { closeAsync?(): unknown; close?(): unknown }): Promise<ErasableStore> {
-  const run = (sql: string): Promise<unknown> =>
-    "getAllAsync" in database ? database.getAllAsync(sql, []) : database.execute(sql, []);
   const close = async () => (database.closeAsync ?? database.close)?.call(database);
   const store = await SqliteStore.open(database).catch(async (error) => {
     await close().catch(() => {});
@@ -87,7 +85,17 @@ async function storeIn(database: Database & { closeAsync?(): unknown; close?(): 
   return {
     load: () => store.load(),
     commit: (changes) => store.commit(changes),
-    compact: () => run("VACUUM").then(() => run("PRAGMA wal_checkpoint(TRUNCATE)")),
+    compact: () => run(database, "VACUUM").then(() => run(database, "PRAGMA wal_checkpoint(TRUNCATE)")),
     close: () => store.close().finally(close),
   };
+}
+
+/** A native connection can outlive a reload of the JavaScript. Under the lock, no agent is using what was left on it. */
+async function reclaimed(database: Database): Promise<Database> {
+  for (const sql of ["ROLLBACK", "DROP TABLE temp.roamcast_in_use"]) await run(database, sql).catch(() => {});
+  return database;
+}
+
+async function run(database: Database, sql: string): Promise<unknown> {
+  return "getAllAsync" in database ? database.getAllAsync(sql, []) : database.execute(sql, []);
 }

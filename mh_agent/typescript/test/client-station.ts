@@ -1,0 +1,77 @@
+/** A scripted station that answers by itself, over any number of sessions, and the options of a client for it. */
+
+import type { ClientOptions } from "../src/index.js";
+import { decodeText, EMPTY, latin1 } from "../src/wire/bytes.js";
+import { filled } from "./recording.js";
+import { CREDENTIAL, ScriptedSocket } from "./scripted.js";
+
+const [HELLO, ACK, DATA, PING] = [1, 2, 3, 4];
+let ids = 0;
+
+export const OPTIONS: Omit<ClientOptions, "adopt"> = {
+  user: "ada",
+  enrol: async ({ publicKey }) => CREDENTIAL.replace(/public = .*\nsecret = .*/, () => `public = "${publicKey}"`),
+  // The scripted handshake needs fixed keys, and the client needs distinct ids.
+  randomBytes: (size) => (size === 8 ? latin1(String(++ids).padStart(8, "0")) : filled(size, 3)),
+};
+
+export class Station {
+  /** The texts that the host has sent, by their numbers, and how many of its own it has acknowledged. */
+  readonly received: string[] = [];
+  acknowledged = 0;
+  sessions = 0;
+  isSilent = false;
+  private readonly mails: string[] = [];
+  private session: { socket: ScriptedSocket; epoch: number; sent: number } | null = null;
+
+  get isAttached(): boolean {
+    return this.session?.socket.isClosed === false;
+  }
+
+  mail(...texts: string[]): void {
+    this.mails.push(...texts);
+    const { session } = this;
+    while (session && this.isAttached && session.sent < this.mails.length) {
+      const at = ++session.sent;
+      void session.socket.say([9, at - 1, at, [1, [1, at, "bob", 7, at, 1, latin1(this.mails[at - 1] ?? "")]]]);
+    }
+  }
+
+  say(frame: unknown[]): void {
+    void this.session?.socket.say(frame);
+  }
+
+  readonly openSocket = () => {
+    const socket = new ScriptedSocket();
+    const send = socket.send.bind(socket);
+    socket.send = (data) => {
+      send(data);
+      const frame = socket.frames.shift();
+      if (frame && !this.isSilent) queueMicrotask(() => this.answer(socket, frame as Frame));
+    };
+    return socket;
+  };
+
+  private answer(socket: ScriptedSocket, frame: Frame): void {
+    const { received, mails } = this;
+    if (frame[0] === HELLO) {
+      const [epoch, at] = [frame[5], frame[8]];
+      this.sessions++;
+      this.session = { socket, epoch, sent: at };
+      this.acknowledged = at;
+      const rest = [1 << 18, 512, [], [1, 0], [], [], 1e15, null, EMPTY, 0, true];
+      void socket.say([93, 1 << 20, true, true], [8, [1, 3], epoch, received.length, false, at, ...rest]);
+      this.mail();
+    } else if (frame[0] === DATA) {
+      const number = frame[2];
+      received[number - 1] ??= decodeText(frame[5] as never);
+      this.acknowledged = frame[3];
+      void socket.say([10, frame[1], number, 1, 1000 + number]);
+    } else if (frame[0] === ACK || frame[0] === PING) {
+      this.acknowledged = frame[2];
+      if (frame[0] === PING) void socket.say([11, mails.length, 0, [], 0, 0, EMPTY, 0, [], mails.length]);
+    }
+  }
+}
+
+type Frame = [number, number, number, number, number, number, number, number, number];
