@@ -1,7 +1,7 @@
 /** Replay a connection that was recorded against libzmq. This runs in Node and in Hermes. */
 
+import recorded from "../../../tests/vectors/curve-handshake.json" with { type: "json" };
 import { CurveClient, keyPairOf } from "../src/wire/curve.js";
-import recorded from "./handshake.json" with { type: "json" };
 
 export const filled = (size: number, byte: number) => new Uint8Array(size).fill(byte);
 export const fromHex = (hex: string) =>
