@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -11,16 +10,16 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.host import Launcher
-from tests.conformance.processes import Command
+from tests.conformance.processes import Command, PythonAdapter
 from tests.conformance.tabs import Browser
-from tests.support.node_packages import node_example
-from tests.support.tools import find_tool
+from tests.support.bundles import bundle, node_command
+from tests.support.node_packages import made_once, node_example
 from tests.typescript import built
 
 ADAPTERS = Path(__file__).with_name("adapters")
 FEATURES = {
     *("failover", "fragments", "headers", "keys", "live", "lock", "presence", "receipts", "suspend", "topics", "ttl"),
-    "wildcards",
+    *("wildcards", "hold", "idempotency", "ping-idle"),
 }
 """All that a complete agent offers. `relay` and `lock-wait` describe an agent, and add nothing to it."""
 OWN_AGENTS = {
@@ -28,9 +27,14 @@ OWN_AGENTS = {
     "python-relay": FEATURES | {"relay"},
     "node": FEATURES | {"relay"},
     "chromium": FEATURES | {"relay", "lock-wait"},
-    "node-example": set(),
+    "node-example": {"hold"},
 }
 """The features that each must declare, so that no test is skipped by mistake."""
+
+
+def in_node(module: Path) -> Command:
+    """Return the launcher of the TypeScript agent, given its module for Node."""
+    return Command(*node_command(), ADAPTERS / "typescript_node.mjs", module)
 
 
 @contextmanager
@@ -38,9 +42,9 @@ def launcher_of(agent: str, folders: pytest.TempPathFactory) -> Iterator[Launche
     """Yield the launcher for one of `OWN_AGENTS`, or for a command line."""
     match agent:
         case "python" | "python-relay":
-            yield Command(sys.executable, ADAPTERS / "python_agent.py", "direct" if agent == "python" else "relay")
+            yield PythonAdapter(ADAPTERS / "python_agent.py", "direct" if agent == "python" else "relay")
         case "node":
-            yield Command(find_tool("node"), ADAPTERS / "typescript_node.mjs", built())
+            yield in_node(made_once(folders, "node-agent.mjs", lambda file: bundle(built() / "dist/node.js", file)))
         case "chromium":
             files = {
                 "": ADAPTERS / "typescript_tab.html",
@@ -50,6 +54,6 @@ def launcher_of(agent: str, folders: pytest.TempPathFactory) -> Iterator[Launche
             with closing(Browser(folders.mktemp("profile"), files)) as browser:
                 yield browser
         case "node-example":
-            yield Command(find_tool("node"), ADAPTERS / "node_example.mjs", node_example(folders))
+            yield Command(*node_command(), ADAPTERS / "node_example.mjs", node_example(folders))
         case _:
             yield Command(*shlex.split(agent))

@@ -1,6 +1,7 @@
 """The conformance suite of docs/reference/writing-an-agent.md.
 
-A test that takes `scene` runs once for each agent. The tests of a file share a group and a browser, with new names.
+A test that takes `scene` (real stations) or `script` (scripted ones) runs once for each agent. The tests of a file
+share a group and a browser, with new names.
 """
 
 from __future__ import annotations
@@ -12,9 +13,10 @@ import pytest
 from tests.conformance.agents import FEATURES, OWN_AGENTS, launcher_of
 from tests.conformance.host import Host
 from tests.conformance.scene import Scene, new_group
+from tests.conformance.scripted.script import Script
 
-FILE_IN_CI = {"chromium": "test_state.py", "python-relay": "test_delivery.py", "node-example": "test_delivery.py"}
-"""CI runs the whole suite for `python` and `node`. For these agents it runs one file, and the long tier the others."""
+ALWAYS_IN_CI = ("python", "node")
+"""The other agents share most code with these, or are examples. CI runs only the tests with `also_in_ci` for them."""
 
 
 def pytest_addoption(parser):
@@ -28,6 +30,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "needs(*features): skip the test for an agent without one of these features")
+    config.addinivalue_line("markers", "also_in_ci(*agents): keep these agents' cases out of the long tier")
 
 
 def pytest_generate_tests(metafunc):
@@ -39,7 +42,8 @@ def pytest_generate_tests(metafunc):
 
 
 def tier_marks(test, agent):
-    is_in_ci = FILE_IN_CI.get(agent) in (None, test.path.name) or test.get_closest_marker("quick")
+    also = [name for marker in test.iter_markers("also_in_ci") for name in marker.args]
+    is_in_ci = agent in (*ALWAYS_IN_CI, *also) or agent not in OWN_AGENTS or test.get_closest_marker("quick")
     return [] if is_in_ci else [pytest.mark.long]
 
 
@@ -56,17 +60,18 @@ def launchers(tmp_path_factory):
     """A function that returns an agent's launcher and features."""
     known = {}
 
+    def declared_by(launcher):
+        host = Host(launcher, tmp_path_factory.mktemp("features"))
+        try:
+            assert host.features <= FEATURES | {"relay", "lock-wait"}, "the adapter declares an unknown feature"
+            return host.features
+        finally:
+            host.kill()
+
     def get(agent):
         if agent not in known:
             launcher = stack.enter_context(launcher_of(agent, tmp_path_factory))
-            host = Host(launcher, tmp_path_factory.mktemp("features"))
-            try:
-                features = host.features
-            finally:
-                host.kill()
-            assert features <= FEATURES | {"relay", "lock-wait"}, "the adapter declares an unknown feature"
-            assert features == OWN_AGENTS.get(agent, features)
-            known[agent] = launcher, features
+            known[agent] = launcher, OWN_AGENTS[agent] if agent in OWN_AGENTS else declared_by(launcher)
         return known[agent]
 
     with ExitStack() as stack:
@@ -99,3 +104,9 @@ def group(shared):
 def scene(launcher, group, tmp_path):
     with Scene(group, launcher, tmp_path) as scene:
         yield scene
+
+
+@pytest.fixture
+def script(launcher, tmp_path):
+    with Script(launcher, tmp_path) as script:
+        yield script

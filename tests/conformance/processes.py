@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import os
+import runpy
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import IO
+
+from roamcast.mss_station.testing.fork_server import Forked, ForkServer
+
+_server = ForkServer(__name__, "roamcast.mh_agent.agent", "tomllib")
 
 
 class Command:
@@ -19,21 +27,44 @@ class Command:
         self._words = [str(word) for word in words]
 
     def start(self, state: Path, on_line: Callable[[str], None]) -> Process:
-        return Process([*self._words, str(state)], on_line)
+        (stdin, commands), (lines, stdout) = os.pipe(), os.pipe()
+        try:
+            child = self._spawn([*self._words, str(state)], stdin, stdout)
+        finally:
+            os.close(stdin)
+            os.close(stdout)
+        text = partial(os.fdopen, encoding="utf-8", errors="replace")
+        return Process(child, text(commands, "w"), text(lines), on_line)
 
     def erase(self, state: Path) -> None:
         shutil.rmtree(state)
+
+    def _spawn(self, words: Sequence[str], stdin: int, stdout: int) -> subprocess.Popen[bytes] | Forked:
+        return subprocess.Popen(words, stdin=stdin, stdout=stdout, process_group=0)
+
+
+class PythonAdapter(Command):
+    """Runs a script in a fork of a process that has imported the Python agent, which is most of a start's cost."""
+
+    def _spawn(self, words: Sequence[str], stdin: int, stdout: int) -> Forked:
+        return Forked(_server, partial(_run_script, words), (stdin, stdout, 2), os.environ)
+
+
+def _run_script(words: Sequence[str]) -> int:
+    sys.stdin, sys.argv = os.fdopen(0, closefd=False), list(words)
+    sys.path.insert(0, str(Path(words[0]).parent))
+    runpy.run_path(words[0], run_name="__main__")
+    return 0
 
 
 class Process:
     """A process group of its own, so that `kill` also ends an agent behind a wrapper such as `swift run`."""
 
-    def __init__(self, words: Sequence[str], on_line: Callable[[str], None]) -> None:
-        pipe = subprocess.PIPE
-        self._process = subprocess.Popen(
-            words, stdin=pipe, stdout=pipe, encoding="utf-8", errors="replace", process_group=0
-        )
-        self._reader = threading.Thread(target=lambda: [on_line(line) for line in self._process.stdout], daemon=True)
+    def __init__(
+        self, child: subprocess.Popen[bytes] | Forked, commands: IO[str], lines: IO[str], on_line: Callable[[str], None]
+    ) -> None:
+        self._child, self._commands, self._lines = child, commands, lines
+        self._reader = threading.Thread(target=lambda: [on_line(line) for line in lines], daemon=True)
         self._reader.start()
 
     @property
@@ -42,15 +73,19 @@ class Process:
 
     def write(self, line: str) -> None:
         with suppress(BrokenPipeError):  # the wait for the answer reports it
-            self._process.stdin.write(line + "\n")
-            self._process.stdin.flush()
+            self._commands.write(line + "\n")
+            self._commands.flush()
 
     def kill(self) -> None:
-        if self._process.returncode is not None:
+        if self._lines.closed:
             return
-        with suppress(ProcessLookupError):
-            os.killpg(self._process.pid, signal.SIGKILL)
+        if isinstance(self._child, Forked):
+            self._child.kill()
+        else:
+            with suppress(ProcessLookupError):
+                os.killpg(self._child.pid, signal.SIGKILL)
         self._reader.join()
-        with suppress(BrokenPipeError), self._process:
-            pass
-        self._process.wait()
+        self._lines.close()
+        with suppress(BrokenPipeError):
+            self._commands.close()
+        self._child.wait()

@@ -2,13 +2,15 @@
 
 import pytest
 
+from tests.conformance.agents import OWN_AGENTS
 from tests.conformance.scene import next_message, read_through, send_all, texts
 from tests.support.waiting import TIMEOUT_S, until
 
 
 @pytest.mark.quick
-def test_messages_travel_both_ways(scene):
+def test_messages_travel_both_ways(scene, agent):
     peer, host = scene.peer(), scene.host()
+    assert host.features == OWN_AGENTS.get(agent, host.features)
     bodies = ["grüße 雪".encode(), b"", bytes(range(256)), b"\xc1\x9eRC\xf7h\x0b\xd4 a reserved prefix", b"x" * 200_000]
     host.send(peer, *bodies)
     host.reaches(host.call("broadcast", body="to all"))
@@ -41,6 +43,7 @@ def test_bad_messages_are_reported_and_do_not_stop_the_others(scene):
     assert host.receipt(first)["state"] == "stored"
 
 
+@pytest.mark.also_in_ci("python-relay", "node-example")
 def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     for turn, station in enumerate(["s2", "s1", "s2", "s1"]):
@@ -59,6 +62,7 @@ def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
     assert read_through(peer, "up79") == texts("up", 0, 80)
 
 
+@pytest.mark.also_in_ci("node-example")
 def test_a_backlog_larger_than_the_window_survives_a_station_crash(scene):
     peer, host = scene.peer(), scene.host()
     host.send(peer, *texts("up", 0, 10))
@@ -72,6 +76,7 @@ def test_a_backlog_larger_than_the_window_survives_a_station_crash(scene):
     assert read_through(peer, "up19") == texts("up", 0, 20)
 
 
+@pytest.mark.also_in_ci("node-example")
 def test_a_message_whose_confirmation_was_lost_is_not_sent_twice(scene):
     peer, host = scene.peer(), scene.host()
     for proxy in scene.group.links.select(host.name, None):
@@ -87,6 +92,7 @@ def test_a_message_whose_confirmation_was_lost_is_not_sent_twice(scene):
 
 
 @pytest.mark.needs("relay")
+@pytest.mark.also_in_ci("python-relay")
 def test_a_killed_relay_costs_only_a_reconnect(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     send_all(peer, host, texts("down", 0, 10))
@@ -102,6 +108,7 @@ def test_a_killed_relay_costs_only_a_reconnect(scene):
 
 
 @pytest.mark.needs("suspend")
+@pytest.mark.also_in_ci("python-relay")
 def test_a_suspended_agent_holds_no_connection_and_queues_messages(scene):
     peer, host = scene.peer(), scene.host()
     host.call("suspend")

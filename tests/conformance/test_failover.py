@@ -73,3 +73,48 @@ def test_a_new_process_resumes_at_another_station_with_its_subscription(scene):
     assert host.bodies_through("down9") == texts("down", 3, 10)
     assert next_message(peer).text == "up"
     assert {event["kind"] for event in host.printed("event")} == {"message"}
+
+
+@pytest.mark.long
+@pytest.mark.needs("hold")
+def test_unread_messages_survive_a_move(scene):
+    peer, host = scene.peer(), scene.host()
+    scene.cut(host)  # so that the messages arrive together
+    host.call("hold")
+    send_all(peer, host, texts("down", 0, 5))
+    scene.group.restore()
+    host.bodies_through("down0")
+    host.settle_at("s3" if host.attached() == "s2" else "s2")
+    host.call("release")
+    peer.send(host.name, "end")
+    assert host.bodies_through("end") == [*texts("down", 0, 5), "end"]
+
+
+@pytest.mark.long
+def test_a_sender_leaves_a_silent_station(scene):
+    peer, host = scene.peer(), scene.host()
+    scene.group.cut(host.name, "s1", silent=True)
+    host.reaches(host.send(peer, "up"))
+    scene.group.restore()
+    host.send(peer, "end")
+    assert read_through(peer, "end") == ["up", "end"]
+
+
+@pytest.mark.long
+def test_turning_failover_on_repeats_no_unacknowledged_message(scene):
+    def set_failover(value):
+        scene.group.admin.settings.set("failover", value)
+        scene.group.sync()
+
+    scene.callback(set_failover, "on")
+    set_failover("off")
+    peer, host = scene.peer(), scene.host(acknowledge="manual")
+    send_all(peer, host, texts("down", 0, 5))
+    host.bodies_through("down4")
+    set_failover("on")
+    host.settle_at("s2")
+    host.settle_at("s3")
+    host.ack()
+    host.settle_at("s1")
+    peer.send(host.name, "end")
+    assert host.bodies_through("end") == [*texts("down", 0, 5), "end"]

@@ -1,13 +1,11 @@
 """The suite fails agents with deliberate faults, each at the assertion that concerns the fault."""
 
-import sys
-
 import pytest
 
 from tests.conformance import test_failover, test_state
 from tests.conformance.agents import ADAPTERS
 from tests.conformance.host import Host
-from tests.conformance.processes import Command
+from tests.conformance.processes import PythonAdapter
 from tests.conformance.scene import Scene, new_group
 
 
@@ -19,7 +17,7 @@ def shared():
 
 @pytest.fixture
 def launcher(fault):
-    return Command(sys.executable, ADAPTERS / "faulty_agent.py", fault)
+    return PythonAdapter(ADAPTERS / "faulty_agent.py", fault)
 
 
 @pytest.mark.parametrize(

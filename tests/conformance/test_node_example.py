@@ -15,6 +15,7 @@ import pytest
 
 from roamcast.mss_station.testing import LocalGroup
 from tests.conformance.scene import read_through, texts
+from tests.support.bundles import node_command
 from tests.support.node_packages import node_example
 from tests.support.tools import run_tool
 from tests.support.waiting import TIMEOUT_S, until
@@ -34,12 +35,21 @@ const exact = (_, v) => (typeof v === "bigint" ? `int:${v}` : v instanceof Uint8
 console.log(JSON.stringify(results, exact).replace(/"int:(-?\\d+)"/g, "$1"));
 """
 
+SAVE = """
+import fs from "node:fs";
+import { State } from "./src/state.js";
+const { renameSync } = fs;
+fs.renameSync = (...names) => console.log("rename") ?? renameSync(...names);
+fs.fsyncSync = (file) => console.log(fs.fstatSync(file).isDirectory() ? "folder" : `${fs.fstatSync(file).size} bytes`);
+new State(process.argv[1], { name: "ada", last: 1 }).save();
+"""
+
 
 class NodeAgent:
     """A process of cli.js, and everything that it has printed."""
 
     def __init__(self, program, credential, *options):
-        command = ["node", program / "cli.js", credential, *options]
+        command = [*node_command(), program / "cli.js", credential, *options]
         pipe = subprocess.PIPE
         self.process = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, encoding="utf-8")
         self.lines = []
@@ -153,6 +163,12 @@ def test_the_codec_agrees_with_the_vectors(program):
         if again == encoding:
             identical.add(kind)
     assert checked == identical and len(checked) == 21
+
+
+def test_the_state_is_synced_before_its_rename_and_the_folder_after_it(program, tmp_path):
+    code, output = run_tool("node", "--input-type=module", "-e", SAVE, state := tmp_path / "state", cwd=program)
+    assert code == 0, output
+    assert output.splitlines() == [f"{state.stat().st_size} bytes", "rename", "folder"]
 
 
 def test_messages_travel_both_ways_and_bad_ones_are_reported(start_group, node):

@@ -18,7 +18,7 @@ const CODES = Object.entries({
 const failure = ({ message }) => ({ code: CODES.find(([, text]) => text.test(message))?.[0], text: message });
 const say = (type, fields) => console.log(JSON.stringify({ type, ...fields }));
 
-let agent;
+let agent, held, release;
 const events = [];
 const numbers = new Map(); // of sent messages, by the command's id
 const failed = new Map(); // receipts by number
@@ -33,6 +33,7 @@ async function read(acknowledge) {
       say("event", { event: events.push(event) - 1, kind, sender, mail: direct, body: body?.toString("base64") });
     }
     if (acknowledge === "auto") agent.ack(event);
+    await held;
   }
 }
 
@@ -45,6 +46,8 @@ const commands = {
   send: ({ id, to, body }) => void numbers.set(id, agent.send(to, Buffer.from(body, "base64"))),
   broadcast: ({ id, body }) => void numbers.set(id, agent.broadcast(Buffer.from(body, "base64"))),
   ack: ({ event }) => agent.ack(events[event]),
+  hold: () => void (held = new Promise((resolve) => (release = resolve))),
+  release: () => release(),
   move: ({ station }) => agent.move(station),
   status: () => agent.status,
   receipt: ({ of }) =>
@@ -52,7 +55,7 @@ const commands = {
   close: () => agent.close(),
 };
 
-say("features", { features: [] });
+say("features", { features: ["hold"] });
 for await (const line of createInterface({ input: process.stdin })) {
   const command = JSON.parse(line);
   try {

@@ -9,7 +9,9 @@ from pathlib import Path
 
 from roamcast import mh_agent
 
-FEATURES = "failover fragments headers keys live lock presence receipts suspend topics ttl wildcards"
+FEATURES = """
+failover fragments headers hold idempotency keys live lock ping-idle presence receipts suspend topics ttl wildcards
+"""
 KINDS = {"Discontinuity": "discontinuity", "StateLost": "state-lost"}
 CODES = {
     mh_agent.MessageTooLarge: "message-too-large",
@@ -42,6 +44,8 @@ class Adapter:
     def __init__(self, via, directory):
         self.via, self.state = via, Path(directory) / "state"
         self.events, self.receipts = [], {}
+        self.may_read = threading.Event()
+        self.may_read.set()
 
     def run(self):
         say("features", features=FEATURES.split() + ["relay"] * (self.via == "relay"))
@@ -52,11 +56,11 @@ class Adapter:
                 command["body"] = base64.b64decode(command["body"])
             try:
                 result = self.perform(do, **command)
-            except mh_agent.Error as error:
+            except (mh_agent.Error, ValueError) as error:
                 say("error", id=id, code=CODES.get(type(error), "other"), text=str(error))
                 continue
             if isinstance(result, mh_agent.Receipt):
-                self.receipts[id], result = result, {"key": key_text(result.key)}
+                self.receipts[id], result = result, {"key": key_text(result.key), "repeated": result.repeated}
             say("done", id=id, **(result or {}))
 
     def perform(self, do, **fields):
@@ -67,7 +71,7 @@ class Adapter:
             case "open":
                 credential, secret = fields["credential"], fields.get("secret_key")
                 options = {"state": self.state, "via": self.via, "acknowledge": "manual", "secret_key": secret}
-                self.agent = mh_agent.Agent(credential.encode(), **options)
+                self.agent = mh_agent.Agent(credential.encode(), ping_idle=fields.get("ping_idle"), **options)
                 return threading.Thread(target=self.read, args=[fields["acknowledge"]], daemon=True).start()
             case "send":
                 return self.agent.send(fields.pop("to"), **fields)
@@ -75,6 +79,10 @@ class Adapter:
                 return self.agent.reply(key_of(fields.pop("key")), **fields)
             case "ack":
                 return self.events[fields["event"]].ack()
+            case "hold":
+                return self.may_read.clear()
+            case "release":
+                return self.may_read.set()
             case "status":
                 status = self.agent.status
                 return {
@@ -92,10 +100,13 @@ class Adapter:
         with suppress(mh_agent.AgentClosed):
             try:
                 for event in self.agent:
+                    is_held = not self.may_read.is_set()
                     self.events.append(event)
                     say("event", event=len(self.events) - 1, **describe(event))
                     if acknowledge == "auto":
                         event.ack()
+                    if is_held:
+                        self.may_read.wait()
             except mh_agent.AgentEnded as error:
                 say("ended", code=str(error).partition(":")[0], text=str(error))
 

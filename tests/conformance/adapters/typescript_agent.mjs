@@ -1,5 +1,7 @@
 // The adapter of the TypeScript agent, for any platform. typescript_node.mjs and typescript_tab.html start it.
-const FEATURES = "failover fragments headers keys live lock presence receipts relay suspend topics ttl wildcards";
+const FEATURES =
+  "failover fragments headers hold idempotency keys live lock ping-idle presence " +
+  "receipts relay suspend topics ttl wildcards";
 
 const bytesOf = (base64) => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 const base64Of = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
@@ -11,10 +13,11 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
   const say = (type, fields) => print(JSON.stringify({ ...fields, type }));
   const events = [];
   const receipts = new Map();
-  let agent;
+  let agent, held, release;
 
   async function read(acknowledge) {
     for await (const event of agent) {
+      const pause = held;
       const { sender, own, mail, topic, retained, headers, redelivered, state, host, online } = event;
       say("event", {
         ...{ sender, own, mail, topic, retained, headers, redelivered, state, host, online },
@@ -26,13 +29,14 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
         expires_at: event.expiresAt,
       });
       if (acknowledge === "auto") await event.ack();
+      await pause;
     }
   }
 
   async function sent(id, sending) {
     const receipt = await sending;
     receipts.set(id, receipt);
-    return { key: keyText(receipt.key) };
+    return { key: keyText(receipt.key), repeated: receipt.repeated };
   }
 
   const commands = {
@@ -40,8 +44,8 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
       const { publicKey, secretKey } = roamcast.generateKeys();
       return { public: publicKey, secret: secretKey };
     },
-    async open({ credential, secret_key: secretKey, acknowledge }) {
-      agent = await roamcast.open(credential, { state, secretKey, acknowledge: "manual" });
+    async open({ credential, secret_key: secretKey, ping_idle: pingIdle, acknowledge }) {
+      agent = await roamcast.open(credential, { state, secretKey, pingIdle, acknowledge: "manual" });
       read(acknowledge).catch((error) => say("ended", { code: error.reason ?? error.code, text: error.message }));
     },
     send: ({ to, body, ...options }, id) => sent(id, agent.send(to, bytesOf(body), options)),
@@ -51,6 +55,8 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
     subscribe: ({ topic }, id) => sent(id, agent.subscribe(topic)),
     unsubscribe: ({ topic }, id) => sent(id, agent.unsubscribe(topic)),
     ack: ({ event }) => events[event].ack(),
+    hold: () => void (held = new Promise((resolve) => (release = resolve))),
+    release: () => release(),
     receipt({ of, key }) {
       const { state, reason } = key ? agent.receipt(keyOf(key)) : receipts.get(of);
       return { state, reason };
@@ -70,7 +76,8 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
   say("features", { features: [...FEATURES.split(" "), ...moreFeatures] });
   // Calls start in order and overlap, as in an application that does not await each one.
   return async (line) => {
-    const { id, do: name, ...fields } = JSON.parse(line);
+    const { id, do: name, idempotency_key: idempotencyKey, ...fields } = JSON.parse(line);
+    if (idempotencyKey !== undefined) fields.idempotencyKey = idempotencyKey;
     try {
       say("done", { id, ...(await commands[name](fields, id)) });
     } catch (error) {

@@ -1,0 +1,1 @@
+"""Tests against scripted stations, which send chosen frames and judge those of the agent."""

@@ -1,0 +1,71 @@
+"""The fate of the host's own messages when a station is lost or restored, or a lifetime ends."""
+
+import pytest
+
+from roamcast.middleware.model.host_frames import EXPIRED, VERSION_1_7, Ack, Ask, Data, Ping, Rejected, Seen
+from roamcast.middleware.model.rows import Kind
+from tests.conformance.scripted.script import mail
+
+
+def test_messages_that_went_with_a_lost_station_are_reported_and_not_resent(script):
+    host, session = script.open(), script.accept(passed=((1, 0), (2, 4)))
+    sent = [host.send("bob", body) for body in ("copied", "only there", "in transit")]
+    session.expect(Data, number=3)
+    session.confirm(2)
+    session.deliver(mail(3, "down"))
+    host.bodies_through("down")
+    host.ack()
+    session.end()
+
+    session = script.answer(lambda new: new.send(Ask(new.epoch)), lambda new: new.received(Seen), "SEEN")
+    seen = session.expect(Seen)
+    assert [pair for pair in sorted(seen.seen) if pair[1]] == [(1, 3), (2, 4)], "`seen` includes `passed`"
+    assert (seen.ack, seen.highest_sent, seen.stored) == (2, 3, (1, 2))
+    session.welcome(last_number=3, absent=(2, 3))
+    later = host.send("bob", "later")
+    assert session.expect(Data).number == 4
+    session.confirm(4)
+    host.reaches(later)
+    assert [host.receipt(each)["state"] for each in sent] == ["stored", "lost", "unknown"], "losses are reported"
+
+
+def test_the_newest_proof_is_saved_and_returned(script):
+    """With it, a station that was restored from a backup believes the host that its data is old."""
+    host, session = script.open(), script.accept(proof=b"from WELCOME")
+    if session.hello.version < VERSION_1_7:
+        pytest.skip("there is no proof before host link 1.7")
+    session.end()
+    session = script.accept()
+    assert session.hello.proof == b"from WELCOME", "HELLO returns the proof"
+    host.send("bob", "first", "second")
+    session.expect(Data, number=2)
+    session.confirm(1, proof=b"from UACK")
+    session.confirm(2)
+    session.deliver(mail(3, "down"))
+    host.bodies_through("down")
+    host.ack()
+    session.expect(Ack | Ping, cursor=0)
+    script.crash()
+    assert script.accept(last_number=2).hello.proof == b"from UACK", "the newest proof that is not empty is saved"
+
+
+@pytest.mark.needs("ttl", "receipts")
+def test_a_placeholder_is_recognised_by_its_number_whatever_the_refusal_says(script):
+    host = script.open()
+    expired, refused = host.send("bob", "brief", ttl=0.001), host.send("bob", "lasting")
+    host.reaches(expired, "expired")
+    session = script.accept()
+    session.expect(Data, number=1, to=EXPIRED, body=b"")
+    session.expect(Data, number=2)
+    reasons = {1: "any wording", 2: f"a reason that mentions {EXPIRED}"}
+    for number, reason in reasons.items():
+        session.send(Rejected(session.epoch, number, 1, number, reason))
+    session.confirm(2)
+    host.reaches(refused, "refused")
+    assert host.receipt(expired)["state"] == "expired"
+
+    host = script.crash()
+    session = script.accept(last_number=2)
+    session.deliver(*(session.own(n, n, Kind.REFUSED, reason) for n, reason in reasons.items()), mail(3, "end"))
+    host.bodies_through("end")
+    assert [host.call("receipt", key=each["key"])["state"] for each in (expired, refused)] == ["expired", "refused"]
