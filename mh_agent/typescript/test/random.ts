@@ -3,7 +3,7 @@
 import { concat } from "../src/wire/bytes.js";
 
 export class Random {
-  private state = (Number(process.env.ROAMCAST_SEED) || 0) + 1;
+  constructor(private state = (Number(process.env.ROAMCAST_SEED) || 0) + 1) {}
 
   below(limit: number): number {
     this.state = (Math.imul(this.state, 1664525) + 1013904223) >>> 0;

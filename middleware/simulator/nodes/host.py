@@ -133,7 +133,13 @@ class HostNode:
         self._ack_timer = False
         self.kill_in = None
         self._trace.report("boot", self.name)
-        self.core = AgentCore(
+        self.core = self._new_core()
+        self.act(lambda core: core.start())
+        if self.left:
+            self.act(lambda core: core.leave())
+
+    def _new_core(self) -> AgentCore:
+        return AgentCore(
             name=self.name,
             stations=self._enrolled,
             enrolled_at=self.home,
@@ -143,9 +149,6 @@ class HostNode:
             version=VERSION_1_7 if self.is_current else VERSION_1_1,
             opened=self._instant(),
         )
-        self.act(AgentCore.start)
-        if self.left:
-            self.act(AgentCore.leave)
 
     def kill(self) -> None:
         """Kill the agent's process, as with SIGKILL."""
@@ -164,7 +167,7 @@ class HostNode:
         """Kill the process and delete its state, as if the application were reinstalled."""
         self.kill()
         self._former[self.disk.state.incarnation & 0xFFFFFFFF] = self._labels
-        self.disk.reset(AgentImage())
+        self.disk.reset(type(self.disk.state)())
         self._labels = {}
         self._trace.report("identity", self.name, "wiped")
 
@@ -182,7 +185,7 @@ class HostNode:
         if not self.left:
             self.left = True
             self._trace.report("left", self.name)
-        self.act(AgentCore.leave)
+        self.act(lambda core: core.leave())
 
     # ---- radio ----
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
@@ -53,6 +54,8 @@ class Deployment:
         self.permissions = Permissions(seed, options, world, trace, group)
         founders = tuple(range(1, options.stations + 1))
         self.layout = draw_layout(stream(seed, "clusters"), founders) if options.clusters else FLAT
+        self.host_type: Callable[[int], Callable[..., LiveHost]] = lambda _: LiveHost
+        """Gives the class of the nth host. Tests replace it to run other agents."""
         self._layout_version = 0
         self._is_failover_on = not options.failover_late
         self._seed = seed
@@ -170,11 +173,11 @@ class Deployment:
         faults = parse_disk_faults(self._disk_faults, "agent")
         disk = Disk(AgentImage(), apply_facts, copy_image, stream(self._seed, f"disk {name}"), faults)
         settings = self.options.agent_settings()
-        host = LiveHost(
+        host = self.host_type(self.enrolled)(
             self.world, self.trace, self.radio, group.stations, name, number, settings, behaviour, disk, rng
         )
 
-        host.offers_token = stream(self._seed, f"version {name}").random() >= self.options.old_agents
+        host.offers_token |= stream(self._seed, f"version {name}").random() >= self.options.old_agents
         is_current = host.offers_token if self.options.failover else stream(self._seed, f"1.6 {name}").random() < 0.9
         host.offers_wildcards = bool(self.options.family) and is_current
 

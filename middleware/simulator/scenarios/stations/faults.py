@@ -184,7 +184,7 @@ class Adversary:
         if host.connection is not None:
             self._deployment.radio.break_(host.connection)
         if rng.random() < 0.3:
-            host.act(AgentCore.network_changed)
+            host.act(lambda core: core.network_changed())
 
     def _kill(self, rng: Random) -> None:
         host = rng.choice(self._group.hosts)
@@ -203,11 +203,11 @@ class Adversary:
         until = rng.randint(0, self._options.duration // 2)
         how = rng.randint(0, 3)
         if how == 0:
-            host.act(AgentCore.suspend)
-            self._later(until, host.act, AgentCore.resume)
+            host.act(lambda core: core.suspend())
+            self._later(until, host.act, lambda core: core.resume())
         elif how == 1:
-            host.act(AgentCore.detach)
-            self._later(until, host.act, AgentCore.resume)
+            host.act(lambda core: core.detach())
+            self._later(until, host.act, lambda core: core.resume())
         elif how == 2:
             # overlapping freezes would reorder the events that wait for their end
             if host.frozen_until <= self._world.now:

@@ -7,7 +7,6 @@ from itertools import permutations
 from random import Random
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
-from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.model.delivery_log import ORDER
 from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import DAY, SECOND
@@ -64,7 +63,7 @@ class Outage:
         at = self._begins_after
         self._sleepers = [host for host in hosts if rng.random() < SLEEPING]
         for host in self._sleepers:
-            self._world.after(rng.randint(0, at), host.act, AgentCore.suspend)
+            self._world.after(rng.randint(0, at), host.act, lambda core: core.suspend())
         self._world.after(at, self._begin, self._victim)
 
     def _begin(self, victim: ClusterStationNode) -> None:
@@ -115,7 +114,7 @@ class Outage:
     def wake_sleepers(self) -> None:
         """Resume the suspended hosts."""
         for host in self._sleepers:
-            host.act(AgentCore.resume)
+            host.act(lambda core: core.resume())
 
     def end(self) -> None:
         """Bring the station back."""

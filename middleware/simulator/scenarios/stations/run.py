@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.model.delivery_log import DUPLICATE, RESUMED
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
@@ -223,7 +222,7 @@ class Simulation(Run[Options]):
         if host.core is None:
             host.start()
         else:
-            host.act(AgentCore.resume)
+            host.act(lambda core: core.resume())
 
     def _return(self) -> None:
         """Bring the hosts back, wait for all pending messages, and check that the links become idle."""

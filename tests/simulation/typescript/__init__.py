@@ -1,0 +1,1 @@
+"""The core of the TypeScript agent as a host of the full-system scenarios."""

@@ -1,0 +1,75 @@
+"""A simulated host with the TypeScript core. Its application, its faults and its checkers are the Python host's."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from random import Random
+from typing import Any
+
+from roamcast.middleware.mobile_host.effects import Connect, Disconnect
+from roamcast.middleware.simulator.engine.disk import Disk
+from roamcast.middleware.simulator.engine.links import Connection
+from roamcast.middleware.simulator.engine.result import Result
+from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
+from roamcast.middleware.simulator.scenarios.runner import play
+from roamcast.middleware.simulator.scenarios.stations.options import draw
+from roamcast.middleware.simulator.scenarios.stations.run import Simulation
+from tests.simulation.typescript.core import Addressed, Node, TypeScriptCore
+from tests.simulation.typescript.records import Records
+
+
+class TypeScriptHost(LiveHost):
+    def __init__(self, node: Node, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.offers_token = True
+        self.disk = Disk(Records(), Records.apply, Records, Random(self._rng.random()))
+        self._node = node
+        self._connections: dict[int, Connection] = {}
+        """The current connection and the unused ones, by the core's numbers."""
+
+    def _new_core(self) -> TypeScriptCore:
+        state, seed = self.disk.load(), self._rng.getrandbits(31) + 1
+        return TypeScriptCore(self._node, self.name, self._enrolled, self.home, state, self._instant(), seed)
+
+    def kill(self) -> None:
+        self._disconnect(Disconnect(keep=(0,)))
+        super().kill()
+
+    def set_radio(self, on: bool) -> None:
+        super().set_radio(on)
+        for connection in () if on else self._connections.values():
+            self._radio.break_(connection)
+
+    def _number_of(self, connection: Connection) -> int | None:
+        return next((number for number, known in self._connections.items() if known is connection), None)
+
+    def _linked(self, connection: Connection) -> None:
+        if number := self._number_of(connection):
+            self.act(lambda core: core.tell("established", number))
+
+    def _cut(self, connection: Connection, reason: str) -> None:
+        if number := self._number_of(connection):
+            del self._connections[number]
+            self.act(lambda core: core.tell("lost", number, reason))
+
+    def _connect(self, effect: Connect) -> None:
+        connection = self._connections[effect.connection] = self._radio.connect(self, self._stations[effect.slot])
+        self._trace.note("connect", self.name, effect.slot, connection.number)
+
+    def _disconnect(self, effect: Disconnect) -> None:
+        """The first number to keep is that of the current connection, or 0."""
+        for number in [number for number in self._connections if number not in effect.keep]:
+            self._radio.close(self._connections.pop(number))
+        self.connection = self._connections.get(effect.keep[0])
+
+    def _send(self, addressed: Addressed) -> None:
+        if connection := self._connections.get(addressed.connection):
+            self._radio.send_up(connection, addressed.frame)
+
+
+def run(node: Node, scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
+    """Run a seed of a full-system scenario in which only every fourth host keeps the Python core."""
+    simulation = Simulation(seed, draw(scenario, seed, overrides))
+    simulation.deployment.host_type = lambda count: partial(TypeScriptHost, node) if count % 4 else LiveHost
+    return play(scenario, seed, simulation)
