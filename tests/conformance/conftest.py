@@ -15,8 +15,8 @@ from tests.conformance.host import Host
 from tests.conformance.scene import Scene, new_group
 from tests.conformance.scripted.script import Script
 
-ALWAYS_IN_CI = ("python", "node")
-"""The other agents share most code with these, or are examples. CI runs only the tests with `also_in_ci` for them."""
+USUALLY_IN_CI = ("python", "node")
+"""The other agents share most code with these, or are examples. The mark `in_ci` chooses others for a test."""
 
 
 def pytest_addoption(parser):
@@ -30,7 +30,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "needs(*features): skip the test for an agent without one of these features")
-    config.addinivalue_line("markers", "also_in_ci(*agents): keep these agents' cases out of the long tier")
+    config.addinivalue_line("markers", "in_ci(*agents): the cases of the other agents are in the long tier")
 
 
 def pytest_generate_tests(metafunc):
@@ -42,8 +42,8 @@ def pytest_generate_tests(metafunc):
 
 
 def tier_marks(test, agent):
-    also = [name for marker in test.iter_markers("also_in_ci") for name in marker.args]
-    is_in_ci = agent in (*ALWAYS_IN_CI, *also) or agent not in OWN_AGENTS or test.get_closest_marker("quick")
+    chosen = marker.args if (marker := test.get_closest_marker("in_ci")) else USUALLY_IN_CI
+    is_in_ci = agent in chosen or agent not in OWN_AGENTS or test.get_closest_marker("quick")
     return [] if is_in_ci else [pytest.mark.long]
 
 

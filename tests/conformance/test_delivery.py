@@ -43,7 +43,7 @@ def test_bad_messages_are_reported_and_do_not_stop_the_others(scene):
     assert host.receipt(first)["state"] == "stored"
 
 
-@pytest.mark.also_in_ci("python-relay", "node-example")
+@pytest.mark.in_ci("python", "node", "node-example")
 def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     for turn, station in enumerate(["s2", "s1", "s2", "s1"]):
@@ -62,7 +62,6 @@ def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
     assert read_through(peer, "up79") == texts("up", 0, 80)
 
 
-@pytest.mark.also_in_ci("node-example")
 def test_a_backlog_larger_than_the_window_survives_a_station_crash(scene):
     peer, host = scene.peer(), scene.host()
     host.send(peer, *texts("up", 0, 10))
@@ -76,7 +75,6 @@ def test_a_backlog_larger_than_the_window_survives_a_station_crash(scene):
     assert read_through(peer, "up19") == texts("up", 0, 20)
 
 
-@pytest.mark.also_in_ci("node-example")
 def test_a_message_whose_confirmation_was_lost_is_not_sent_twice(scene):
     peer, host = scene.peer(), scene.host()
     for proxy in scene.group.links.select(host.name, None):
@@ -92,7 +90,7 @@ def test_a_message_whose_confirmation_was_lost_is_not_sent_twice(scene):
 
 
 @pytest.mark.needs("relay")
-@pytest.mark.also_in_ci("python-relay")
+@pytest.mark.in_ci("python-relay", "node")
 def test_a_killed_relay_costs_only_a_reconnect(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     send_all(peer, host, texts("down", 0, 10))
@@ -108,7 +106,7 @@ def test_a_killed_relay_costs_only_a_reconnect(scene):
 
 
 @pytest.mark.needs("suspend")
-@pytest.mark.also_in_ci("python-relay")
+@pytest.mark.in_ci("python-relay", "node")
 def test_a_suspended_agent_holds_no_connection_and_queues_messages(scene):
     peer, host = scene.peer(), scene.host()
     host.call("suspend")

@@ -11,6 +11,7 @@ def shared():
         yield group
 
 
+@pytest.mark.in_ci("python")
 def test_a_chain_of_answers_keeps_its_order_at_every_host(scene):
     """Each message answers the one before, and a slow link lets it overtake that one on the way to the third host."""
     peer, near, far = scene.peer("s1"), scene.host("s2"), scene.host("s3")

@@ -8,6 +8,8 @@ from tests.conformance.host import Host
 from tests.conformance.processes import PythonAdapter
 from tests.conformance.scene import Scene, new_group
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def shared():

@@ -32,7 +32,7 @@ def test_an_acknowledgement_is_saved_before_the_call_returns(scene):
     assert scene.again(host).bodies_through("end") == ["down3", "down4", "end"], "acknowledgements survive a kill"
 
 
-@pytest.mark.also_in_ci("chromium")
+@pytest.mark.in_ci("python", "chromium")
 def test_a_killed_process_resumes_after_its_last_acknowledgement(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     send_all(peer, host, texts("down", 0, 5))
@@ -81,7 +81,7 @@ def test_receipts_and_redelivery_are_known_after_a_restart(scene):
 
 
 @pytest.mark.needs("lock")
-@pytest.mark.also_in_ci("chromium")
+@pytest.mark.in_ci("python", "node", "chromium")
 def test_a_second_process_or_tab_gets_the_state_only_after_the_first(scene):
     peer, first = scene.peer(), scene.host(acknowledge="manual")
     second = scene.adapter(first)
@@ -121,7 +121,7 @@ def test_an_erased_or_evicted_state_is_reported(scene):
     assert (host.bodies_through("down"), read_through(peer, "up1")) == (["down"], ["up0", "up1"])
 
 
-@pytest.mark.also_in_ci("chromium")
+@pytest.mark.in_ci("chromium")
 def test_a_tab_whose_storage_is_evicted_under_it_does_not_pretend_to_save(scene):
     if isinstance(scene.launcher, Command):
         pytest.skip("only browsers take the state from a running agent")
