@@ -24,6 +24,9 @@ MEMORY_LIMITS = ("512MB", "1GB", "2GB", "4GB")
 THREADS_MAX = 2
 """Each thread needs its own share of the memory limit."""
 
+FEW_EVENTS = 10_000
+"""Below this number, handing work to a second thread takes longer than doing it."""
+
 BATCH_ROWS = 65_536
 
 SPARK_FUNCTIONS = """
@@ -53,10 +56,11 @@ class LocalEngine:
     def __init__(self, staging: str | None = None) -> None:
         self._staging = Staging(staging or tempfile.gettempdir())
         self._kinds: dict[str, str] = {}
+        self._threads = min(THREADS_MAX, os.cpu_count() or 1)
         self._database = duckdb.connect(
             config={
                 "memory_limit": MEMORY_LIMITS[0],
-                "threads": min(THREADS_MAX, os.cpu_count() or 1),
+                "threads": self._threads,
                 "disabled_optimizers": "compressed_materialization",  # it costs more than it saves on these columns
                 "temp_directory": str(self._staging.path),
                 "preserve_insertion_order": False,
@@ -78,7 +82,9 @@ class LocalEngine:
         self.close()
 
     def expect(self, events: int) -> None:
-        """See `Engine`. DuckDB adapts by itself."""
+        """See `Engine`."""
+        with _failing():
+            self._database.execute(f"SET threads = {1 if events < FEW_EVENTS else self._threads}")
 
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
