@@ -328,22 +328,30 @@ def summary_of_skips(results: Sequence[summary.Result]) -> str:
     )
 
 
-def run_forwarding_signals(argv: Sequence[str]) -> int:
-    """Run a program, pass SIGINT and SIGTERM on to it, and return its exit code."""
+def run_forwarding_signals(programs: Sequence[Sequence[str]]) -> list[int]:
+    """Run programs at the same time, pass SIGINT and SIGTERM on to them, and return their exit codes."""
     forwarded = (signal.SIGINT, signal.SIGTERM)
-    signal.pthread_sigmask(signal.SIG_BLOCK, forwarded)  # until there is a process to forward them to
-    child = subprocess.Popen(argv, cwd=ROOT, preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, forwarded))
+    signal.pthread_sigmask(signal.SIG_BLOCK, forwarded)  # until there are processes to forward them to
+    children = [
+        subprocess.Popen(argv, cwd=ROOT, preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, forwarded))
+        for argv in programs
+    ]
+
+    def forward(received: int, _frame: object) -> None:
+        for child in children:
+            child.send_signal(received)
+
     for number in forwarded:
-        signal.signal(number, lambda received, _frame: child.send_signal(received))
+        signal.signal(number, forward)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, forwarded)
-    child.wait()
-    return child.returncode if child.returncode >= 0 else 128 - child.returncode
+    codes = [child.wait() for child in children]
+    return [code if code >= 0 else 128 - code for code in codes]
 
 
 def run_tests(plan: TestPlan) -> int:
     """Run tox, say what the tests cost and which were skipped, and return its exit code."""
     os.environ["ROAMCAST_TIER"] = plan.tier
-    code = run_forwarding_signals(*command_lines(COMMANDS["test"].steps, plan.tox_options))
+    [code] = run_forwarding_signals(command_lines(COMMANDS["test"].steps, plan.tox_options))
     if results := summary.read_results(ROOT / RESULTS):
         cpu_s = os.times().children_user + os.times().children_system
         costs = summary.cost_lines(results, cpu_s, plan.tier if plan.is_whole_tier else None)

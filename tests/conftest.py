@@ -49,7 +49,7 @@ hypothesis.settings.load_profile("roamcast")
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "seeded: the test's input depends on ROAMCAST_SEED")
-    config.addinivalue_line("markers", "spark: the test starts Spark, so CI runs it beside no other test")
+    config.addinivalue_line("markers", "spark: the test starts Spark, so it runs in the stage that shares one JVM")
     if RUN_SEED != "0":
         config.option.hypothesis_seed = RUN_SEED
 

@@ -1,6 +1,8 @@
 """Run pytest for a tier, stage by stage: `python -m tests.tiers TIER [PATH ...] [OPTIONS of pytest]`.
 
-`dev.py test` calls this through tox. A stage that fails does not stop the later ones, unless pytest has `-x`.
+`dev.py test` calls this through tox. The stages of a tier run side by side, because tests with real processes leave
+the cores idle while they wait. They run in turn in the long tier, which has benchmarks, and with options for pytest.
+A stage that fails does not stop the later ones, unless pytest has `-x`.
 """
 
 from __future__ import annotations
@@ -36,12 +38,14 @@ def stages(tiers: Sequence[str]) -> list[Stage]:
     """Return stages that together run every test of the tiers once."""
     cores = min(os.cpu_count() or 1, WORKERS_MAX)
     folders = {f"tests/{path.relative_to(ROOT).parts[1]}" for path in ROOT.glob("tests/**/test_*.py")}
-    units = Stage("units", sorted(folders - set(WITH_PROCESSES)), cores)
-    # Tests with real processes mostly wait, so more workers than cores pay off.
+    units = sorted(folders - set(WITH_PROCESSES))
     if tiers == ("quick",):
-        return [units, Stage("processes", WITH_PROCESSES, 3)]
-    # Spark keeps two cores busy, so its longer tests run one at a time and beside no others.
-    return [units, Stage("processes", WITH_PROCESSES, 4, "not spark"), Stage("spark", WITH_PROCESSES, 0, "spark")]
+        return [Stage("units", units, cores), Stage("processes", WITH_PROCESSES, 2)]
+    return [
+        Stage("units", units, cores if "long" in tiers else cores - 1),
+        Stage("processes", WITH_PROCESSES, 4, "not spark"),
+        Stage("spark", WITH_PROCESSES, 0, "spark"),  # one process, so that the tests share a JVM
+    ]
 
 
 def within(folders: Sequence[str], paths: Sequence[str]) -> Iterator[str]:
@@ -66,27 +70,35 @@ def split_arguments(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
     return paths or ["tests"], options
 
 
-def commands(tier: str, paths: Sequence[str]) -> Iterator[tuple[str, list[str]]]:
+def commands(tiers: Sequence[str], paths: Sequence[str]) -> Iterator[tuple[str, list[str]]]:
     """Yield the name and pytest's arguments of each stage that has something to run."""
+    for stage in stages(tiers):
+        if chosen := list(within(stage.folders, paths)):
+            name = f"{tiers[-1]}-{stage.name}"
+            selection = [*(f"--tier={each}" for each in tiers), "-m", stage.marks]
+            spreading = [f"-n{stage.workers}", "--dist=loadfile", "--no-loadscope-reorder"]
+            yield name, [*selection, *spreading, f"--junitxml={ROOT / RESULTS / name}.xml", *chosen]
+
+
+def rounds(tier: str, paths: Sequence[str], *, in_turn: bool) -> Iterator[dict[str, list[str]]]:
+    """Yield the commands that run at the same time, by name."""
     for tiers in PASSES[tier]:
-        for stage in stages(tiers):
-            if chosen := list(within(stage.folders, paths)):
-                name = f"{tiers[-1]}-{stage.name}"
-                selection = [*(f"--tier={each}" for each in tiers), "-m", stage.marks]
-                spreading = [f"-n{stage.workers}", "--dist=loadfile", "--no-loadscope-reorder"]
-                yield name, [*selection, *spreading, f"--junitxml={ROOT / RESULTS / name}.xml", *chosen]
+        if in_turn:
+            yield from ({name: arguments} for name, arguments in commands(tiers, paths))
+        elif together := dict(commands(tiers, paths)):
+            yield together
 
 
 def main(tier: str, *arguments: str) -> int:
     paths, options = split_arguments(arguments)
-    codes = set()
-    for name, selection in commands(tier, paths):
-        print(f"\nStage {name}", flush=True)
-        code = run_forwarding_signals([sys.executable, "-m", "pytest", *READABLE, *selection, *options])
-        may_continue = code == ExitCode.TESTS_FAILED and "-x" not in options
-        if code not in (ExitCode.OK, ExitCode.NO_TESTS_COLLECTED) and not may_continue:
-            return code
-        codes.add(code)
+    harmless = {ExitCode.OK, ExitCode.NO_TESTS_COLLECTED} | (set() if "-x" in options else {ExitCode.TESTS_FAILED})
+    codes: set[int] = set()
+    for together in rounds(tier, paths, in_turn=tier == "long" or bool(options)):
+        print(f"\nRunning {', '.join(together)}", flush=True)
+        programs = [[sys.executable, "-m", "pytest", *READABLE, *each, *options] for each in together.values()]
+        codes.update(run_forwarding_signals(programs))
+        if fatal := codes - harmless:
+            return max(fatal)
     if codes <= {ExitCode.NO_TESTS_COLLECTED}:
         print(f"The {tier} tier has no test in {' '.join(paths)}. Check the path, or use --long, which has all tests.")
         return ExitCode.NO_TESTS_COLLECTED

@@ -154,6 +154,7 @@ def test_middleware_is_deterministic(package_sources):
 
 
 def test_unit_tests_do_not_sleep(sources):
+    sources = [source for source in sources if "sleep" in source.text]
     wrong = [
         f"{source.path}:{node.lineno}"
         for source in sources

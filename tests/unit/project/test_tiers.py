@@ -116,17 +116,18 @@ def test_the_stages_run_every_test_file_once(tiers, project_files):
 def test_a_path_limits_the_stages():
     paths, options = runner.split_arguments(["./tests/unit/analytics/", "-k", "night", "--ignore", "tests/unit/a.py"])
     assert options == ["-k", "night", "--ignore", "tests/unit/a.py"]
-    chosen = [(name, arguments[-1]) for name, arguments in runner.commands("full", paths)]
-    assert chosen == [("quick-units", "tests/unit/analytics"), ("full-units", "tests/unit/analytics")]
+    rounds = runner.rounds("full", paths, in_turn=False)
+    chosen = [{name: arguments[-1] for name, arguments in together.items()} for together in rounds]
+    assert chosen == [{"quick-units": "tests/unit/analytics"}, {"full-units": "tests/unit/analytics"}]
 
 
 @pytest.mark.parametrize(
     ("options", "codes", "expected"),
-    [([], [0, 5], 0), ([], [1, 0], 1), ([], [5, 5], 5), ([], [2], 2), ([], [143], 143), (["-x"], [1], 1)],
+    [([], [0, 5], 0), ([], [1, 0], 1), ([], [5, 5], 5), ([], [2, 0], 2), ([], [1, 143], 143), (["-x"], [1], 1)],
 )
 def test_the_run_passes_only_if_tests_ran_and_every_stage_passed(options, codes, expected, monkeypatch):
     remaining = iter(codes)
-    monkeypatch.setattr(runner, "run_forwarding_signals", lambda command: next(remaining))
+    monkeypatch.setattr(runner, "run_forwarding_signals", lambda programs: [next(remaining) for _ in programs])
     assert (runner.main("quick", *options), list(remaining)) == (expected, [])
 
 
