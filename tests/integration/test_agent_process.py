@@ -10,6 +10,8 @@ import sys
 import textwrap
 from collections.abc import Callable
 
+import pytest
+
 from roamcast.middleware.model.settings import SECOND
 from tests.support.harness import Bench, until
 
@@ -33,6 +35,7 @@ def test_killed_and_resumed_under_load(make_bench: Callable[..., Bench]) -> None
     bench.settle(more_than=100)
 
 
+@pytest.mark.long
 def test_a_full_window_and_then_the_agent_dies(make_bench: Callable[..., Bench]) -> None:
     """Unacknowledged messages are delivered again, and delivery continues after them."""
     bench = make_bench()

@@ -87,6 +87,7 @@ def test_the_gateway_is_killed_under_load_and_its_standby_takes_over(
     bench.settle(more_than=20)
 
 
+@pytest.mark.long
 def test_clusters_come_and_go_while_messages_flow(make_bench: Callable[..., Bench]) -> None:
     bench = make_sites(make_bench)
     at = bench.station("s4").directory

@@ -7,9 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
-from examples.demo.auditing import audit, upload
+from examples.demo.auditing import VERDICTS, upload
 from examples.demo.history import Event
 from examples.support.commands import station_command
+from roamcast.analytics import cli as audit_cli
 from tests.support.harness import Bench, until
 
 TOPIC = "news"
@@ -88,8 +89,8 @@ def finish(bench: Bench, verdicts: tuple[str, ...] = ("clean",)) -> None:
     assert (verdict.gaps, verdict.gone, verdict.missed, verdict.repeated) == (0, 0, 0, 0)
     uploaded = bench.home / "uploaded"
     upload(bench.cluster.members, bench.home / "journals", uploaded)
-    found, _ = audit(uploaded, bench.home / "audit", "local", print)
-    assert found in verdicts
+    code = audit_cli.main([f"--logs={uploaded}", f"--out={bench.home / 'audit'}", "--date=all", "--engine=local"])
+    assert VERDICTS[code] in verdicts
 
 
 @pytest.mark.quick

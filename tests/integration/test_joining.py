@@ -87,6 +87,7 @@ def test_a_sponsor_that_dies_during_a_join_resumes_it(
     bench.settle(more_than=15)
 
 
+@pytest.mark.long
 def test_both_stations_die_during_the_snapshot_transfer(make_bench: Callable[..., Bench]) -> None:
     bench = make_bench(stations=2)
     bench.hosts(PLACES)

@@ -138,6 +138,7 @@ def check_phone_size(page: Page) -> None:
     page.set_viewport_size({"width": 1000, "height": 700})
 
 
+@pytest.mark.long
 def test_the_page_in_a_browser(page: Page, start_example: Callable[..., Example]) -> None:
     example = start_example("positions", "--seed", TOWN, "--rate", 3)
     page.goto(example.wait_for(r"open (http\S+)")[1])

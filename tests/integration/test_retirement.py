@@ -101,7 +101,6 @@ def test_kills_during_an_orderly_retirement(make_bench: Callable[..., Bench], vi
     assert bench.settle().gaps == 0
 
 
-@pytest.mark.full("after-commit")
 @pytest.mark.long
 @pytest.mark.parametrize("point", ["before-commit", "after-commit", "mid-send", "after-send"])
 def test_killed_at_a_named_point_of_the_retirement(make_bench: Callable[..., Bench], point: str) -> None:

@@ -13,7 +13,7 @@ from tests.support.harness import PROMPT_S, Bench, until
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s3"}
 
 
-@pytest.mark.full("before-commit", "mid-send")
+@pytest.mark.full("before-commit")
 @pytest.mark.long
 @pytest.mark.parametrize("point", ["before-commit", "after-commit", "mid-send", "after-send"])
 def test_killed_at_a_named_point(make_bench: Callable[..., Bench], point: str) -> None:

@@ -192,6 +192,7 @@ def test_founding_survives_a_kill_at_every_step(site):
     assert count > 10
 
 
+@pytest.mark.long
 def test_joining_survives_a_kill_at_every_step(site):
     for count in itertools.count(1):
         for id in IDS[:2]:

@@ -1,6 +1,6 @@
 """Traces and study tables depend only on the seed, and not on Python's hash randomisation.
 
-Run as a module, this file prints the output of all `COMMANDS` as JSON, so that one process per hash seed serves all.
+Run as a module, this file prints the output of its commands as JSON, so that one process per hash seed serves all.
 """
 
 from __future__ import annotations
@@ -19,27 +19,31 @@ from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.studies import max_cb, s_records
 from tests.tiers import sample_size
 
+SCENARIOS = {
+    "mixed --seed 5": 3,
+    "failover --seed 5": 2,
+    "lan --seed 5": 6,
+    "cmd --seed 5": 8,
+    "live --seed 5": 8,
+    "clusters --seed 1 --set rows=8": 4,
+}
+"""Arguments -> number of seeds in the long tier."""
+STUDIES = ("max-cb --seeds 1", "s-records --seeds 1", "lan-theorems --seeds 30")
+COUNTS = {scenario: sample_size(full=1, long=count) for scenario, count in SCENARIOS.items()}
 COMMANDS = {
-    "--scenario mixed --seed 5 --count 3": 3,
-    "--scenario failover --seed 5 --count 2": 2,
-    "--scenario lan --seed 5 --count 6": 6,
-    "--scenario cmd --seed 5 --count 8": 8,
-    "--scenario live --seed 5 --count 8": 8,
-    "--scenario clusters --seed 1 --count 4 --set rows=8": 4,
-    "study lan-theorems --seeds 30": 0,
-    "study max-cb --seeds 1": 0,
-    "study s-records --seeds 1": 0,
+    **{f"--scenario {scenario} --count {count}": count for scenario, count in COUNTS.items()},
+    **{f"study {study}": 0 for study in STUDIES[: sample_size(full=1, long=len(STUDIES))]},
 }
 """Arguments -> number of trace digests in the output."""
 
 
-def print_outputs(chart_directory: str) -> None:
+def print_outputs(chart_directory: str, *commands: str) -> None:
     max_cb.NUMBERS = (4,)
     max_cb.MESSAGES = 50
     s_records.NUMBERS = (4, 8)
     s_records.MAILS = 50
     outputs = {}
-    for command in COMMANDS:
+    for command in commands:
         extra = ["--out", chart_directory] if command.startswith("study") else []
         with contextlib.redirect_stdout(io.StringIO()) as out:
             assert main([*command.split(), *extra]) == 0, out.getvalue()
@@ -51,6 +55,7 @@ def print_outputs(chart_directory: str) -> None:
 def outputs(tmp_path_factory: pytest.TempPathFactory) -> list[dict[str, str]]:
     """The output of every command under each of several hash seeds."""
     command = [sys.executable, "-m", "tests.simulation.test_determinism", str(tmp_path_factory.mktemp("charts"))]
+    command += COMMANDS
     results = []
     for hash_seed in map(str, range(sample_size(full=2, long=3))):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
@@ -69,4 +74,4 @@ def test_the_output_is_the_same_under_any_hash_seed(outputs: list[dict[str, str]
 
 
 if __name__ == "__main__":
-    print_outputs(sys.argv[1])
+    print_outputs(*sys.argv[1:])

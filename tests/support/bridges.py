@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import os
-import subprocess
-import sys
+import signal
 from http.client import HTTPConnection
 from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from examples.support.ports import free_port
+from tests.support.forking import ForkedProcess
 from tests.support.waiting import TIMEOUT_S, until
-
-COMMAND = [sys.executable, "-m", "roamcast.mss_station.cli", "bridge"]
 
 
 class BridgeProcess:
@@ -21,8 +19,8 @@ class BridgeProcess:
         self.port = free_port()
         self.log = log
         with log.open("ab") as output:
-            self.process = subprocess.Popen(
-                [*COMMAND, str(credential), "--http", f"127.0.0.1:{self.port}", *options],
+            self.process = ForkedProcess(
+                ["mss-station", "bridge", str(credential), "--http", f"127.0.0.1:{self.port}", *options],
                 env={**os.environ, "ROAMCAST_DATABASE": url},
                 stdout=output,
                 stderr=output,
@@ -66,7 +64,7 @@ class BridgeProcess:
             raise AssertionError(f"{error}\n{self.get('/readyz')}\n{self.output()}") from None
 
     def stop(self) -> int:
-        self.process.terminate()
+        self.process.send_signal(signal.SIGTERM)
         return self.process.wait(TIMEOUT_S)
 
     def kill(self) -> None:

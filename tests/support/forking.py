@@ -25,11 +25,17 @@ from roamcast.mss_station.testing.local_station import Launch
 
 MAINS = {"mss-station": station_cli.main, "mh-agent": agent_cli.main, "worker.py": worker.main}
 
-_server = ForkServer(
+PRELOADED = (
     __name__,
     "roamcast.mss_station.admin.offline",
     *(f"{station_cli.__name__}.{name}" for name in station_commands.MODULES),
 )
+BACKEND_COMMANDS = {"api", "bridge"}
+"""These have a server of their own, so that their libraries do not count towards the memory of stations. A child
+with `prepare` does not use it, because that function may hide a library."""
+
+_server = ForkServer(*PRELOADED)
+_backend_server = ForkServer(*PRELOADED, *(f"roamcast.mss_station.backend.{name}.process" for name in BACKEND_COMMANDS))
 
 
 class ForkedProcess(Forked):
@@ -56,8 +62,9 @@ class ForkedProcess(Forked):
         self.stdout, child_stdout = _open_stream(stdout, "r", text)
         self.stderr, child_stderr = _open_stream(stderr, "r", text)
         streams = (child_stdin, child_stdout, child_stderr)
+        server = _backend_server if BACKEND_COMMANDS.intersection(arguments[:1]) and not prepare else _server
         try:
-            super().__init__(_server, partial(_run, Path(program).name, arguments, prepare), streams, env or os.environ)
+            super().__init__(server, partial(_run, Path(program).name, arguments, prepare), streams, env or os.environ)
         finally:
             for stream in streams:
                 os.close(stream)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import subprocess
 from contextlib import ExitStack, closing
 
 import psycopg
@@ -11,7 +10,8 @@ import pytest
 
 from roamcast.mh_agent import Message
 from roamcast.mss_station.testing import LocalGroup
-from tests.support.bridges import COMMAND, BridgeProcess
+from tests.support.bridges import BridgeProcess
+from tests.support.forking import run_forked
 from tests.support.waiting import TIMEOUT_S, until
 
 _numbers = itertools.count(1)
@@ -34,8 +34,8 @@ class Backend:
 
     def command(self, *options, url=None, credential=None):
         """Run a bridge that ends by itself, and return its exit code and its output."""
-        arguments = [*COMMAND, credential or self.credential, "--database", url or self.url, *options]
-        done = subprocess.run(arguments, capture_output=True, text=True, timeout=TIMEOUT_S)
+        arguments = [credential or self.credential, "--database", url or self.url, *options]
+        done = run_forked("mss-station", "bridge", *arguments)
         assert "Traceback" not in done.stderr, done.stderr
         return done.returncode, done.stdout + done.stderr
 

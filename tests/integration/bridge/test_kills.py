@@ -19,6 +19,8 @@ from tests.tiers import sample_size
 VICTIMS = ("bridge", "worker", "station", "database", "bridge", "bridge", "worker", "bridge")
 KILLS = int(os.environ.get("ROAMCAST_BRIDGE_KILLS") or sample_size(full=len(set(VICTIMS)), long=len(VICTIMS)))
 IN_FLIGHT = 60
+ANSWERS = sample_size(full=100, long=200)
+"""The least number of answers between two kills."""
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +72,7 @@ def test_every_request_is_booked_and_answered_once_and_in_order(backend, postgre
         backend.cleanup.callback(rider.stop)
     victims = [VICTIMS[number % len(VICTIMS)] for number in range(KILLS)]
     for victim in rng.sample(victims, KILLS):
-        wait_for_answers(rng.randint(200, 400))
+        wait_for_answers(rng.randint(ANSWERS, 2 * ANSWERS))
         if victim == "bridge":
             active = until(lambda: [each for each in bridges if each.get("/healthz")[1] == "active"], "an owner")[0]
             active.kill()
@@ -82,12 +84,12 @@ def test_every_request_is_booked_and_answered_once_and_in_order(backend, postgre
             log = "".join(sorted(line for each in bridges for line in each.output().splitlines(True)))
             station = backend.group.station(log.rpartition("at the station ")[2].split()[0])
             station.kill()
-            wait_for_answers(200)
+            wait_for_answers(ANSWERS)
             station.start()
         else:
             postgres.kill()
             postgres.start()
-    wait_for_answers(200)
+    wait_for_answers(ANSWERS)
     for rider in riders:
         rider.is_sending = False
     until(lambda: all(len(rider.answers) >= len(rider.keys) for rider in riders), "every request is answered", 180)

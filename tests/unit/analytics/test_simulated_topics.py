@@ -114,6 +114,7 @@ def replaced(journals: list[Segment], k: int, given: dict[str, np.ndarray]) -> l
     return [*journals[:k], made, *journals[k + 1 :]]
 
 
+@pytest.mark.long
 def test_nights_with_topics_accuse_nobody(tmp_path: Path) -> None:
     carried = 0
     for seed in (161, 195, 439):
