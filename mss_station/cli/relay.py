@@ -59,7 +59,8 @@ def add_parsers(commands: Commands) -> None:
         type=_origin_argument,
         action="append",
         default=[],
-        help="Accept web pages only from this origin, such as https://example.org. Repeatable (default: any).",
+        help="Accept web pages only from this origin, such as https://example.org, and from the relay's own. "
+        "Repeatable (default: any).",
     )
     parser.add_argument(
         "--connections-max",

@@ -21,6 +21,7 @@ from websockets.typing import Subprotocol
 
 from roamcast.mss_station.relay.client import WAITING_MAX, Client, Clients, TlsListener
 from roamcast.mss_station.relay.forwarding import Traffic, Unreachable, forward
+from roamcast.mss_station.relay.origins import is_allowed
 from roamcast.transport.plain_text import printable
 from roamcast.transport.web_link import KERNEL_BUFFER_BYTES, SUBPROTOCOL, UP_BYTES_MAX, Close, read_opening
 
@@ -55,7 +56,7 @@ class RelayServer:
         find: The source of the stations' addresses.
         connections_max: The most connections to forward at once.
         waiting_max: The most connections that are not being forwarded.
-        origins: The web sites whose pages may connect, in lower case. Empty allows all. Other clients send no origin.
+        origins: The web sites whose pages may connect, in lower case. Empty allows all. See `is_allowed`.
         tls: The context with the certificate, or None for plain HTTP.
     """
 
@@ -126,7 +127,7 @@ class RelayServer:
             client.outcome = "health"
             status, text = self.health()
             return client.respond(status, f"{text}\n")
-        if self._origins and any(each.lower() not in self._origins for each in request.headers.get_all("Origin")):
+        if not is_allowed(request.headers, self._origins):
             client.outcome = "bad_origin"
             return client.respond(HTTPStatus.FORBIDDEN, "this origin is not allowed; see the relay's --origin\n")
         return None

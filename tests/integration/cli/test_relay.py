@@ -280,6 +280,7 @@ def test_origins_restrict_pages_but_not_programs(make_rig):
     rig = make_rig("--origin", "https://Example.org/")
     rig.ready()
     rig.ready(origin="https://example.org")
+    rig.ready(origin=f"http://127.0.0.1:{rig.relay.port}")  # as React Native sends it
     with pytest.raises(InvalidStatus, match="403"):
         rig.dial(origin="https://example.org.invalid")
     rig.counted("bad_origin")
