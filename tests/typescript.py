@@ -27,7 +27,8 @@ def built():
     with (PACKAGE / "package.json").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         _make("node_modules", [PACKAGE / "package-lock.json"], "ci", "--ignore-scripts", "--no-audit", "--no-fund")
-        _make("dist", [*PACKAGE.glob("*.json"), *PACKAGE.glob("src/**/*.ts")], "run", "build")
+        sources = [path for pattern in ("*.json", "scripts/*", "src/**/*.ts") for path in PACKAGE.glob(pattern)]
+        _make("dist", sources, "run", "build")
     return PACKAGE
 
 

@@ -2,6 +2,8 @@
 
 import gzip
 import json
+import re
+import shutil
 import subprocess
 from contextlib import closing
 
@@ -10,7 +12,7 @@ import pytest
 from roamcast.mss_station.testing import LocalGroup
 from tests.conformance.tabs import Browser
 from tests.support.waiting import TIMEOUT_S
-from tests.typescript import built, npm
+from tests.typescript import PACKAGE, built, npm
 
 BUNDLE_BYTES_MAX = 69_000
 IN_NODE = """
@@ -31,6 +33,21 @@ await first.send("bob", "queued");
 document.dispatchEvent(new Event("freeze"));
 const second = await open(credential);
 await second.send("bob", await first.send("bob", "too late").then(String, (error) => error.code));
+"""
+REQUIRING = """
+const assert = require("node:assert");
+const [{ RoamcastError }, ...entries] = ["", "/browser", "/node", "/react-native"].map((e) => require(`roamcast${e}`));
+for (const { open } of entries) assert.rejects(open("?", { state: "unused", database: {} }), RoamcastError);
+console.log(Object.keys(require.cache).filter((path) => !/node_modules.(ws|roamcast.dist.cjs)/.test(path)));
+"""
+IN_JEST = """
+test.each(["roamcast/browser", "roamcast/react-native"])("%s works", (entry) => {
+  expect(require(entry).generateKeys().publicKey).toHaveLength(40);
+  const client = require(entry).createClient({ user: "雪".repeat(99), enrol() {}, openDatabase() {}, appState });
+  expect(client.status.state).toBe("starting");
+  expect(require("roamcast/react").useStatus).toBeDefined();
+});
+const appState = { currentState: "active", addEventListener: () => ({ remove() {} }) };
 """
 
 
@@ -77,6 +94,37 @@ def test_the_lock_file_names_no_registry():
 def test_the_package_works_in_node_and_lets_the_process_end(application, group):
     (application / "main.js").write_text(IN_NODE, encoding="utf-8")
     assert "hello, 雪\n" in run("node", "main.js", group.credential("ada"), cwd=application)
+
+
+def test_require_loads_no_es_module_and_the_entry_points_share_their_classes(application):
+    """Jest cannot require an ES module, even where Node can."""
+    flag = "--no-experimental-require-module"
+    flags = [flag] if flag in run("node", "--help", cwd=application) else []
+    assert run("node", *flags, "--input-type=commonjs", "-e", REQUIRING, cwd=application) == "[]\n"
+
+
+def test_the_package_has_its_licences_and_does_not_install_react(application):
+    installed = application / "node_modules/roamcast"
+    assert (installed / "LICENSE").read_text() == (PACKAGE.parents[1] / "LICENSE").read_text()
+    assert "@noble/curves" in (installed / "dist/THIRD-PARTY-LICENSES.txt").read_text()
+    assert not installed.with_name("react").exists()
+
+
+@pytest.mark.long
+def test_jest_runs_the_test_in_the_manual_and_loads_the_package_under_jsdom(application, tmp_path):
+    guide = (PACKAGE.parents[1] / "docs/applications/testing.md").read_text()
+    [code] = re.findall(r"```js.*?\n(.*?)```", guide, re.DOTALL)
+    (tmp_path / "mail.test.js").write_text(code)
+    for name in ("node", "jsdom"):
+        (tmp_path / f"{name}.test.js").write_text(f"/** @jest-environment {name} */{IN_JEST}", encoding="utf-8")
+    (tmp_path / "package.json").write_text("{}")
+    packages = ["jest@30", "jest-environment-jsdom@30", "react", *application.glob("*.tgz")]
+    npm("install", "--prefer-offline", "--no-audit", "--ignore-scripts", *packages, cwd=tmp_path)
+    (tmp_path / "demo").mkdir()
+    with LocalGroup(1, relay=True) as group:
+        for name in ("ada", "bob"):
+            shutil.copy(group.credential(name), tmp_path / f"demo/{name}.toml")
+        assert "5 passed" in run("node_modules/.bin/jest", "--runInBand", "--no-cache", cwd=tmp_path)
 
 
 def test_the_package_works_in_a_vite_project_and_a_frozen_page_hands_its_state_over(application, group, tmp_path):

@@ -46,7 +46,8 @@ def breaking_changes(release: Release, current: Path, home: Path) -> str:
     for n, (entry, target) in enumerate(manifest["exports"].items()):
         lines += [f'import * as {package}{n} from "{package}{entry[1:]}";' for package in ("released", "current")]
         lines.append(_check(f"typeof released{n}", f"typeof current{n}", "roamcast"))
-        declarations = target["types"] if isinstance(target, dict) else target.replace(".js", ".d.ts")
+        module = target.get("types", target["default"]) if isinstance(target, dict) else target
+        declarations = module.replace(".js", ".d.ts")
         for name in exported_types(released / declarations):
             lines.append(_check(f"released{n}.{name}", f"current{n}.{name}", name))
     (home / "check.mts").write_text("\n".join(lines))
