@@ -63,6 +63,30 @@ test("a read that is aborted during its write rejects at once, and a waiting rea
   assert.deepEqual([textOf(await waiting), (await waiting).redelivered], ["one", false]);
 });
 
+test("an aborted read passes its live messages on in their place, while they are in time", async (t) => {
+  const time = new Time(t);
+  const { agent, socket } = await attached(t);
+  const live = (n: number, seconds: number) => [
+    28,
+    1,
+    [n, 1],
+    "bob",
+    7,
+    1,
+    "",
+    seconds * 1e6,
+    1e15,
+    Uint8Array.of(48 + n),
+  ];
+  await socket.say(mail("1"), live(2, 60), live(3, 0.5), live(4, 60));
+  const controller = new AbortController();
+  const aborted = agent.receiveMany(9, controller);
+  controller.abort();
+  await assert.rejects(aborted, { name: "AbortError" });
+  await time.pass(1);
+  assert.deepEqual((await agent.receiveMany(9)).map(textOf), ["1", "2", "4"]);
+});
+
 for (const step of ["openStore", "load", "commit"] as const) {
   test(`an open that is aborted during ${step} rejects, and releases its store and sockets`, async (t) => {
     const platform = new ScriptedPlatform();

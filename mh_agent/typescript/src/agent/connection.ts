@@ -2,17 +2,19 @@
 
 import { DecodeError, messageOf } from "../errors.js";
 import { base64url } from "../wire/bytes.js";
-import { CurveClient, type CurveOutput, HandshakeRefused, type KeyPair } from "../wire/curve.js";
+import { type CurveClient, type CurveOutput, HandshakeRefused } from "../wire/curve.js";
 import { FragmentingCodec } from "../wire/fragments.js";
 import type { DownFrame, Station, UpFrame } from "../wire/frames.js";
-import { decodeKey } from "../wire/z85.js";
-import type { Platform, Services, Socket } from "./platform.js";
+import type { Dialler } from "./dialler.js";
+import type { Socket } from "./platform.js";
 import { Timer } from "./timers.js";
 
 const SUBPROTOCOL = "roamcast.1";
 /** A fragment fits in one message. The relay forwards only whole messages, and allows 16 KiB. */
 const MESSAGE_BYTES = 8192;
 const POLITE_MS = 1000;
+/** The platform's own close code, which no server can send. React Native gives the cause as its `reason`. */
+const ABNORMAL = 1006;
 
 /** Neither close codes nor ZAP's answers are authenticated, so they only fail an attempt. */
 const CLOSE_CODES: Record<number, string> = {
@@ -46,27 +48,30 @@ export class Connection {
   private readonly codec = new FragmentingCodec();
   private readonly socket: Socket;
   private readonly closed: Promise<void>;
+  private readonly stationKey: string;
+  private readonly leaveQueue: ((isAccepted: boolean) => void) | undefined;
+  private isAnswered = false;
   private isOver = false;
 
   /** Throws if the station's key is invalid, or the platform refuses the URL. */
   constructor(
-    platform: Platform,
-    private readonly services: Services,
+    private readonly dialler: Dialler,
     relay: string,
     [id, , , key]: Station,
-    keys: KeyPair,
     private readonly listener: ConnectionListener,
   ) {
-    const stationKey = decodeKey(key);
-    if (!stationKey) throw new DecodeError("the station's key is invalid");
-    this.curve = new CurveClient(keys, stationKey, services.randomBytes, services.primitives);
+    this.stationKey = key;
+    this.curve = dialler.takeClient(key);
     const url = `${relay}/${encodeURIComponent(id)}?open=${base64url(this.curve.opening)}`;
-    const socket = platform.openSocket(url, SUBPROTOCOL);
+    const socket = dialler.platform.openSocket(url, SUBPROTOCOL);
     this.socket = socket;
     socket.binaryType = "arraybuffer";
+    this.leaveQueue = dialler.queueOf(relay)?.join(() => this.fail("no answer from the relay"));
     let problem = "the connection failed";
     socket.addEventListener("open", () => {
       problem = "the connection was closed";
+      this.isAnswered = true;
+      this.leaveQueue?.(true);
       if (!this.isOver) listener.accepted();
     });
     socket.addEventListener("message", ({ data }) => this.receive(data));
@@ -74,7 +79,8 @@ export class Connection {
       if ("message" in event && event.message) problem = String(event.message);
     });
     this.closed = new Promise((resolve) => {
-      socket.addEventListener("close", ({ code }) => {
+      socket.addEventListener("close", ({ code, reason }) => {
+        if (code === ABNORMAL && reason) problem = reason;
         this.fail(`relay ${relay}: ${CLOSE_CODES[code] ?? problem}`);
         resolve();
       });
@@ -92,10 +98,12 @@ export class Connection {
   async close(isPolite = false): Promise<void> {
     if (this.isOver) return;
     this.isOver = true;
-    this.curve.destroy();
+    this.leaveQueue?.(false);
+    if (this.isAnswered) this.curve.destroy();
+    else this.dialler.returnClient(this.stationKey, this.curve);
     if (isPolite || !this.socket.terminate) this.socket.close();
     if (isPolite) {
-      const timer = new Timer(this.services.timers);
+      const timer = new Timer(this.dialler.services.timers);
       await Promise.race([this.closed, new Promise<void>((resolve) => timer.set(POLITE_MS, resolve))]);
       timer.clear();
     }
@@ -112,6 +120,7 @@ export class Connection {
 
   private receive(data: unknown): void {
     if (this.isOver) return;
+    this.isAnswered = true;
     try {
       if (typeof data === "string") throw new DecodeError("a text message");
       this.curve.feed(new Uint8Array(data as ArrayBuffer), (output) => this.handle(output));

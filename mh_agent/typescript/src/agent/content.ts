@@ -45,7 +45,7 @@ export function outgoing(
   return { kind, to, body: bytesOf(body), properties: propertiesOf(options.headers ?? {}, inReplyTo) };
 }
 
-export function callKeysOf({ idempotencyKey, callKey }: DurableOptions): CallKeys {
+export function callKeysOf({ idempotencyKey, callKey }: CallKeys): CallKeys {
   for (const key of [idempotencyKey, callKey]) {
     if (key === undefined) continue;
     if (typeof key !== "string")

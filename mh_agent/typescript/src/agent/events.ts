@@ -139,5 +139,7 @@ function withBody<T extends Acknowledgeable>(
     headers: properties?.headers ?? {},
     inReplyTo: properties?.inReplyTo ?? null,
   };
-  return Object.defineProperty(event, "text", { enumerable: true, get: () => decodeText(body) }) as T & WithBody;
+  let text: string | undefined;
+  return Object.defineProperty(event, "text", { enumerable: true, get: () => (text ??= decodeText(body)) }) as T &
+    WithBody;
 }

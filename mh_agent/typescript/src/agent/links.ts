@@ -3,8 +3,7 @@
 import { messageOf } from "../errors.js";
 import type { Station, UpFrame } from "../wire/frames.js";
 import { Connection, type ConnectionListener } from "./connection.js";
-import type { Credential } from "./credential.js";
-import type { Platform, Services } from "./platform.js";
+import type { Dialler } from "./dialler.js";
 import { Timer } from "./timers.js";
 
 /** The head start of a relay over the next one, unless it fails sooner. */
@@ -66,22 +65,18 @@ export class Links {
   /** Resolves when the connections that were given up have closed. */
   closing: Promise<unknown> = Promise.resolve();
   private readonly races = new Map<number, Race>();
-  /** The last winner comes first. */
-  private relays: string[];
 
   constructor(
-    private readonly platform: Platform,
-    private readonly services: Services,
-    private readonly credential: Credential,
-  ) {
-    this.relays = credential.relays;
-  }
+    private readonly dialler: Dialler,
+    /** The last winner comes first. */
+    private relays: string[],
+  ) {}
 
   connect(number: number, station: Station, listener: ConnectionListener): void {
     const race = new Race(
       [...this.relays],
-      new Timer(this.services.timers),
-      (relay, own) => new Connection(this.platform, this.services, relay, station, this.credential.keys, own),
+      new Timer(this.dialler.services.timers),
+      (relay, own) => new Connection(this.dialler, relay, station, own),
       listener,
       (relay) => {
         this.relays = [...new Set([relay, ...this.relays])];

@@ -11,6 +11,7 @@ import { Agent } from "./agent.js";
 import { durationOf } from "./content.js";
 import { readCredential } from "./credential.js";
 import { DeviceClock } from "./device-clock.js";
+import { Dialler } from "./dialler.js";
 import { Driver } from "./driver.js";
 import { Links } from "./links.js";
 import { type Platform, type ServiceOptions, type Store, servicesOf } from "./platform.js";
@@ -62,7 +63,8 @@ export async function openAgent(
       const clock = new DeviceClock();
       const context = new Context(name, settings, state, random32, clock.read());
       const core = new Core(context, { stations, last, publicKey: encodeKey(keys.publicKey) });
-      return new Driver(core, clock, store, new Links(platform, services, credential), services.timers);
+      const links = new Links(new Dialler(platform, services, keys), credential.relays);
+      return new Driver(core, clock, store, links, services.timers);
     } catch (error) {
       await store?.close().catch(() => {});
       throwIfAborted(signal);

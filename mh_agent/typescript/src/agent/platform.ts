@@ -22,7 +22,7 @@ export interface Socket {
   addEventListener(type: "open", listener: () => void): void;
   addEventListener(type: "message", listener: (event: { data: unknown }) => void): void;
   addEventListener(type: "error", listener: (event: object) => void): void;
-  addEventListener(type: "close", listener: (event: { code: number }) => void): void;
+  addEventListener(type: "close", listener: (event: { code: number; reason?: string }) => void): void;
   send(data: Uint8Array<ArrayBuffer>): void;
   close(): void;
   /** Close without sending what is queued. */

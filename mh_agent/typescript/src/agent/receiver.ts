@@ -155,9 +155,15 @@ export class Receiver {
     });
   }
 
+  /** A live message is delivered at most once, so it returns only if no loop has had it. It follows its number. */
   private giveBack(batch: readonly Taken[]): void {
-    this.returned.unshift(...batch.filter((taken) => this.held.delete(taken) && taken.delivery.type !== "live"));
-    this.returned.sort((a, b) => a.delivery.number - b.delivery.number);
+    const isLive = ({ delivery }: Taken) => delivery.type === "live";
+    const placeOf = (taken: Taken) => taken.delivery.number + (isLive(taken) ? 0.5 : 0);
+    const back = batch.filter((taken) => this.held.delete(taken) && !(isLive(taken) && taken.isRedelivered));
+    for (const taken of back.reverse()) {
+      const at = this.returned.findIndex((other) => placeOf(other) >= placeOf(taken));
+      this.returned.splice(at < 0 ? this.returned.length : at, 0, taken);
+    }
     this.driver.changes.emit();
   }
 
@@ -205,9 +211,16 @@ export class Receiver {
   }
 
   private next(core: Core): Taken | null {
-    const { clock } = core.host.inbox;
+    const { clock, live } = core.host.inbox;
     for (let first = this.returned[0]; first; first = this.returned[0]) {
       const { delivery } = first;
+      if (delivery.type === "live") {
+        this.returned.shift();
+        if (core.context.now <= delivery.deadline) return first;
+        live.given--;
+        live.expired++;
+        continue;
+      }
       const hasExpired = delivery.type === "item" && clock.hasExpired(delivery.item, core.context.now);
       const isOpen = delivery.number > this.acknowledged;
       if (isOpen && hasExpired && clock.isInDoubt) return null;

@@ -41,7 +41,7 @@ export interface Buffered {
 /** `number` is the argument for `acknowledge`. A live message has that of the delivery before it. */
 export type Delivery = { number: number } & (
   | ({ type: "item" } & Buffered)
-  | { type: "live"; frame: LiveMsg }
+  | { type: "live"; frame: LiveMsg; deadline: number }
   | { type: "notice"; notice: Notice }
 );
 
@@ -220,8 +220,8 @@ export class Inbox {
 
   take(): Delivery | null {
     for (;;) {
-      const frame = this.live.take(this.taken, this.notices.taken);
-      if (frame) return { type: "live", number: this.deliveries, frame };
+      const live = this.live.take(this.taken, this.notices.taken);
+      if (live) return { type: "live", number: this.deliveries, ...live };
       const notice = this.notices.take(this.taken, this.deliveries + 1);
       if (notice) return { type: "notice", number: ++this.deliveries, notice };
       const next = this.buffer[0];

@@ -75,7 +75,7 @@ export class LiveBuffer {
     return age;
   }
 
-  take(entries: number, notices: number): LiveMsg | null {
+  take(entries: number, notices: number): { frame: LiveMsg; deadline: number } | null {
     for (
       let first = this.queue[0];
       first && first.entries <= entries && first.notices <= notices;
@@ -83,9 +83,10 @@ export class LiveBuffer {
     ) {
       this.remove(first);
       // Later frames may have lowered the base delay, and so shown that the message was already old.
-      if (this.context.now <= Math.min(first.deadline, first.frame.at + first.frame.left + this.age.baseDelay)) {
+      const deadline = Math.min(first.deadline, first.frame.at + first.frame.left + this.age.baseDelay);
+      if (this.context.now <= deadline) {
         this.given++;
-        return first.frame;
+        return { frame: first.frame, deadline };
       }
       this.expired++;
     }

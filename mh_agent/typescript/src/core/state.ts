@@ -25,6 +25,8 @@ export class State {
   private readonly cells = new Map<string, Cell>();
   private readonly rows = new Map<string, unknown>();
   private isDue = false;
+  /** By table, the stored rows that no part of the core has asked for yet. */
+  private readonly storedRows = new Map<string, unknown[]>();
 
   /** `stored` is consumed. `owner` names the group and the host. Throws RoamcastError. */
   constructor(
@@ -41,6 +43,13 @@ export class State {
     if (!isNew && storedOwner !== owner) {
       throw new RoamcastError("state", `the state belongs to ${storedOwner}; give ${owner} a state of its own`);
     }
+    stored.forEach((value, record) => {
+      const table = record.slice(0, record.indexOf("/") + 1);
+      if (!table) return;
+      if (!this.storedRows.has(table)) this.storedRows.set(table, []);
+      this.storedRows.get(table)?.push(decodeRecord(record, value));
+      stored.delete(record);
+    });
   }
 
   /** Save the result of `read` whenever it has changed. Return the stored value, if any. */
@@ -53,12 +62,8 @@ export class State {
 
   /** Return the stored table with this name. */
   table<K extends string | number, V>(name: string): Table<K, V> {
-    const rows: Row<K, V>[] = [];
-    for (const [record, value] of this.stored) {
-      if (!record.startsWith(`${name}/`)) continue;
-      rows.push(decodeRecord(record, value) as Row<K, V>);
-      this.stored.delete(record);
-    }
+    const rows = (this.storedRows.get(`${name}/`) ?? []) as Row<K, V>[];
+    this.storedRows.delete(`${name}/`);
     return new Table(rows, (key, row, isLazy) => {
       this.rows.set(`${name}/${key}`, row);
       this.isDue ||= !isLazy;

@@ -1,4 +1,4 @@
-/** Byte strings. Hermes has no TextDecoder, and older versions lack TextEncoder and btoa too. */
+/** Byte strings. Some versions of Hermes lack TextDecoder, TextEncoder or btoa, and so may a test runner. */
 
 export const EMPTY: Uint8Array = new Uint8Array(0);
 
@@ -21,7 +21,9 @@ export function equal(a: ArrayLike<number>, b: ArrayLike<number>): boolean {
 
 /** Return one byte for each character. */
 export function latin1(text: string): Uint8Array {
-  return Uint8Array.from(text, (char) => char.charCodeAt(0));
+  const bytes = new Uint8Array(text.length);
+  for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at);
+  return bytes;
 }
 
 export function readBigEndian(bytes: Uint8Array): number {
@@ -34,12 +36,53 @@ export function bigEndian(value: number, size: number): Uint8Array {
   return bytes;
 }
 
+declare const TextEncoder: new () => { encode(text: string): Uint8Array };
+declare const TextDecoder: new (label: string, options: object) => { decode(bytes: Uint8Array): string };
+
+/** Shorter texts are converted faster than the platform is called. */
+const NATIVE_MIN = 64;
+/** The characters that one call turns into a string; engines limit the number of arguments. */
+const CHUNK = 4096;
+const NOT_ASCII = /[\u0080-\uffff]/;
+
+/** Return the platform's codec if it exists and is correct. Some polyfills fail at invalid input. */
+function ifCorrect<T>(create: () => T, isCorrect: (codec: T) => boolean): T | null {
+  try {
+    const codec = create();
+    return isCorrect(codec) ? codec : null;
+  } catch {
+    return null;
+  }
+}
+
+const ENCODER = ifCorrect(
+  () => new TextEncoder(),
+  (encoder) => equal(encoder.encode("\0\ud800é\u{10000}"), latin1("\0\xef\xbf\xbd\xc3\xa9\xf0\x90\x80\x80")),
+);
+const DECODER = ifCorrect(
+  () => new TextDecoder("utf-8", { ignoreBOM: true }),
+  (decoder) => decoder.decode(latin1("-\xef\xbb\xbf\0\xed\xa0\xc3\xa9").subarray(1)) === "\ufeff\0\ufffd\ufffdé",
+);
+
 /** Encode as UTF-8. A lone surrogate becomes U+FFFD. */
 export function encodeText(text: string): Uint8Array {
+  if (!ENCODER || text.length < NATIVE_MIN) return encodePortably(text);
+  const bytes = ENCODER.encode(text);
+  return bytes.constructor === Uint8Array ? bytes : new Uint8Array(bytes); // Jest's comes from another realm
+}
+
+/** Decode UTF-8 as TextDecoder does, with U+FFFD for invalid bytes, but keep a byte order mark. */
+export function decodeText(bytes: Uint8Array): string {
+  return DECODER && bytes.length >= NATIVE_MIN ? DECODER.decode(bytes) : decodePortably(bytes);
+}
+
+export function encodePortably(text: string): Uint8Array {
+  if (!NOT_ASCII.test(text)) return latin1(text);
   const bytes = new Uint8Array(3 * text.length);
   let size = 0;
-  for (const char of text) {
-    let point = char.codePointAt(0) ?? 0;
+  for (let at = 0; at < text.length; at++) {
+    let point = text.codePointAt(at) ?? 0;
+    if (point > 0xffff) at++;
     if (point >= 0xd800 && point <= 0xdfff) point = 0xfffd;
     const following = point < 0x80 ? 0 : point < 0x800 ? 1 : point < 0x10000 ? 2 : 3;
     bytes[size++] = following ? (0xff80 >> following) | (point >> (6 * following)) : point;
@@ -48,12 +91,25 @@ export function encodeText(text: string): Uint8Array {
   return bytes.slice(0, size);
 }
 
-/** Decode UTF-8 as TextDecoder does, with U+FFFD for invalid bytes, but keep a byte order mark. */
-export function decodeText(bytes: Uint8Array): string {
+export function decodePortably(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; ) {
+    const points: number[] = [];
+    at = decodeChunk(bytes, at, points);
+    text += String.fromCodePoint.apply(null, points);
+  }
+  return text;
+}
+
+/** Decode the characters that begin in the chunk at `start`, and return the position after them. */
+function decodeChunk(bytes: Uint8Array, start: number, points: number[]): number {
+  const end = Math.min(start + CHUNK, bytes.length);
+  let at = start;
+  for (let count = 0; at < end; count++) {
     const lead = bytes[at++] ?? 0;
-    let missing = lead < 0x80 ? 0 : lead < 0xc2 ? -1 : lead < 0xe0 ? 1 : lead < 0xf0 ? 2 : lead < 0xf5 ? 3 : -1;
+    points[count] = lead;
+    if (lead < 0x80) continue;
+    let missing = lead < 0xc2 ? -1 : lead < 0xe0 ? 1 : lead < 0xf0 ? 2 : lead < 0xf5 ? 3 : -1;
     let point = missing > 0 ? lead & (0x3f >> missing) : lead;
     // The range of the second byte excludes overlong forms, surrogates, and values above U+10FFFF.
     let lowest = lead === 0xe0 ? 0xa0 : lead === 0xf0 ? 0x90 : 0x80;
@@ -63,9 +119,9 @@ export function decodeText(bytes: Uint8Array): string {
       if (byte < lowest || byte > highest) break;
       point = (point << 6) | (byte & 0x3f);
     }
-    text += String.fromCodePoint(missing ? 0xfffd : point);
+    points[count] = missing ? 0xfffd : point;
   }
-  return text;
+  return at;
 }
 
 const BASE64URL = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

@@ -5,7 +5,7 @@
  */
 
 import { DecodeError } from "../errors.js";
-import { bigEndian, concat, decodeText, encodeText, equal, readBigEndian } from "./bytes.js";
+import { bigEndian, concat, decodeText, encodeText, equal } from "./bytes.js";
 
 const [UNSIGNED, NEGATIVE, BYTES, TEXT, ARRAY, MAP, SIMPLE] = [0, 1, 2, 3, 4, 5, 7];
 const [FALSE, TRUE, NULL] = [20, 21, 22];
@@ -66,11 +66,18 @@ export function decode(bytes: Uint8Array): unknown {
     return bytes.subarray(at - size, at);
   }
 
+  function readUnsigned(size: number): number {
+    if (size > bytes.length - at) throw new DecodeError("the data ends inside a value");
+    let value = 0;
+    for (const end = at + size; at < end; at++) value = value * 256 + (bytes[at] ?? 0);
+    return value;
+  }
+
   function readArgument(info: number): number {
     if (info < 24) return info;
     if (info > 27) throw new DecodeError("an indefinite length");
     const size = 1 << (info - 24);
-    const argument = readBigEndian(take(size));
+    const argument = readUnsigned(size);
     if (argument < (size === 1 ? 24 : 2 ** (4 * size)))
       throw new DecodeError("an integer that is not in its shortest form");
     return argument;
@@ -84,7 +91,7 @@ export function decode(bytes: Uint8Array): unknown {
   }
 
   function read(depth: number): unknown {
-    const first = readBigEndian(take(1));
+    const first = readUnsigned(1);
     const major = first >> 5;
     const info = first & 31;
     if (major === SIMPLE && info >= FALSE && info <= NULL) return info === NULL ? null : info === TRUE;

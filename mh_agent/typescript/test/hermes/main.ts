@@ -18,7 +18,7 @@ async function main(): Promise<void> {
   await platform.socket.welcome();
   await platform.socket.say(mail("hello"));
   for await (const event of agent) {
-    const receipt = await agent.reply(event as Message, "雪", { headers: { lang: "ja" } });
+    const receipt = await agent.reply(event as Message, "雪", { headers: { lang: "ja" }, idempotencyKey: "😀" });
     await platform.socket.say([10, 1, 1, 1, 2]);
     await agent.close();
     if ((event as Message).text === "hello" && receipt.state === "stored") print("passed");

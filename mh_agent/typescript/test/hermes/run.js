@@ -1,36 +1,5 @@
-// Run main.ts in Hermes, after React Native's Babel preset. The tools are large, so they go to build/ on first use.
+import { runInHermes } from "./engine.js";
 
-import { execFileSync } from "node:child_process";
-import { existsSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
-import { resolve } from "node:path";
-import { buildSync } from "esbuild";
-
-const tools = resolve("build/hermes");
-const packages = ["hermes-engine-cli@0.12", "@babel/core@7", "@react-native/babel-preset@0.76"];
-if (!existsSync(`${tools}/node_modules`))
-  execFileSync("npm", ["install", "--prefix", tools, ...packages], { stdio: "inherit" });
-
-const bundle = buildSync({
-  entryPoints: ["test/hermes/main.ts"],
-  bundle: true,
-  ignoreAnnotations: true,
-  write: false,
-  target: "es2020",
-});
-const { code } = createRequire(`${tools}/`)("@babel/core").transformSync(bundle.outputFiles[0].text, {
-  cwd: tools,
-  filename: "main.js",
-  presets: [
-    ["module:@react-native/babel-preset", { enableBabelRuntime: false, unstable_transformProfile: "hermes-stable" }],
-  ],
-  compact: true,
-});
-writeFileSync(`${tools}/main.js`, code);
-const folder = { linux: "linux64-bin", darwin: "osx-bin", win32: "win64-bin" }[process.platform];
-const output = execFileSync(`${tools}/node_modules/hermes-engine-cli/${folder}/hermes`, [
-  "-w",
-  `${tools}/main.js`,
-]).toString();
-console.log(output.trim());
-process.exitCode = output.trim() === "passed" ? 0 : 1;
+const output = runInHermes("test/hermes/main.ts");
+console.log(output);
+process.exitCode = output === "passed" ? 0 : 1;
