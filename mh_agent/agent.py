@@ -18,6 +18,7 @@ from roamcast.mh_agent.delivery.acknowledgements import Request
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.delivery.sending import is_live
 from roamcast.mh_agent.delivery.stack_walk import guess_reader, in_signal_handler
+from roamcast.mh_agent.delivery.turns import Draining
 from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import POLL_S, finite
 from roamcast.mh_agent.errors import AgentClosed
@@ -524,7 +525,10 @@ class Agent:
             return events
 
     def drain(self, timeout: float = 30.0) -> Drain:
-        """Attach, yield all waiting events, send all queued messages, and suspend. Use it after a push notification.
+        """Attach, yield all waiting events, send all queued messages, and suspend.
+
+        Use it for a push notification in a program that has no other reader; an open app calls `catch_up` instead.
+        Simultaneous drains take turns, so that the events keep their order, and the last one to end suspends.
 
         The drain ends with the events that were waiting once it had attached and sent the queued messages, however many
         arrive later. `suspend` ends it at once. After `resume`, or if the loop is left early, the agent stays attached.
@@ -539,15 +543,46 @@ class Agent:
 
     def _drain(self, timeout: float) -> Generator[Event, None, bool]:
         life_cycle = self._runtime.life_cycle
-        drain = life_cycle.begin_drain(timeout)
-        while (step := life_cycle.next_step(drain, self._request())) != "end":
-            if step == "wait":
+        drain = Draining(timeout)
+        try:
+            while (step := life_cycle.next_step(drain, self._request(), guess_reader())) != "end":
+                if step == "wait":
+                    self.wait_for(lambda: False, POLL_S)
+                elif (event := self.receive(POLL_S)) is not None:
+                    drain.event = event
+                    yield event
+                else:
+                    life_cycle.probe(drain)
+            return life_cycle.end_drain(drain)
+        finally:
+            drain.drop()
+
+    def catch_up(self, timeout: float = 30.0) -> bool:
+        """Wait until the application's readers have handled all waiting events, and all queued messages are sent.
+
+        Use it for a push notification while a reader runs in another thread. It takes no event itself, so their order
+        is kept. An attached agent stays attached. A suspended one attaches, and is suspended again afterwards unless
+        `resume` was called meanwhile. Any number of calls can overlap.
+
+        Args:
+            timeout: Seconds after which it gives up.
+
+        Returns:
+            True if it has finished; False after the timeout or a call of `suspend`.
+
+        Raises:
+            AgentEnded: The host's membership has ended.
+            AgentClosed: The agent is closed.
+            TypeError: `timeout` is not a number.
+        """
+        life_cycle = self._runtime.life_cycle
+        drain = Draining(timeout)
+        try:
+            while life_cycle.is_catching_up(drain):
                 self.wait_for(lambda: False, POLL_S)
-            elif (event := self.receive(POLL_S)) is not None:
-                yield event
-            else:
-                life_cycle.probe(drain)
-        return life_cycle.end_drain(drain)
+        finally:
+            life_cycle.end_drain(drain)
+        return drain.is_complete
 
     def _request(self) -> Request:
         return Request(self._runtime.blocks.current() or guess_reader(), sys.exception(), self._runtime.deliveries)

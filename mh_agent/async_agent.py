@@ -17,6 +17,7 @@ import inspect
 import os
 import sys
 import time
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import Context
@@ -30,11 +31,12 @@ from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, pay
 from roamcast.mh_agent.delivery.readers import Block, Outcome, Reader
 from roamcast.mh_agent.delivery.sending import is_live
 from roamcast.mh_agent.delivery.stack_walk import guess_reader
+from roamcast.mh_agent.delivery.turns import Draining
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.driver import POLL_S
 from roamcast.mh_agent.errors import AgentClosed, NotOpen
 from roamcast.mh_agent.events import Event, Message
-from roamcast.mh_agent.life_cycle import LEAVE_UNCONFIRMED, Draining
+from roamcast.mh_agent.life_cycle import LEAVE_UNCONFIRMED
 from roamcast.mh_agent.network.route_options import Via
 from roamcast.mh_agent.options import (
     BESIDE,
@@ -383,21 +385,40 @@ class AsyncAgent:
     def drain(self, timeout: float = 30.0) -> AsyncDrain:
         """Attach, exchange all waiting messages and suspend, like `Agent.drain`. Iterate with `async for`."""
         life_cycle = self._runtime.life_cycle
-        drain: Draining | None = None
+        drain = Draining(timeout)
 
-        async def step(request: Request) -> Event | bool:
-            nonlocal drain
-            drain = drain or await self._call(life_cycle.begin_drain, timeout)
-            while (action := await self._call(life_cycle.next_step, drain, request)) != "end":
-                if action == "wait":
-                    await self.wait_for(lambda: False, POLL_S)
-                elif (event := await self._receive_one(request, POLL_S)) is not None:
-                    return event
-                else:
-                    await self._call(life_cycle.probe, drain)
-            return await self._call(life_cycle.end_drain, drain)
+        async def step(request: Request, caller: Reader) -> Event | bool:
+            try:
+                while (action := await self._call(life_cycle.next_step, drain, request, caller)) != "end":
+                    if action == "wait":
+                        await self.wait_for(lambda: False, POLL_S)
+                    elif (event := await self._receive_one(request, POLL_S)) is not None:
+                        drain.event = event
+                        return event
+                    else:
+                        await self._call(life_cycle.probe, drain)
+                return await self._call(life_cycle.end_drain, drain)
+            except (Exception, asyncio.CancelledError):
+                self._submit(life_cycle.interrupt, drain)
+                raise
 
-        return AsyncDrain(lambda: step(self._request()))
+        events = AsyncDrain(lambda: step(self._request(), self._caller()))
+        weakref.finalize(events, drain.drop)
+        return events
+
+    async def catch_up(self, timeout: float = 30.0) -> bool:
+        """Wait until other tasks have handled all waiting events, like `Agent.catch_up`.
+
+        A cancelled call leaves the link as a timeout does.
+        """
+        life_cycle = self._runtime.life_cycle
+        drain = Draining(timeout)
+        try:
+            while await self._call(life_cycle.is_catching_up, drain):
+                await self.wait_for(lambda: False, POLL_S)
+        finally:
+            ending = self._submit(life_cycle.end_drain, drain)
+        return await asyncio.shield(asyncio.wrap_future(ending))
 
     async def move(self, station: str) -> None:
         """Move to another station, like `Agent.move`."""
@@ -442,6 +463,9 @@ class AsyncAgent:
     def _reader(self) -> Reader:
         if self._agent is not None and (block := self._runtime.blocks.current()) is not None:
             return block
+        return self._caller()
+
+    def _caller(self) -> Reader:
         with contextlib.suppress(RuntimeError):  # no loop: the caller passes the coroutine to one
             if (task := asyncio.current_task()) is not None:
                 return TaskReader(task)

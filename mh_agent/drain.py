@@ -17,18 +17,19 @@ class Drain(Generator[Event, None, None]):
 
     def __init__(self, events: Generator[Event, None, bool]) -> None:
         self.complete = False
-        self._events = self._record_result(events)
+        self._events = events
 
     def send(self, value: None) -> Event:
         """Return the next event. This is part of Python's generator protocol; applications use a `for` loop."""
-        return self._events.send(value)
+        try:
+            return self._events.send(value)
+        except StopIteration as end:
+            self.complete |= bool(end.value)
+            raise StopIteration from None
 
     def throw(self, *error: Any) -> Event:
         """End the iteration with an exception. This is part of Python's generator protocol, not for direct use."""
         return self._events.throw(*error)
-
-    def _record_result(self, events: Generator[Event, None, bool]) -> Generator[Event, None, None]:
-        self.complete = yield from events
 
 
 class AsyncDrain(AsyncIterator[Event]):

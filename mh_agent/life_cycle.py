@@ -1,71 +1,58 @@
-"""The calls that turn the link on and off: `suspend`, `resume`, `leave`, and the steps of `drain`."""
+"""The calls that turn the link on and off: `suspend`, `resume`, `leave`, and the steps of `drain` and `catch_up`."""
 
 from __future__ import annotations
 
 import functools
 import logging
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final, Literal
 
-from roamcast.mh_agent.delivery.acknowledgements import Request
+from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.delivery.readers import Reader
 from roamcast.mh_agent.delivery.receiving import Receiver
 from roamcast.mh_agent.delivery.sending import Sender
+from roamcast.mh_agent.delivery.turns import Draining, Turns
 from roamcast.mh_agent.driver import Driver
 from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.errors import AgentEnded
 
 LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
 DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
 DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them"
+UNREAD: Final = "events are waiting for a reader; keep one running in another thread or task, or use drain()"
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 Step = Literal["receive", "wait", "end"]
 """The next step of a drain: wait briefly for an event, wait briefly without taking one, or call `end_drain`."""
 
 
-@dataclass(slots=True, eq=False)
-class Draining:
-    """One `drain` that is under way. It has three stages.
-
-    1. The messages queued before it are sent. They may cause events, such as the host's own broadcasts.
-    2. The backlog of that moment is delivered.
-    3. The station confirms the acknowledgements, and the messages that the handlers have sent. No event is delivered,
-       because its handler could send another.
-    """
-
-    end: float
-    """Its time limit, by `time.monotonic`."""
-    is_flushed: Callable[[], bool]
-    backlog: BacklogMark | None = None
-    """Set from the second stage on."""
-    confirmation: BacklogMark | None = None
-    """Set in the third stage."""
-    is_complete: bool = False
-
-
 class LifeCycle:
     """Whether the application wants the agent attached: its latest call decides. Every method may raise AgentClosed."""
 
-    def __init__(self, driver: Driver, sender: Sender, receiver: Receiver) -> None:
+    def __init__(self, driver: Driver, sender: Sender, receiver: Receiver, acks: Acknowledgements) -> None:
         self._driver = driver
         self._sender = sender
         self._receiver = receiver
-        self._latest: Draining | None = None
-        """The drain that is the latest call, and so suspends the agent at its end."""
+        self._acks = acks
+        self._turns = Turns(acks)
+        self._calls = 0
+        """The number of calls of `resume` and `suspend`."""
+        self._is_drained = False
+        """Whether the end of a drain has suspended the agent, which does not stop the other drains."""
 
     def suspend(self) -> None:
         """Detach, and close the sockets."""
         with self._driver.lock:
-            self._latest = None
+            self._calls += 1
+            self._is_drained = False
             self._driver.disconnect()
 
     def resume(self) -> None:
         """Attach, unless that is under way, and stay attached."""
         with self._driver.lock:
-            self._latest = None
+            self._calls += 1
             self._driver.tick(AgentCore.resume)
 
     def begin_leave(self) -> None:
@@ -79,39 +66,94 @@ class LifeCycle:
             self._driver.tick(AgentCore.rejoin)
             self._receiver.end_code = ""
 
-    def begin_drain(self, timeout: float) -> Draining:
-        """Attach for a drain of at most `timeout` seconds."""
-        with self._driver.lock:
-            self.resume()
-            drain = self._latest = Draining(time.monotonic() + timeout, self._sender.flush_condition())
-            return drain
-
-    def next_step(self, drain: Draining, request: Request) -> Step:
+    def next_step(self, drain: Draining, request: Request, caller: Reader) -> Step:
         """Acknowledge the drain's last event, in auto mode, and return what it does next."""
         with self._driver.lock:
-            self._receiver.finish_previous(request)
+            drain.reader, drain.caller = request.reader, caller
+            self._begin_step(drain, suspends=True)
+            holder = self._turns.holder
+            if holder is None or holder.reader != request.reader:  # or it would acknowledge the other drain's event
+                self._receiver.finish_previous(request)
             step = self._driver.tick(functools.partial(_advance, drain))
-            return step if time.monotonic() < drain.end else "end"
+            if step == "receive" and holder is None:
+                self._turns.holder = drain
+            elif step == "receive":
+                step = "wait"
+            return step if drain.seconds_left > 0 else "end"
+
+    def is_catching_up(self, drain: Draining) -> bool:
+        """Take a step of a `catch_up`, and return whether another must follow. Raises AgentEnded."""
+        with self._driver.lock:
+            self._driver.require_open()
+            self._begin_step(drain, suspends=self._driver.core.phase is Phase.OFF)
+            if self._driver.has_ended:
+                raise AgentEnded(str(self._driver.status()["problem"]))
+            if self._driver.is_offline:
+                return False
+            drain.is_complete = self._driver.tick(functools.partial(self._has_caught_up, drain))
+            return not drain.is_complete and drain.seconds_left > 0
+
+    def _begin_step(self, drain: Draining, suspends: bool) -> None:
+        attaches = self._is_drained and self._driver.core.phase is Phase.OFF and drain.seconds_left > 0
+        if drain.end is None:
+            drain.end = time.monotonic() + drain.timeout
+            drain.is_flushed = self._sender.flush_condition()
+            attaches = suspends
+        if attaches:
+            drain.suspends_after = self._calls
+            self._driver.tick(AgentCore.resume)
+        self._turns.enter(drain)
+
+    def _has_caught_up(self, drain: Draining, core: AgentCore) -> bool:
+        if drain.is_handled is None:
+            if not _is_delivered(drain, core):
+                if drain.backlog is not None and not core.session.inbox.unacknowledged:
+                    core.probe()
+                return False
+            drain.is_handled = self._acks.finish_condition()  # a parked event counts as acknowledged
+        if drain.confirmation is None:
+            if not drain.is_handled():
+                return False
+            drain.confirmation = BacklogMark(core.session)
+            drain.is_flushed = self._sender.flush_condition()  # an open app may never stop sending
+        return _is_answered(drain.confirmation, core) and drain.is_flushed()
 
     def probe(self, drain: Draining) -> None:
         """Ask the station whether more is waiting, because a drain has found no event."""
         if drain.backlog is not None:  # the answer to an earlier PING would not count
             self._driver.tick(AgentCore.probe)
 
-    def end_drain(self, drain: Draining) -> bool:
-        """Suspend, unless the application has made another call since. Return whether the drain is complete."""
+    def interrupt(self, drain: Draining) -> None:
+        """Let the other drains go on, because a step has failed or was cancelled. The agent stays attached."""
         with self._driver.lock:
-            if not drain.is_complete and self._driver.core.phase is not Phase.OFF:
-                self._log_timeout()
-            if self._latest is drain:
-                self.suspend()
+            if drain.event is None:
+                self._turns.leave(drain)
+
+    def end_drain(self, drain: Draining) -> bool:
+        """Suspend if that is due, or leave it to the drains that continue. Return whether this one is complete."""
+        with self._driver.lock:
+            self._turns.leave(drain)
+            if self._driver.stopped or self._driver.is_offline:
+                return drain.is_complete
+            if not drain.is_complete and drain.seconds_left <= 0:
+                self._log_timeout(drain)
+            if drain.suspends_after == self._calls:
+                others = self._turns.continuing()
+                for other in others:
+                    other.suspends_after = self._calls
+                if not others:
+                    self._is_drained = True
+                    self._driver.disconnect()
             return drain.is_complete
 
-    def _log_timeout(self) -> None:
+    def _log_timeout(self, drain: Draining) -> None:
         status = self._driver.status()
-        held = status["state"] == "open" and status["unacknowledged"] > status["in_hand"]
-        problem = status["problem"] or (DRAIN_UNACKNOWLEDGED if held else DRAIN_UNFINISHED)
-        _log.warning("%s: drain timed out: %s", self._driver.name, problem)
+        call = "catch_up" if drain.reader is None else "drain"
+        if status["state"] == "open" and status["unacknowledged"] > status["in_hand"]:
+            cause = DRAIN_UNACKNOWLEDGED
+        else:
+            cause = UNREAD if drain.reader is None and status["in_hand"] else DRAIN_UNFINISHED
+        _log.warning("%s: %s timed out: %s", self._driver.name, call, status["problem"] or cause)
 
 
 def _advance(drain: Draining, core: AgentCore) -> Step:
@@ -119,21 +161,28 @@ def _advance(drain: Draining, core: AgentCore) -> Step:
         return "end"
     if core.phase is Phase.ENDED:
         return "receive"  # which reports the end
-    if drain.backlog is None:
-        if not (core.session.is_open and drain.is_flushed()):
-            return "receive"
-        drain.backlog = BacklogMark(core.session)
     if drain.confirmation is None:
-        if not _is_answered(drain.backlog, core):
+        if not _is_delivered(drain, core):
             return "receive"
-        if drain.backlog.end is None:  # an older station, whose silence must do
-            drain.is_complete = core.drained
-            return "end" if drain.is_complete else "receive"
-        if not drain.backlog.is_acknowledged or core.parking.undelivered:
-            return "receive"
+        if drain.backlog is not None and drain.backlog.end is None:  # the station's silence has confirmed everything
+            drain.is_complete = True
+            return "end"
         drain.confirmation = BacklogMark(core.session)
     drain.is_complete = _is_answered(drain.confirmation, core) and not core.session.outbox
     return "end" if drain.is_complete else "wait"
+
+
+def _is_delivered(drain: Draining, core: AgentCore) -> bool:
+    """Advance through the first two stages, and return whether they are over."""
+    if drain.backlog is None:
+        if not (core.session.is_open and drain.is_flushed()):
+            return False
+        drain.backlog = BacklogMark(core.session)
+    if not _is_answered(drain.backlog, core):
+        return False
+    if drain.backlog.end is None:  # an older station, whose silence must do
+        return core.drained
+    return drain.backlog.is_acknowledged and not core.parking.undelivered
 
 
 def _is_answered(mark: BacklogMark, core: AgentCore) -> bool:

@@ -52,7 +52,7 @@ class Runtime:
         self.driver = Driver(credential, state, settings, journal, deferred, route_options, self._acks.problem)
         self.sender = Sender(self.driver)
         self.receiver = Receiver(self.driver, self._acks, auto)
-        self.life_cycle = LifeCycle(self.driver, self.sender, self.receiver)
+        self.life_cycle = LifeCycle(self.driver, self.sender, self.receiver, self._acks)
 
     def start(self, on_status: Callable[[Status], object] | None, suspended: bool) -> None:
         """Begin to attach, unless `suspended`. From here on, `on_status` may be called."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 import heapq
 import logging
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -156,6 +157,15 @@ class Acknowledgements:
     def holds(self, reader: Reader) -> bool:
         """Return whether the reader has unfinished events."""
         return reader in self._held
+
+    def is_unfinished(self, token: int) -> bool:
+        """Return whether an event was delivered and is not finished."""
+        return token in self._unfinished
+
+    def finish_condition(self) -> Callable[[], bool]:
+        """Return a test for whether the events delivered so far are finished."""
+        tokens = set(self._unfinished)
+        return lambda: tokens.isdisjoint(self._unfinished)
 
     def others_are_busy(self, reader: Reader) -> bool:
         """Return whether another reader is still handling an event."""

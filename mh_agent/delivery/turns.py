@@ -1,0 +1,108 @@
+"""Let simultaneous drains take turns, so that none passes an event on while an earlier one is in another's handler.
+
+Python does not tell an iterator that its loop was left, so a drain that has passed an event on may never ask again. It
+keeps the others waiting until that event is finished, its reader has ended, or it has evidently been left.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from numbers import Real
+from typing import Final
+
+from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements
+from roamcast.mh_agent.delivery.readers import Outcome, Reader
+from roamcast.mh_agent.events import Event, Live
+from roamcast.middleware.mobile_host.backlog import BacklogMark
+
+UNWINDING_S: Final = 1.0
+"""The time that an exception may take from a loop to the end of its reader. Until then it looks like `break`."""
+
+
+@dataclass(slots=True, eq=False)
+class Draining:
+    """One `drain` or `catch_up`. It has three stages.
+
+    1. The messages queued before it are sent. They may cause events, such as the host's own broadcasts.
+    2. The backlog of that moment is delivered.
+    3. The station confirms the acknowledgements, and the messages that the handlers have sent. A drain delivers no
+       event, because its handler could send another.
+    """
+
+    timeout: float
+    end: float | None = None
+    """Its time limit, by `time.monotonic`; set by its first step."""
+    is_flushed: Callable[[], bool] = lambda: False
+    """Tests whether the messages of the first or third stage are sent."""
+    backlog: BacklogMark | None = None
+    """Set from the second stage on."""
+    is_handled: Callable[[], bool] | None = None
+    """In a `catch_up`, tests whether the readers have finished what they held when the backlog was acknowledged."""
+    confirmation: BacklogMark | None = None
+    """Set in the third stage."""
+    is_complete: bool = False
+    suspends_after: int | None = None
+    """It suspends the agent at its end if this is still the count of the calls of `resume` and `suspend`."""
+    reader: Reader | None = None
+    caller: Reader | None = None
+    """The thread's job or the task that runs its loop. Several of those can share a reader's block."""
+    event: Event | None = None
+    """The event that it has passed on, until its next step."""
+    dropped_at: float = math.inf
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.timeout, Real):
+            raise TypeError(f"timeout must be a number of seconds, not {type(self.timeout).__name__}")
+
+    @property
+    def seconds_left(self) -> float:
+        """The rest of its timeout."""
+        return self.timeout if self.end is None else self.end - time.monotonic()
+
+    def drop(self) -> None:
+        """Note that the application has dropped the iterator. This takes no lock, because a finalizer calls it."""
+        self.dropped_at = time.monotonic()
+
+
+class Turns:
+    """The drains that are under way. Guarded by the agent's lock."""
+
+    def __init__(self, acks: Acknowledgements) -> None:
+        self.holder: Draining | None = None
+        """The only drain that may receive."""
+        self._acks = acks
+        self._drains: set[Draining] = set()
+
+    def enter(self, drain: Draining) -> None:
+        """Begin a step of `drain`, which ends its turn, and remove the drains that were left. They may come back."""
+        self.leave(drain)
+        for other in [other for other in self._drains if self._is_left(other, drain)]:
+            self.leave(other)
+        drain.event = None
+        self._drains.add(drain)
+
+    def leave(self, drain: Draining) -> None:
+        """Remove a drain, if it is under way."""
+        self._drains.discard(drain)
+        if self.holder is drain:
+            self.holder = None
+
+    def continuing(self) -> list[Draining]:
+        """Return the drains that can take another step."""
+        return [drain for drain in self._drains if drain.dropped_at == math.inf]
+
+    def _is_left(self, drain: Draining, waiting: Draining) -> bool:
+        if time.monotonic() - drain.dropped_at >= UNWINDING_S:
+            return True
+        if drain.event is None or drain.reader is None:
+            return False
+        return (
+            drain.caller == waiting.caller
+            or drain.reader.outcome() is not Outcome.RUNNING
+            or not (isinstance(drain.event, Live) or self._acks.is_unfinished(drain.event._token))
+            # It may be a slow handler, or a loop that was left long ago and must not block every later drain.
+            or (drain.seconds_left <= 0 and waiting.seconds_left <= waiting.timeout / 2)
+        )
