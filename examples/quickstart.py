@@ -29,10 +29,11 @@ def talk(alice_credential: Path, bob_credential: Path) -> None:
         alice.broadcast(b"hello, everybody")
         alice.send("bob", b"only for you")
         next_message(bob)
-        next_message(bob)
+        question = next_message(bob)
 
         bob.move("s1")  # pending messages follow Bob, exactly once and in order
-        bob.broadcast(b"hello, alice")
+        # If Bob dies here, he gets the question again. The key keeps him from answering twice.
+        bob.reply(question, b"hello, alice", idempotency_key=question.key_text)
         next_message(alice)  # a sender receives its own broadcast, at its place in the causal order
         next_message(alice)
 

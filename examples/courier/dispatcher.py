@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
+from courier_app.actions import Actions
 from courier_app.jobs import DISPATCHER, NEXT_STATES, Job, JobBook
 from courier_app.positions import Position
 
@@ -81,11 +82,11 @@ class Dispatcher:
     def __init__(self, admin: Admin, agent: AsyncAgent, book: JobBook) -> None:
         self.couriers: dict[str, Courier] = defaultdict(Courier)
         self.to_wake: set[str] = set()
+        self.offers = Actions(book, self._send_offer)
         self._admin = admin
         self._agent = agent
         self._book = book
         self._codes: dict[str, tuple[str, float]] = {}
-        self._assigning = asyncio.Lock()
 
     async def invite(self, name: str) -> str:
         """Return a code with which one phone can enrol as `name`. Raises Refused."""
@@ -111,11 +112,14 @@ class Dispatcher:
         """Offer a job, which waits at the station for a while if the phone is away. Raises Refused."""
         if courier not in self.couriers or not text.strip():
             raise Refused("Describe the job, and send it to an enrolled courier.")
-        async with self._assigning:
-            receipt = await self._agent.send(courier, text, headers={"type": "job"}, ttl=OFFER_TTL_S)
-            assert receipt.key is not None  # only live messages have none
-            self._book.add(receipt.key, courier, text)
-            self._book.expire_at(receipt.key, time.time() + OFFER_TTL_S)
+        await self.offers.perform(courier, text, time.time() + OFFER_TTL_S)
+
+    async def _send_offer(self, key: str, courier: str, text: str, expiry: float) -> None:
+        ttl = max(expiry - time.time(), 1e-6)  # a restart does not prolong the offer
+        receipt = await self._agent.send(courier, text, headers={"type": "job"}, ttl=ttl, idempotency_key=key)
+        assert receipt.key is not None  # only live messages have none
+        self._book.add(receipt.key, courier, text)
+        self._book.expire_at(receipt.key, expiry)
 
     async def jobs(self) -> list[tuple[Job, str]]:
         """Return each job with the state of its receipt, or "" once it is answered."""
@@ -150,7 +154,7 @@ class Dispatcher:
     async def _handle(self, event: Event) -> None:
         match event:
             case Message(in_reply_to=key, headers={"state": state}) if key and state in NEXT_STATES:
-                async with self._assigning:  # a fast reply must wait until its job is saved
+                async with self.offers.sending:  # a fast reply must wait until its job is saved
                     self._book.answer(key, event.sender, state, event.body.decode(errors="replace"), event.key)
             case Live() if event.topic == f"pos.{event.sender}":
                 self.couriers[event.sender].position = Position.decode(event.body)
@@ -182,6 +186,7 @@ async def open_dispatcher(admin: Admin, folder: Path) -> AsyncIterator[Dispatche
         async with AsyncAgent(credential, acknowledge="manual", ping_idle=5) as agent, asyncio.TaskGroup() as group:
             dispatcher = Dispatcher(admin, agent, book)
             dispatcher.couriers.update({host.name: Courier() for host in admin.hosts.list() if host.name != DISPATCHER})
+            await dispatcher.offers.start()
             tasks = [group.create_task(dispatcher.follow()), group.create_task(dispatcher.watch_sleepers())]
             yield dispatcher
             for task in tasks:

@@ -22,7 +22,7 @@ from packaging.requirements import Requirement
 from examples.courier import dispatcher as dispatching
 from examples.courier.__main__ import main
 from examples.courier.dispatcher import Refused, open_dispatcher
-from roamcast.mh_agent import Agent, AsyncAgent, generate_keys
+from roamcast.mh_agent import Agent, AsyncAgent, MessageTooLarge, generate_keys
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.programs import EXAMPLES
 from tests.support.waiting import until
@@ -105,6 +105,40 @@ def test_a_job_appears_once_after_a_failure(group, tmp_path, monkeypatch, step):
                 await asyncio.Future()
         async with open_phone(credential, secret) as phone:
             await shows(phone, (f"last of {name}", "new", "", ""), ("first", "new", "", ""))
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("has_sent", [False, True], ids=["before sending", "after sending"])
+def test_an_interrupted_offer_and_its_interrupted_answer_are_sent_once(group, tmp_path, monkeypatch, has_sent):
+    async def interrupted(method, action):
+        send = getattr(AsyncAgent, method)
+
+        async def stop(*arguments, **options):
+            if has_sent:
+                await send(*arguments, **options)
+            raise InterruptedError
+
+        with monkeypatch.context() as patch, pytest.raises(InterruptedError):
+            patch.setattr(AsyncAgent, method, stop)
+            await action
+
+    async def scenario():
+        async with enrolled(group, tmp_path) as (dispatcher, name, credential, secret):
+            with pytest.raises(MessageTooLarge):
+                await dispatcher.assign(name, "x" * 300_000)
+            await interrupted("send", dispatcher.assign(name, name))
+        async with open_dispatcher(group.admin, group.directory / "courier") as dispatcher:
+            await shows(dispatcher, (name, "new", "", "stored"))
+            async with open_phone(credential, secret) as phone:
+                assert await phone.agent.catch_up(60)
+                ((job, _),) = await phone.jobs()
+                await interrupted("reply", phone.answer(job, "accepted"))
+            async with open_phone(credential, secret) as phone:
+                await shows(phone, (name, "accepted", "", "stored"))
+                await shows(dispatcher, (name, "accepted", "", ""))
+                ((job, _),) = await phone.jobs()
+                assert job.reply[2] == 1, "it is the phone's first message"
 
     asyncio.run(scenario())
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sqlite3
+import uuid
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -37,6 +38,7 @@ class JobBook:
         self._db.execute("PRAGMA synchronous = EXTRA")
         self._db.execute("CREATE TABLE IF NOT EXISTS jobs (key TEXT PRIMARY KEY, courier, text, state, note, reply)")
         self._db.execute("CREATE TABLE IF NOT EXISTS offers (key TEXT PRIMARY KEY, expires REAL)")
+        self._db.execute("CREATE TABLE IF NOT EXISTS unsent (key TEXT PRIMARY KEY, action)")
 
     def add(self, key: MessageKey, courier: str, text: str) -> None:
         """Save a new job. A known key changes nothing, so a redelivered job does not appear twice."""
@@ -63,6 +65,20 @@ class JobBook:
             Job(_key(key), courier, text, state, note, None if reply == "null" else _key(reply))
             for key, courier, text, state, note, reply in rows
         ]
+
+    def add_unsent(self, action: tuple[object, ...]) -> str:
+        """Save a user's action, and return its new idempotency key."""
+        key = str(uuid.uuid4())
+        self._db.execute("INSERT INTO unsent VALUES (?, ?)", (key, json.dumps(action)))
+        return key
+
+    def unsent(self) -> list[tuple[str, list[object]]]:
+        """Return the saved actions with their keys, oldest first."""
+        return [(key, json.loads(action)) for key, action in self._db.execute("SELECT * FROM unsent ORDER BY rowid")]
+
+    def remove_unsent(self, key: str) -> None:
+        """Forget an action that is finished."""
+        self._db.execute("DELETE FROM unsent WHERE key = ?", (key,))
 
     def close(self) -> None:
         """Close the database."""

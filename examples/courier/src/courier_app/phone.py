@@ -8,9 +8,10 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import Final
 
+from courier_app.actions import Actions
 from courier_app.jobs import DISPATCHER, Job, JobBook
 from courier_app.positions import Position, SimulatedRide
-from roamcast.mh_agent import AsyncAgent, Discontinuity, Message, StateLost
+from roamcast.mh_agent import AsyncAgent, Discontinuity, Message, MessageKey, StateLost
 
 REPORT_INTERVAL_S: Final = 1.0
 POSITION_DEADLINE_S: Final = 0.5
@@ -27,6 +28,7 @@ class Phone:
         self.locate: Callable[[], Awaitable[Position | None]] = SimulatedRide().locate
         self.position: Position | None = None
         self.may_miss_jobs = False
+        self.answers = Actions(book, self._send_answer)
         self._book = book
         self._active = asyncio.Event()
         self._active.set()
@@ -38,9 +40,11 @@ class Phone:
 
     async def answer(self, job: Job, state: str, note: str = "") -> None:
         """Reply to a job. This needs no network: the agent sends the reply later, in another run if necessary."""
-        receipt = await self.agent.reply(job.key, note, headers={"state": state})
-        # A crash here lets the courier answer again. In the other order, it would lose the reply.
-        self._book.answer(job.key, self.agent.name, state, note, receipt.key)
+        await self.answers.perform(job.key, state, note)
+
+    async def _send_answer(self, key: str, job: MessageKey, state: str, note: str) -> None:
+        receipt = await self.agent.reply(job, note, headers={"state": state}, idempotency_key=key)
+        self._book.answer(job, self.agent.name, state, note, receipt.key)
         self.changed.set()
 
     async def set_active(self, active: bool) -> None:
@@ -92,6 +96,7 @@ async def open_phone(credential: Path, secret_key: str) -> AsyncIterator[Phone]:
             asyncio.TaskGroup() as group,
         ):
             phone = Phone(agent, book, changed)
+            await phone.answers.start()
             tasks = [group.create_task(phone.take_jobs()), group.create_task(phone.report_positions())]
             yield phone
             for task in tasks:
