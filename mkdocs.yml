@@ -44,6 +44,7 @@ nav:
       - performance.md
   - Applications:
       - applications/messaging.md
+      - applications/exactly-once.md
       - applications/recipes.md
       - applications/backend.md
       - applications/topics.md

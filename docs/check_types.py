@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs/applications").glob("*.md"))]
-BLOCK = re.compile(r"^```python\n(.*?)^```", re.DOTALL | re.MULTILINE)
+BLOCK = re.compile(r"^(?:<!-- test: file (\w+\.py) -->\n)?```python\n(.*?)^```", re.DOTALL | re.MULTILINE)
 MISTAKES = """
 from roamcast.mh_agent import Agent, Live, Message, Subscription
 
@@ -33,8 +33,10 @@ def main() -> int:
         for page in PAGES:
             text = page.read_text()
             for number, block in enumerate(BLOCK.finditer(text), 1):
-                padding = "\n" * text.count("\n", 0, block.start(1))
-                (folder / f"{page.stem.replace('-', '_')}_{number}.py").write_text(padding + block[1])
+                padding = "\n" * text.count("\n", 0, block.start(2))
+                (folder / f"{page.stem.replace('-', '_')}_{number}.py").write_text(padding + block[2])
+                if block[1] and f"from {Path(block[1]).stem} import" in text:  # another block imports this one
+                    (folder / block[1]).write_text(padding + block[2])
         return subprocess.call([sys.executable, "-m", "mypy", *sorted(map(str, folder.iterdir()))], cwd=ROOT)
 
 

@@ -1,0 +1,166 @@
+"""The guides' own code, killed at every step: the app that sends exactly once, and signing in and out."""
+
+from __future__ import annotations
+
+import itertools
+import re
+import runpy
+import sqlite3
+from contextlib import closing
+from hashlib import sha256
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from roamcast.mh_agent import Agent
+from roamcast.mss_station.testing import LocalGroup
+from tests.docs.pages import steps
+from tests.support.killed_scripts import script_runner
+from tests.support.ledgers import open_ledger
+from tests.support.waiting import TIMEOUT_S
+
+GUIDES = Path(__file__).resolve().parents[2] / "docs/applications"
+_numbers = itertools.count()
+
+
+def code_of(page, file):
+    return next(step.code for step in steps((GUIDES / page).read_text()) if step.directives.get("file") == file)
+
+
+APP = code_of("exactly-once.md", "app.py")
+
+
+@pytest.fixture(scope="module")
+def group():
+    with LocalGroup() as group:
+        yield group
+
+
+@pytest.fixture(scope="module")
+def ledger(group, postgres, tmp_path_factory):
+    with open_ledger(
+        group.credential("office"), postgres.create_database(), tmp_path_factory.mktemp("office")
+    ) as ledger:
+        yield ledger
+
+
+@pytest.fixture
+def run(tmp_path):
+    with script_runner(tmp_path) as run:
+        yield run
+
+
+def saved(home, table):
+    with closing(sqlite3.connect(home / "app.db")) as db:
+        return [body.decode() for (body,) in db.execute(f"SELECT body FROM {table} ORDER BY rowid")]
+
+
+@pytest.fixture
+def sweep(group, ledger, run, tmp_path):
+    """Give the app a job and a note for each step, and kill it there. Return the jobs, and what the backend booked."""
+
+    def sweep(code, within="^app.py:", kills_recovery=False):
+        (tmp_path / "app.py").write_text(code)
+        host, jobs = f"phone{next(_numbers)}", []
+        app = "app.py", group.credential(host)
+        for step in itertools.count(1):
+            jobs.append(f"job {step}")
+            ledger.send(host, jobs[-1])
+            if not run(*app, f"note {step}", step=step, within=within):
+                break
+            if kills_recovery:
+                run(*app, step=step, within=within)
+            run(*app)
+        run(*app, "last")
+        entries = ledger.entries_through(host, "last")
+        return jobs, [one.answers for one in entries if one.answers], [one.text for one in entries if not one.answers]
+
+    return sweep
+
+
+@pytest.mark.long
+@pytest.mark.full("in-the-app")
+@pytest.mark.parametrize(
+    ("code", "options"),
+    [
+        pytest.param(APP, {}, id="in-the-app"),
+        pytest.param(APP, {"kills_recovery": True}, id="also-while-recovering"),
+        pytest.param(APP, {"within": "state/file.py:(append|sync)$"}, id="in-the-agents-writes"),
+        pytest.param(APP.replace("argv[1])", "argv[1], sync='deferred')"), {}, id="deferred"),
+    ],
+)
+def test_both_databases_have_each_effect_once(sweep, tmp_path, code, options):
+    jobs, answered, notes = sweep(code, **options)
+    assert saved(tmp_path, "jobs") == answered == jobs
+    assert saved(tmp_path, "notes") == notes
+    assert len(notes) > 10, "the sweep has found its steps"
+
+
+@pytest.mark.long
+def test_without_keys_the_same_kills_repeat_replies_and_notes(sweep, tmp_path):
+    jobs, answered, notes = sweep(re.sub(r", idempotency_key=[\w.]+", "", APP))
+    assert len(answered) > len(jobs) and len(notes) > len(saved(tmp_path, "notes"))
+
+
+def test_the_app_outlasts_a_new_database_a_stranger_and_a_full_outbox(group, ledger, run, tmp_path):
+    (tmp_path / "app.py").write_text(APP)
+    credential = group.credential("reset")
+    run("app.py", credential, "first")
+    (tmp_path / "app.db").unlink()
+    assert group.agent("stranger").send("reset", b"\xff").wait(TIMEOUT_S) == "stored"
+    with Agent(credential, suspended=True) as agent:
+        agent.send_many("stranger", [b""] * 1_000)
+    run("app.py", credential, "same row id")
+    run("app.py", credential, "last")
+    assert [entry.text for entry in ledger.entries_through("reset", "last")] == ["first", "same row id", "last"]
+    assert not saved(tmp_path, "jobs")
+
+
+@pytest.fixture
+def accounts(group, tmp_path, monkeypatch):
+    def enrol(user, public_key):
+        name = f"{user}-{sha256(public_key.encode()).hexdigest()[:12]}"
+        return group.route(group.admin.hosts.enrol(name, public_key=public_key).credential)
+
+    monkeypatch.chdir(tmp_path)
+    Path("accounts.py").write_text(code_of("mobile.md", "accounts.py"))
+    return SimpleNamespace(**runpy.run_path("accounts.py"), enrol=enrol)
+
+
+def private_files():
+    return [file for folder in ("users", "keys") for file in Path(folder).rglob("*")]
+
+
+@pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
+def test_the_next_user_gets_nothing_of_the_last(group, accounts, is_online):
+    bob = group.agent(f"bob{next(_numbers)}")
+    with accounts.sign_in("ada", accounts.enrol) as ada:
+        ada.suspend()
+        assert bob.send(ada.name, "for ada").wait(TIMEOUT_S) == "stored"
+        if not is_online:
+            group.cut(ada.name)
+        ada.send(bob.name, "from ada", idempotency_key="k")
+        accounts.sign_out("ada", ada, TIMEOUT_S if is_online else 0.1)
+    assert not private_files()
+    expected = [(ada.name, "from ada")] * is_online
+    for user in ("eve", "ada"):
+        with accounts.sign_in(user, accounts.enrol) as agent:
+            agent.send(bob.name, "hello", idempotency_key="k")
+            assert agent.name != ada.name and not list(agent.drain(TIMEOUT_S))
+            expected.append((agent.name, "hello"))
+    assert [(event.sender, event.text) for event in bob.drain(TIMEOUT_S)] == expected
+
+
+@pytest.mark.long
+def test_a_killed_sign_out_either_has_not_begun_or_is_finished_by_the_next_start(accounts, run):
+    Path("out.py").write_text("from accounts import *\nsign_out('ada', sign_in('ada', None))")
+    outcomes = []
+    for step in itertools.count(1):
+        with accounts.sign_in("ada", accounts.enrol) as ada:
+            assert ada.send(ada.name, "still a member").wait(TIMEOUT_S) == "stored"
+        if not run("out.py", step=step, within="/accounts.py:"):
+            break
+        accounts.erase_signed_out()
+        outcomes.append("signed in" if private_files() else "erased")
+    assert [outcome for outcome, _ in itertools.groupby(outcomes)] == ["signed in", "erased"]
