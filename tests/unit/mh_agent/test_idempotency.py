@@ -90,6 +90,7 @@ def test_both_receipts_follow_the_outcome(make_agent, station):
     assert agent.status["outbox"] == 0 and not agent.receipt(first.key).repeated
 
 
+@pytest.mark.full
 def test_an_expired_message_keeps_its_key_and_a_forgotten_outcome_is_unknown(make_agent, station):
     agent = make_agent(state=None)
     assert send(agent, "k", ttl=1e-6).wait(10) == "expired"
@@ -120,6 +121,7 @@ def test_pending_keys_and_the_newest_are_remembered(make_agent, station, saved_s
     assert [send(agent, key).number for key in "adc"] == [8, 4, 9]
 
 
+@pytest.mark.full
 def test_the_state_stays_bounded_however_many_and_long_the_keys_are(make_agent, station, monkeypatch):
     monkeypatch.setattr("roamcast.mh_agent.state.log.COMPACT_BYTES", 2_000)
     options = {"state": RepairableStore(), "settings": AgentSettings(idempotency_keys=20)}
@@ -224,6 +226,7 @@ def test_a_failed_deferred_sync_keeps_the_key_with_its_message(make_agent):
     assert len(store.image().keys) == len(store.image().outbox) == 1
 
 
+@pytest.mark.full
 def test_a_write_that_is_torn_at_any_byte_leaves_key_and_batch_or_neither(make_agent):
     whole = RepairableStore()
     agent = make_agent(state=whole, suspended=True)
