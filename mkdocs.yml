@@ -50,6 +50,7 @@ nav:
       - applications/topics.md
       - applications/live.md
       - applications/web.md
+      - applications/exactly-once-web.md
       - applications/react-native.md
       - applications/mobile.md
       - applications/mobile-networks.md
