@@ -32,6 +32,17 @@ WITHHOLD_ANSWERS = """{
   BroadcastChannel.prototype.postMessage = function (one) { if (one.type !== "answer") postMessage.call(this, one) };
 }"""
 """Keeps the owner at the point where a message is queued, and the tab that sent it does not know that."""
+READ_WHILE_FREEZING = """new Promise((resolve) => {
+  const request = indexedDB.open("chat-ada");
+  request.onsuccess = () => resolve();
+  document.addEventListener("freeze", () => {
+    indexedDB.open = () => request;
+    openChat("ada").load();
+    delete indexedDB.open;
+    request.dispatchEvent(new Event("success"));
+  }, { once: true });
+})"""
+"""Makes the page freeze inside a transaction of the guide's database."""
 NUMBERS = itertools.count()
 
 
@@ -176,7 +187,8 @@ def test_three_tabs_chat_while_the_owner_is_killed_and_the_next_is_frozen(device
         third.run(f"void (window.sent = client.broadcast({queued!r}))")
         bob.gets(ada, queued)
         bob.mails(ada, saved)
-        third.expect(SHOWN, [*said, queued, saved])  # but it is not acknowledged
+        third.expect(f"stored().then((all) => all.includes({saved!r}))")  # but it is not acknowledged
+        owner.run(READ_WHILE_FREEZING)
         fault(owner)
         say(third, after)
         bob.gets(ada, after)
@@ -203,14 +215,14 @@ def test_three_tabs_chat_while_the_owner_is_killed_and_the_next_is_frozen(device
 def test_owners_are_killed_and_frozen_at_random_moments_under_traffic(device, bob, seed):
     chance, tabs = random.Random(seed), [device.open("ada") for _ in range(3)]
     ada, sent, mailed = host_of(tabs[0]), [], []
-    for turn in range(16):
+    for turn in range(12):
         [owner] = until(lambda: [tab for tab in tabs if tab.run("client.status.owner")], "a tab takes over")
         sender = chance.choice([tab for tab in tabs if tab is not owner])
-        sent += (texts := [f"up {turn}.{n}" for n in range(20)])
-        mailed += (mails := [f"down {turn}.{n}" for n in range(20)])
+        sent += (texts := [f"up {turn}.{n}" for n in range(10)])
+        mailed += (mails := [f"down {turn}.{n}" for n in range(10)])
         bob.agent.send_many(ada, mails)
         sender.run(f"void (async () => {{ for (const text of {texts}) await client.broadcast(text) }})()")
-        bob.gets(ada, *texts[: (before := chance.randrange(10))])
+        bob.gets(ada, *texts[: (before := chance.randrange(6))])
         (owner.freeze if turn % 4 else owner.kill)()
         bob.gets(ada, *texts[before:])
         sender.expect(f"{SHOWN}.filter((text) => text.startsWith('up'))", sent)

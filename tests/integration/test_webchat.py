@@ -25,8 +25,9 @@ INTERRUPTIONS = {
     "sent but not marked": """() => {
         const { put } = IDBObjectStore.prototype;
         IDBObjectStore.prototype.put = function (row, key) {
-            if (row.state === "pending") document.title = "interrupted";
-            else return put.call(this, row, key);
+            if (row.state !== "pending") return put.call(this, row, key);
+            document.title = "interrupted";
+            return this.count();
         };
     }""",
 }
@@ -141,14 +142,17 @@ def test_two_people_chat_through_a_killed_station_and_without_a_network(tmp_path
         )
         expect(bob.get_by_role("alert")).to_contain_text("cleared")
         say(bob, "a secret", "Stored ✓")
+        expect(bob.get_by_text("You said: a secret")).to_be_visible()
         other_tab = visit(bob.context)
-        assert "a secret" in str(bob.context.storage_state(indexed_db=True))
+        assert "You said: a secret" in str(bob.context.storage_state(indexed_db=True))
         with other_tab.expect_response("**/leave"):
             other_tab.get_by_role("button", name="Sign out").click()
         join(bob, "bob")  # somebody else, under the name that is free again
         say(bob, "hello", "Stored ✓")
-        expect(bob.locator("li .text")).to_have_text(["hello", "You said: hello"])
-        assert "a secret" not in str(bob.context.storage_state(indexed_db=True))
+        sees(bob, "echo", ["You said: hello"])
+        # A new host may get earlier broadcasts, if the killed station enrols it before it has caught up.
+        expect(bob.locator("li.own .text")).to_have_text(["hello"])
+        assert "You said: a secret" not in str(bob.context.storage_state(indexed_db=True))
 
         assert example.finish(signal.SIGINT) == 130
         example.assert_clean_exit()

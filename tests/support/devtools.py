@@ -29,6 +29,7 @@ HEADLESS = (
     "--disable-extensions",
     "--disable-dev-shm-usage",
     "--disable-breakpad",
+    "--disable-renderer-backgrounding",  # or a busy machine starves hidden tabs
     "--password-store=basic",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE *.localhost",
     "--remote-debugging-port=0",

@@ -10,41 +10,40 @@ export function openHistory(name, onChange) {
       const opening = indexedDB.open(name);
       opening.onerror = () => reject(opening.error);
       opening.onupgradeneeded = () => {
-        const rows = opening.result.createObjectStore("rows", { keyPath: "place", autoIncrement: true });
-        rows.createIndex("id", "id", { unique: true });
+        opening.result.createObjectStore("rows", { autoIncrement: true }).createIndex("id", "id", { unique: true });
+        opening.result.createObjectStore("marks");
       };
       opening.onsuccess = () => {
-        const transaction = opening.result.transaction("rows", mode, { durability: "strict" });
-        const request = work(transaction.objectStore("rows"));
-        transaction.oncomplete = () => resolve(request?.result);
-        transaction.onabort = () => reject(transaction.error);
+        const transaction = opening.result.transaction(["rows", "marks"], mode, { durability: "strict" });
+        const requests = work(transaction.objectStore("rows"), transaction.objectStore("marks"));
+        transaction.oncomplete = () => resolve(requests.map(({ result }) => result));
+        transaction.onerror = transaction.onabort = ({ target }) => reject(target.error);
+        transaction.commit(); // at once, or a tab that is frozen now would block the others
         opening.result.close();
       };
     });
   }
 
-  async function write(work) {
-    await transact("readwrite", work);
-    tabs.postMessage(null);
-    onChange();
-  }
-
-  /** Save the row that `change` makes of the one with this id, if it makes any. */
-  const edit = (id, change) =>
-    write((rows) => {
-      rows.index("id").get(id).onsuccess = ({ target }) => {
-        const row = change(target.result);
-        if (row) rows.put(row);
-      };
+  const write = (work) =>
+    transact("readwrite", work).finally(() => {
+      tabs.postMessage(null);
+      onChange();
     });
 
   return {
-    /** Return all rows, oldest first. */
-    all: () => transact("readonly", (rows) => rows.getAll()),
+    /** Return all rows with their marks, oldest first. */
+    async all() {
+      const [rows, marks] = await transact("readonly", (rows, marks) => [rows.getAll(), marks.getAll()]);
+      const latest = new Map(marks.map((mark) => [mark.id, mark]));
+      return rows.map((row) => ({ ...row, ...latest.get(row.id) }));
+    },
     /** A message that is delivered again has the same id, so it appears once. */
-    add: (row, signal) => edit(row.id, (known) => !known && !signal?.aborted && row),
-    /** Change a row, unless another tab has already moved it on from its state. */
-    mark: ({ id, state }, fields) => edit(id, (known) => known?.state === state && { ...known, ...fields }),
-    erase: () => write((rows) => rows.clear()),
+    add: (row, signal) =>
+      write((rows) => (signal?.aborted ? [] : [rows.add(row)])).catch((error) => {
+        if (error.name !== "ConstraintError") throw error;
+      }),
+    /** Record a row's state. A final state sorts after `pending`, so a slower tab cannot undo it. */
+    mark: ({ id }, mark) => write((_, marks) => [marks.put({ id, ...mark }, [id, mark.state === "pending" ? 0 : 1])]),
+    erase: () => write((rows, marks) => [rows.clear(), marks.clear()]),
   };
 }

@@ -1,6 +1,7 @@
 /** React hooks for a client of any platform. */
 
 import { useCallback, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from "react";
+import { SavedView } from "./client/saved-view.js";
 import { STARTING } from "./client/snapshots.js";
 import type { Client, ClientEvent, ClientReceipt, ClientStatus, EventHandler, MessageKey } from "./index.js";
 
@@ -18,6 +19,21 @@ export function useStatus(client: Client): ClientStatus {
 export function useEvents(client: Client, handler: EventHandler): void {
   const latest = useLatest(client, handler);
   useEffect(() => client.onEvent((event, context) => latest.current(event, context)), [client, latest]);
+}
+
+/**
+ * Return what `load` reads from the application's database, and read again when any tab has saved an event.
+ *
+ * The result is undefined until the first read for this client and these dependencies, and after a sign-out.
+ */
+export function useSaved<T>(
+  client: Client,
+  load: () => T | Promise<T>,
+  dependencies: readonly unknown[] = [],
+): T | undefined {
+  const latest = useLatest(client, load);
+  const view = useMemo(() => new SavedView(client, () => latest.current()), [client, latest, ...dependencies]);
+  return useSyncExternalStore(view.subscribe, view.current, view.current);
 }
 
 /** Be told of each saved event while the component is mounted, as with `client.observe`. This works in every tab. */

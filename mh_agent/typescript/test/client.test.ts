@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SavedView } from "../src/client/saved-view.js";
 import { CALL_KEYS_MAX } from "../src/core/outcomes.js";
 import { AgentEnded, type ClientEvent, type EnrolRequest, type MessageKey, openAgent } from "../src/index.js";
 import { encodeText } from "../src/wire/bytes.js";
@@ -107,6 +108,27 @@ for (const fault of ["the owner is frozen", "a sender is frozen", "a write fails
     }
   });
 }
+
+test("a view of the saved events shares its reads, catches up after a freeze, and is empty after a sign-out", async (t) => {
+  const origin = new Origin(t);
+  const [first, tab] = await origin.three();
+  let saved = "";
+  first.onEvent((event) => (saved += textOf(event)));
+  const load = t.mock.fn(async () => (await Promise.all([saved, sleep(1)]))[0]);
+  const view = new SavedView(tab, load);
+  view.subscribe(() => {});
+  origin.station.mail(..."abcd");
+  await origin.pass(3);
+  assert.deepEqual([view.current(), load.mock.callCount()], ["abcd", 2]);
+  tab.become("frozen");
+  origin.station.mail("e");
+  await origin.pass(2);
+  tab.become("visible");
+  await origin.pass(2);
+  assert.equal(view.current(), "abcde");
+  await tab.signOut();
+  assert.equal(view.current(), undefined);
+});
 
 test("while the disk is full a send is rejected, and afterwards the same client works", async (t) => {
   const origin = new Origin(t);

@@ -1,6 +1,6 @@
 /** The reader's page around the guide's chat, and the globals that the tests use. */
 
-import { Dexie } from "dexie";
+import { openDB } from "idb";
 import { StrictMode, useState } from "react";
 import { createRoot } from "react-dom/client";
 import * as roamcast from "roamcast/browser";
@@ -34,12 +34,12 @@ function signIn(user: string) {
 /** Return everything in the origin's IndexedDB as text. */
 async function stored() {
   const values = [];
-  for (const name of await Dexie.getDatabaseNames()) {
-    const database = await new Dexie(name).open();
-    for (const table of database.tables) values.push(...(await table.toArray()));
+  for (const { name } of await indexedDB.databases()) {
+    const database = await openDB(name!);
+    for (const store of database.objectStoreNames) values.push(...(await database.getAll(store)));
     database.close();
   }
   return values.map((one) => (one instanceof Uint8Array ? new TextDecoder().decode(one) : JSON.stringify(one))).join();
 }
 
-Object.assign(window, { roamcast, signIn, stored, upgradedClient, unmount: () => main.render(null), alert: reportError });
+Object.assign(window, { roamcast, openChat, signIn, stored, upgradedClient, unmount: () => main.render(null), alert: reportError });

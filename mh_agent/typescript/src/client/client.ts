@@ -162,6 +162,14 @@ export class Client {
     return this.listen(this.tab.events, listener);
   }
 
+  /** Call `listener` after each saved event, and when this tab may have missed some. Return a function that stops that. */
+  onSaved(listener: () => void): () => void {
+    const removers = [this.listen(this.tab.runs, listener), this.observe(({ type }) => type !== "live" && listener())];
+    return () => {
+      for (const remove of removers) remove();
+    };
+  }
+
   /** Send the outbox and let the handlers save what is waiting, as after a push. Return whether that was completed. */
   async sync({ timeout = 20, signal }: WaitOptions & { timeout?: number | undefined } = {}): Promise<boolean> {
     durationOf("timeout", timeout, DAY);

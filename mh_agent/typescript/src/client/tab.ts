@@ -30,7 +30,7 @@ export class Tab implements Candidate {
   readonly statuses = new Listeners<ClientStatus>();
   readonly events = new Listeners<ClientEvent>();
   readonly receipts = new Listeners<ClientReceipt>();
-  /** Called when this tab may have missed changes of receipts. */
+  /** Called when this tab may have missed events, or changes of receipts. */
   readonly runs = new Listeners<void>();
   /** Called when a call is finished, and when the client ends. */
   readonly changes = new Listeners<void>();
