@@ -53,7 +53,8 @@ IN_UNIT_TESTS = {
     "no-snapshot-sync": "a commit to a file",
     "no-folder-sync": "a commit to a file",
     "no-sqlite-sync": "a commit to SQLite",
-    "no-indexeddb-sync": "a commit to IndexedDB",
+    "no-indexeddb-sync": "a commit to IndexedDB by an agent",
+    "no-client-sync": "a commit to IndexedDB by a client",
 }
 """The start of a test's name in durability.test.ts. Killing a process cannot reveal a missing sync."""
 

@@ -36,4 +36,5 @@ FAULTS = {
     "no-folder-sync": Edit("platform/file-store.ts", 'process.platform !== "win32"', "false"),
     "no-sqlite-sync": Edit("platform/sqlite-store.ts", '"synchronous = EXTRA", ', ""),
     "no-indexeddb-sync": Edit("platform/indexeddb-store.ts", 'durability: "strict"', 'durability: "default"'),
+    "no-client-sync": Edit("client/fenced-store.ts", 'durability: "strict"', 'durability: "default"'),
 }

@@ -7,6 +7,7 @@ import { after, type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import sqlite from "node-sqlite3-wasm";
 import type { Store } from "../src/agent/platform.js";
+import { FencedStore } from "../src/client/fenced-store.js";
 import { FileStore } from "../src/platform/file-store.js";
 import { IndexedDbStore } from "../src/platform/indexeddb-store.js";
 import { SqliteStore } from "../src/platform/sqlite-store.js";
@@ -80,9 +81,9 @@ test("a commit to SQLite survives a power failure, although the application had 
   await assertCommitsSurvive(disk, openIn, t);
 });
 
-/** Node has no IndexedDB, and no browser shows its syncs. This one records the transactions, which the test ends. */
+/** Node has no IndexedDB, and no browser shows its syncs. This one records the transactions. */
 function recordTransactions(t: TestContext) {
-  const transactions: { durability?: string; oncomplete?: () => void }[] = [];
+  const transactions: { durability?: string; isComplete: boolean }[] = [];
   const succeeding = (result?: unknown) => {
     const request = { result, onsuccess() {} };
     queueMicrotask(() => request.onsuccess());
@@ -91,7 +92,12 @@ function recordTransactions(t: TestContext) {
   const database = {
     close() {},
     transaction(_names: unknown, _mode: string, options?: IDBTransactionOptions) {
-      const transaction = { ...options, objectStore: () => ({ put: succeeding }), commit() {} };
+      const requests = Object.fromEntries(["get", "add", "put", "delete"].map((name) => [name, () => succeeding()]));
+      const transaction = { ...options, isComplete: false, objectStore: () => requests, commit() {}, oncomplete() {} };
+      void setImmediate().then(() => {
+        transaction.isComplete = true;
+        transaction.oncomplete();
+      });
       transactions.push(transaction);
       return transaction;
     },
@@ -106,16 +112,17 @@ function recordTransactions(t: TestContext) {
   return transactions;
 }
 
-test("a commit to IndexedDB is one strict transaction, and waits until that is complete", async (t) => {
-  const transactions = recordTransactions(t);
-  const store = await IndexedDbStore.open("state", {});
-  const commit = store.commit(new Map(["a", "b"].map((name) => [name, new Uint8Array(1)])));
-  assert.equal(await Promise.race([commit, setImmediate("waiting")]), "waiting");
-  assert.deepEqual(
-    transactions.map(({ durability }) => durability),
-    ["strict"],
-  );
-  transactions[0]?.oncomplete?.();
-  await commit;
-  await store.close();
-});
+for (const [owner, open] of Object.entries({
+  "an agent": () => IndexedDbStore.open("state", {}),
+  "a client": () => FencedStore.open("state", new AbortController().signal),
+})) {
+  test(`a commit to IndexedDB by ${owner} is one strict transaction, and waits until that is complete`, async (t) => {
+    const transactions = recordTransactions(t);
+    const store = await open();
+    const earlier = transactions.length;
+    await store.commit(new Map(["a", "b"].map((name) => [name, new Uint8Array(1)])));
+    const made = transactions.slice(earlier).map(({ durability, isComplete }) => ({ durability, isComplete }));
+    await store.close();
+    assert.deepEqual(made, [{ durability: "strict", isComplete: true }]);
+  });
+}
