@@ -1,4 +1,4 @@
-"""Search seeds with TypeScript hosts: `python -m tests.simulation.typescript SCENARIO FIRST LAST [--fault NAME]`."""
+"""Search seeds with TypeScript hosts: `python -m tests.simulation.typescript SCENARIO FIRST LAST`."""
 
 import argparse
 import sys
@@ -6,7 +6,7 @@ import sys
 from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
 from tests.mutation.typescript import FAULTS
 from tests.simulation.typescript.core import node_process
-from tests.simulation.typescript.host import run
+from tests.simulation.typescript.host import RESTLESS, run
 
 
 def main() -> int:
@@ -15,10 +15,11 @@ def main() -> int:
     parser.add_argument("first", type=int)
     parser.add_argument("last", type=int)
     parser.add_argument("--fault", choices=FAULTS, metavar="NAME", help="plant a fault of tests/mutation/typescript.py")
+    parser.add_argument("--restless", action="store_true", help="short runs with slow readers that keep moving")
     arguments = parser.parse_args()
     with node_process([FAULTS[arguments.fault]] if arguments.fault else []) as node:
         for seed in range(arguments.first, arguments.last + 1):
-            result = run(node, arguments.scenario, seed)
+            result = run(node, arguments.scenario, seed, RESTLESS if arguments.restless else None)
             print(f"seed {seed}: {result.rule or 'passed'}", *result.witness, *result.tail, sep="\n  ", flush=True)
             if result.rule:
                 return 1

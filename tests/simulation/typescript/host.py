@@ -18,6 +18,18 @@ from roamcast.middleware.simulator.scenarios.stations.run import Simulation
 from tests.simulation.typescript.core import Addressed, Node, TypeScriptCore
 from tests.simulation.typescript.records import Records
 
+RESTLESS = {
+    "stations": 3,
+    "hosts": 3,
+    "late_hosts": 0,
+    "lazy": 1.0,
+    "hops_count": 40,
+    "burst": 0.5,
+    "messages": 30,
+    "duration": 500_000,
+}
+"""Options for short runs that concentrate on the agent: slow readers that keep moving during bursts of messages."""
+
 
 class TypeScriptHost(LiveHost):
     def __init__(self, node: Node, *arguments: Any) -> None:
