@@ -130,6 +130,26 @@ test("a view of the saved events shares its reads, catches up after a freeze, an
   assert.equal(view.current(), undefined);
 });
 
+test("after a failed write, the new agent waits for the handler that is still running", async (t) => {
+  const origin = new Origin(t);
+  const client = origin.open();
+  const saved: unknown[] = [];
+  client.onEvent(async (event, { signal }) => {
+    if (textOf(event) === "one" && !event.redelivered) await sleep(10);
+    saved.push(textOf(event), signal.aborted);
+  });
+  origin.station.mail("one", "two");
+  await origin.pass(1);
+  origin.committed = t.mock.fn(
+    () => {},
+    () => assert.fail("disk full"),
+    { times: 1 },
+  );
+  await client.send("bob", "x");
+  await origin.pass(10);
+  assert.deepEqual(saved, ["one", true, "one", false, "two", false]);
+});
+
 test("while the disk is full a send is rejected, and afterwards the same client works", async (t) => {
   const origin = new Origin(t);
   const [, tab] = await origin.three();
