@@ -117,6 +117,25 @@ test("a remount gets the same client, or waits for the closing one, or cleans up
   assert.deepEqual([station.received, options.enrol.mock.callCount()], [["one", "two", "three"], 1]);
 });
 
+test("a send whose commit reports failure is queued once, and its key is dropped afterwards", async (t) => {
+  const { station, options, connections } = newPhone(t);
+  const client = createClient(options);
+  await client.send("bob", "one").then(() => client.flush());
+  const [connection] = [...connections.values()] as [sqlite.Database];
+  const all = connection.all.bind(connection);
+  const faulty = t.mock.method(connection, "all", (sql: string, values: never) => {
+    const rows = all(sql, values);
+    if (sql !== "COMMIT") return rows;
+    faulty.mock.restore();
+    throw new Error("disk I/O error");
+  });
+  await client.send("bob", "two").then(() => client.flush());
+  assert.deepEqual([station.received, station.sessions], [["one", "two"], 2]);
+  client.networkChanged(); // which causes the next write
+  await client.close();
+  assert.deepEqual(all("SELECT name FROM roamcast WHERE name LIKE 'calls/%'"), []);
+});
+
 test("a locked or empty keystore costs no state, and a key without a database is replaced", async (t) => {
   const { time, station, folder, options, keys, emit } = newPhone(t);
   station.isSilent = true;

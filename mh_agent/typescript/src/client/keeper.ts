@@ -15,6 +15,7 @@ import type { Handlers } from "./handlers.js";
 import { Operations } from "./operations.js";
 import type { FromOwner, SignOut } from "./protocol.js";
 import { receiptSnapshot, type SharedStatus, STARTING } from "./snapshots.js";
+import { withoutSpentKeys } from "./spent-keys.js";
 import { retryDelay, within } from "./time-limits.js";
 
 /** An agent that has run for this many milliseconds ends a series of failures. */
@@ -27,6 +28,7 @@ export interface Home {
   readonly setup: Setup;
   readonly handlers: Handlers;
   readonly activity: Activity;
+  readonly isSending: boolean;
   /** The device id that the tab has last heard of. */
   readonly device: string | null;
   /** Return false, and end the client, if the user has signed out since it started or `isAllowed` is false. */
@@ -161,10 +163,13 @@ export class Keeper {
     const credential = account.profile.identity?.credential ?? (await this.enrol(account));
     const { relays, pingIdle, settings, randomBytes, timers, crypto } = setup.options;
     const suspended = this.home.activity === "background" || signal.aborted;
-    const { openSocket } = setup.environment;
+    const { openSocket, openChannel } = setup.environment;
+    const state = openChannel
+      ? account.agentStore()
+      : withoutSpentKeys(account.agentStore(), () => this.home.isSending);
     const agent = await openAgent(
       credential,
-      { openStore: async () => account.agentStore(), openSocket, randomBytes: secureRandomBytes },
+      { openStore: async () => state, openSocket, randomBytes: secureRandomBytes },
       { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey: await account.secretKey() },
     );
     await this.runAgent(agent, new Operations(agent, account, setup.timers, suspended));

@@ -61,6 +61,10 @@ export class Tab implements Candidate {
     return this.calls.size > 0;
   }
 
+  get isSending(): boolean {
+    return [...this.calls.values()].some(({ request }) => request.type === "send");
+  }
+
   start(): void {
     if (this.isStarted || this.isClosing) return;
     this.isStarted = true;

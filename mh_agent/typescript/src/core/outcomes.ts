@@ -13,6 +13,7 @@ import type { Table } from "./state.js";
 const FAILURES_MAX = 1000;
 /** The newest forwarded calls that a client can try again safely. */
 export const CALL_KEYS_MAX = 10_000;
+export const CALL_KEYS_TABLE = "calls";
 /** The most numbers in `Seen.stored`. */
 const UNREPLICATED_MAX = 1000;
 
@@ -44,7 +45,7 @@ export class Outcomes {
     const isQueued = ([incarnation32, number]: Numbered) =>
       incarnation32 === identity.incarnation32 && number >= outbox.firstUnacked;
     this.idempotencyKeys = new KeyPool(context.state.table("keys"), context.settings.idempotencyKeys, isQueued);
-    this.callKeys = new KeyPool(context.state.table("calls"), CALL_KEYS_MAX, isQueued);
+    this.callKeys = new KeyPool(context.state.table(CALL_KEYS_TABLE), CALL_KEYS_MAX, isQueued);
     this.failures = context.state.table("failed");
     this.forgotten = context.state.cell("forgotten", () => this.forgotten) ?? 0;
     for (let number = Math.max(1, outbox.firstUnacked - UNREPLICATED_MAX); number < outbox.firstUnacked; number++) {
