@@ -50,6 +50,29 @@ for (const [name, read] of Object.entries(READERS)) {
   }
 }
 
+for (const exit of ["continue", "break"]) {
+  test(`an aborted loop's ${exit} does not affect the event that its successor has`, async (t) => {
+    for (let ticks = 0; ticks < 30; ticks++) {
+      const { agent, socket } = await attached(t);
+      await socket.say(mail("one", "two"));
+      const controller = new AbortController();
+      const [aborted, successor] = [agent.events(controller), agent.events()];
+      const isHandled = aborted.next().then(
+        () => !controller.signal.aborted,
+        () => false,
+      );
+      await microtasks(ticks);
+      controller.abort();
+      if (await isHandled) return;
+      assert.equal(((await successor.next()).value as Message).text, "one");
+      await (exit === "break" ? aborted.return() : aborted.next()).catch(() => {});
+      if (exit === "continue") await successor.return(); // its handler has failed
+      assert.equal(textOf(await agent.receive()), exit === "break" ? "two" : "one", `after ${ticks} microtasks`);
+    }
+    assert.fail("the event never arrived before the abort");
+  });
+}
+
 test("a read that is aborted during its write rejects at once, and a waiting reader gets its event as new", async (t) => {
   const { agent, store, socket } = await attached(t);
   await socket.say(mail("one", "two"));
@@ -120,6 +143,18 @@ for (const acknowledge of ["auto", "manual"] as const) {
     await Promise.all(loops);
     assert.deepEqual(saved, ["question", "answer", "thanks"]);
     assert.deepEqual([drains.map((drain) => drain.complete), agent.status.state], [[true, true, true], "off"]);
+  });
+
+  test(`a waiting drain begins with the event whose handler has failed (${acknowledge})`, async (t) => {
+    const { agent, socket } = await attached(t, { acknowledge });
+    const saved: string[] = [];
+    const loops = Promise.allSettled([
+      each(agent.drain(), () => Promise.reject(new Error("disk full"))),
+      each(agent.drain(), (event) => saved.push(textOf(event)) && event.ack()),
+    ]);
+    await socket.say(mail("question", "answer"));
+    while (!socket.isClosed) await socket.say(pong(2));
+    assert.deepEqual([(await loops)[0].status, saved], ["rejected", ["question", "answer"]]);
   });
 }
 

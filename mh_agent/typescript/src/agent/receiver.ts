@@ -38,6 +38,8 @@ export class Receiver {
   private turn: Round | null = null;
   /** Whether a reader is waiting for one of those two. */
   private isContended = false;
+  /** The number of rounds under way. */
+  private rounds = 0;
 
   constructor(
     private readonly driver: Driver,
@@ -60,7 +62,8 @@ export class Receiver {
    * Yield events until the agent is closed, the host has left, or the round that `begin` returns is over.
    *
    * A generator cannot tell `break` from an exception in its loop. In auto mode, the event at which a loop was left is
-   * therefore delivered again, unless it was acknowledged.
+   * therefore delivered again, unless it was acknowledged. The same holds in manual mode for a round that has others
+   * behind it, because their next acknowledgement would cover that event.
    */
   stream(signal?: AbortSignal, begin?: () => Round): AsyncGenerator<AgentEvent, void> {
     const yielded: Taken[] = [];
@@ -84,6 +87,7 @@ export class Receiver {
   ): AsyncGenerator<AgentEvent, void> {
     if (begin) throwIfAborted(signal);
     const round = begin?.();
+    if (round) this.rounds++;
     let isAtEnd = false;
     try {
       for (;;) {
@@ -102,7 +106,7 @@ export class Receiver {
           yield event;
           isFinished = true;
         } finally {
-          if (!isFinished && this.isAuto) this.giveBack([taken]);
+          if (!isFinished && (this.isAuto || (round && this.rounds > 1))) this.giveBack([taken]);
           else if (this.held.delete(taken)) this.finish(taken.delivery.number);
         }
         this.endTurn(round);
@@ -110,6 +114,7 @@ export class Receiver {
       isAtEnd = true;
     } finally {
       this.endTurn(round);
+      if (round) this.rounds--;
       await round?.end(isAtEnd);
     }
   }
@@ -162,7 +167,8 @@ export class Receiver {
     const back = batch.filter((taken) => this.held.delete(taken) && !(isLive(taken) && taken.isRedelivered));
     for (const taken of back.reverse()) {
       const at = this.returned.findIndex((other) => placeOf(other) >= placeOf(taken));
-      this.returned.splice(at < 0 ? this.returned.length : at, 0, taken);
+      // An aborted loop may still have the original, and must not finish or return it for the next reader.
+      this.returned.splice(at < 0 ? this.returned.length : at, 0, { ...taken });
     }
     this.driver.changes.emit();
   }
