@@ -539,11 +539,11 @@ class Agent:
         Returns:
             An iterator of events. Its `complete` attribute is True once it has ended without a timeout.
         """
-        return Drain(self._drain(timeout))
-
-    def _drain(self, timeout: float) -> Generator[Event, None, bool]:
-        life_cycle = self._runtime.life_cycle
         drain = Draining(timeout)
+        return Drain(self._drain(drain), drain.watch_loop)
+
+    def _drain(self, drain: Draining) -> Generator[Event, None, bool]:
+        life_cycle = self._runtime.life_cycle
         try:
             while (step := life_cycle.next_step(drain, self._request(), guess_reader())) != "end":
                 if step == "wait":

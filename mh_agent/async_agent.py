@@ -402,7 +402,7 @@ class AsyncAgent:
                 self._submit(life_cycle.interrupt, drain)
                 raise
 
-        events = AsyncDrain(lambda: step(self._request(), self._caller()))
+        events = AsyncDrain(lambda: step(self._request(), self._caller()), drain.watch_loop)
         weakref.finalize(events, drain.drop)
         return events
 

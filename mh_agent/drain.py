@@ -1,4 +1,8 @@
-"""The iterators that `drain` returns."""
+"""The iterators that `drain` returns.
+
+Each loop gets a view of its own, which Python frees when the loop is left. The agent thus tells a slow handler from a
+`break`, even though the application keeps the drain in order to read `complete`.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from typing import Any
 
 from roamcast.mh_agent.events import Event
+
+OnLoop = Callable[[object], None]
+"""Is called with the view of each new loop."""
 
 
 class Drain(Generator[Event, None, None]):
@@ -15,9 +22,16 @@ class Drain(Generator[Event, None, None]):
         complete: True once the backlog was received and everything sent; False after a timeout or `suspend`.
     """
 
-    def __init__(self, events: Generator[Event, None, bool]) -> None:
+    def __init__(self, events: Generator[Event, None, bool], on_loop: OnLoop | None = None) -> None:
         self.complete = False
         self._events = events
+        self._on_loop = on_loop
+
+    def __iter__(self) -> Drain:
+        if self._on_loop is None:
+            return self
+        self._on_loop(view := _DrainView(self))
+        return view
 
     def send(self, value: None) -> Event:
         """Return the next event. This is part of Python's generator protocol; applications use a `for` loop."""
@@ -39,11 +53,18 @@ class AsyncDrain(AsyncIterator[Event]):
         complete: True once the backlog was received and everything sent; False after a timeout or `suspend`.
     """
 
-    def __init__(self, step: Callable[[], Awaitable[Event | bool]]) -> None:
+    def __init__(self, step: Callable[[], Awaitable[Event | bool]], on_loop: OnLoop | None = None) -> None:
         self.complete = False
+        self._on_loop = on_loop
         self._step = step
         """Returns the next event, or finally the value of `complete`."""
         self._ended = False
+
+    def __aiter__(self) -> AsyncDrain:
+        if self._on_loop is None:
+            return self
+        self._on_loop(view := _AsyncDrainView(self))
+        return view
 
     def __anext__(self) -> Awaitable[Event]:
         return self._next(None if self._ended else self._step())
@@ -55,3 +76,23 @@ class AsyncDrain(AsyncIterator[Event]):
         self.complete = result
         self._ended = True
         raise StopAsyncIteration
+
+
+class _View:
+    """Keeps a drain alive, and shares its attributes."""
+
+    __slots__ = ("__dict__", "_drain")
+
+    def __init__(self, drain: Drain | AsyncDrain) -> None:
+        self._drain = drain
+        self.__dict__ = drain.__dict__
+
+
+class _DrainView(_View, Drain):
+    def __iter__(self) -> Drain:
+        return self
+
+
+class _AsyncDrainView(_View, AsyncDrain):
+    def __aiter__(self) -> AsyncDrain:
+        return self

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import math
 import time
+import weakref
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from numbers import Real
 from typing import Final
 
@@ -52,6 +53,8 @@ class Draining:
     event: Event | None = None
     """The event that it has passed on, until its next step."""
     dropped_at: float = math.inf
+    _loops: set[int] = field(default_factory=set)
+    _loop_left_at: float = -math.inf
 
     def __post_init__(self) -> None:
         if not isinstance(self.timeout, Real):
@@ -61,6 +64,20 @@ class Draining:
     def seconds_left(self) -> float:
         """The rest of its timeout."""
         return self.timeout if self.end is None else self.end - time.monotonic()
+
+    @property
+    def is_in_loop(self) -> bool:
+        """Whether a loop over it is running, or may still be unwinding."""
+        return bool(self._loops) or time.monotonic() - self._loop_left_at < UNWINDING_S
+
+    def watch_loop(self, iterator: object) -> None:
+        """Count a loop as running for as long as its iterator exists."""
+        self._loops.add(id(iterator))
+        weakref.finalize(iterator, self._leave_loop, id(iterator))
+
+    def _leave_loop(self, loop: int) -> None:
+        self._loop_left_at = time.monotonic()
+        self._loops.discard(loop)
 
     def drop(self) -> None:
         """Note that the application has dropped the iterator. This takes no lock, because a finalizer calls it."""
@@ -103,6 +120,6 @@ class Turns:
             drain.caller == waiting.caller
             or drain.reader.outcome() is not Outcome.RUNNING
             or not (isinstance(drain.event, Live) or self._acks.is_unfinished(drain.event._token))
-            # It may be a slow handler, or a loop that was left long ago and must not block every later drain.
-            or (drain.seconds_left <= 0 and waiting.seconds_left <= waiting.timeout / 2)
+            # The application may still call `next` on it, but it must not block every later drain.
+            or (not drain.is_in_loop and drain.seconds_left <= 0 and waiting.seconds_left <= waiting.timeout / 2)
         )

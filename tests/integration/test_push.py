@@ -153,6 +153,21 @@ def test_a_drain_that_times_out_does_not_end_another(app, pool):
     assert (app.saved, app.state) == (TEXTS, "off")
 
 
+def test_a_handler_that_outlasts_its_drain_is_not_overtaken(app, pool):
+    def push():
+        while not app.busy.is_set():
+            app.agent.resume()
+            until(lambda: app.agent.status["in_hand"], "events have arrived")
+            app.read(app.agent.drain(0.1))
+
+    first = pool.submit(push)
+    assert app.busy.wait(TIMEOUT_S)
+    app.read(app.agent.drain(OVERTAKING_S))
+    app.go.set()
+    first.result()
+    assert app.drain() and app.saved == TEXTS
+
+
 def test_a_drain_still_suspends_an_open_app(app):
     app.agent.resume()
     app.go.set()
@@ -179,6 +194,19 @@ def test_a_loop_that_was_left_does_not_block_later_drains(app, pool, sign):
         assert (list(left), left.complete, app.state) == ([], True, "off")
 
 
+def test_a_drain_that_is_kept_after_break_does_not_block_later_drains(app, pool):
+    def leave_loop():
+        app.agent.resume()
+        until(lambda: app.agent.status["in_hand"], "events have arrived")
+        for _ in (events := app.agent.drain(0.2)):
+            return events
+        return None
+
+    kept = until(leave_loop, "a drain yields the question")
+    until(lambda: pool.submit(app.read, app.agent.drain(0.5)).result() or app.saved, "a drain gets past it")
+    assert app.saved[0] == "answer" and not kept.complete
+
+
 async def save(events, saved):
     async for event in events:
         await asyncio.sleep(OVERTAKING_S if event.text == "question" else 0)
@@ -193,6 +221,22 @@ def test_drains_in_tasks_keep_the_order_and_all_complete(credential, block):
             with block(agent):
                 await asyncio.gather(*(save(drain, saved) for drain in drains))
             assert (saved, [drain.complete for drain in drains], agent.status["state"]) == (TEXTS, [True] * 3, "off")
+
+    asyncio.run(run())
+
+
+def test_a_task_that_outlasts_its_drain_is_not_overtaken(credential):
+    async def run():
+        async with AsyncAgent(credential) as agent:
+            saved = []
+            while not saved:
+                await agent.resume()
+                assert await agent.wait_for(lambda: agent.status["in_hand"] > 0, TIMEOUT_S)
+                async for event in agent.drain(0.1):
+                    await asyncio.create_task(save(agent.drain(OVERTAKING_S), saved))
+                    saved.append(event.text)
+            await save(agent.drain(TIMEOUT_S), saved)
+            assert saved == TEXTS
 
     asyncio.run(run())
 
