@@ -17,6 +17,7 @@ export class Origin {
   readonly former = new MemoryStore();
   /** Called after each commit. If it throws, the commit is reported as failed although it is durable. */
   committed = () => {};
+  keystore: Environment["keystore"];
   private readonly time: Time;
   private readonly channels = new Set<(message: TabMessage) => void>();
   private lock: Promise<unknown> = Promise.resolve();
@@ -34,6 +35,7 @@ export class Origin {
     let report = (_: Activity) => {};
     const environment: Environment = {
       isServiceWorker,
+      ...(this.keystore && { keystore: this.keystore }),
       openSocket: this.station.openSocket,
       openStore: async (lost) => this.openStore(lost),
       openFormerStore: async () => this.former,

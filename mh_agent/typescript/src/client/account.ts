@@ -93,6 +93,13 @@ export class Account {
     await this.setup.environment.keystore?.delete();
   }
 
+  /** Repeat the steps that follow an erasure's transaction, because they may have failed or been cut short. */
+  async finishErasure(): Promise<void> {
+    if (this.profile.isSignedIn || this.profile.identity || !this.profile.signOut.isErased) return;
+    await this.store.compact?.();
+    await this.setup.environment.keystore?.delete();
+  }
+
   /** Return the agent's view of the store, which stays open when the agent closes. */
   agentStore(): Store {
     return {

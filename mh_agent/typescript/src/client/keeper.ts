@@ -150,6 +150,7 @@ export class Keeper {
     const { setup } = this.home;
     const { signal } = this.stopping;
     const account = new Account(setup, store, await store.load());
+    await account.finishErasure();
     const { signOut, isSignedIn, identity } = account.profile;
     const isAllowed = !setup.environment.isServiceWorker || (isSignedIn && !!identity?.credential);
     throwIfAborted(signal);

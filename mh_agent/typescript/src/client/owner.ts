@@ -102,9 +102,12 @@ export class Owner {
 
   private async perform(call: OpenCall): Promise<void> {
     const { running, account } = this.keeper;
-    if (!running) return;
+    if (!running || !account) return;
+    // The announcement of that sign-out ends the caller, so it needs no answer.
+    if (call.serial !== undefined && call.serial < account.profile.signOut.serial)
+      return void this.calls.delete(call.id);
     const result = running.operations.perform({ ...call }, call.cancelled.signal);
-    call.triedAt ??= account?.savedSends;
+    call.triedAt ??= account.savedSends;
     try {
       this.answer({ id: call.id, value: await result });
     } catch (error) {
@@ -114,8 +117,14 @@ export class Owner {
   }
 
   private failed(error: RoamcastError): void {
+    // A tab that misses a rejection repeats the send, so the sends behind it must not go ahead.
+    let hasRejectedSend = false;
     for (const call of [...this.calls.values()]) {
-      if (++call.failures >= FAILURES_MAX) this.answer({ id: call.id, error: packError(error) });
+      const isSend = call.request.type === "send";
+      if (++call.failures < FAILURES_MAX && !(isSend && hasRejectedSend)) continue;
+      hasRejectedSend ||= isSend;
+      const mayBeQueued = isSend && call.triedAt !== undefined && error.code !== "enrolment";
+      this.answer({ id: call.id, error: { ...packError(error), code: mayBeQueued ? "state-write" : error.code } });
     }
     if (this.calls.size) this.keeper.retry();
     this.announce();

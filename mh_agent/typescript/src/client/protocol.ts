@@ -42,9 +42,11 @@ export interface Call {
   request: Request;
   /** Set if an earlier term has been given the call: the announcement's `sends` at that time. */
   triedAt?: number | undefined;
+  /** That of the latest sign-out that the caller knows of. A later sign-out voids the call. */
+  serial?: number | undefined;
 }
 
-/** The user's latest sign-out. `serial` rises with each one, and is 0 before the first. */
+/** The user's latest sign-out. `serial` is its time in Unix milliseconds, always rises, and is 0 before the first. */
 export interface SignOut {
   serial: number;
   isErased: boolean;

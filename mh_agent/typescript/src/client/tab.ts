@@ -42,6 +42,7 @@ export class Tab implements Candidate {
   /** Set once the client has ended: the error of all later calls. */
   ended: RoamcastError | null = null;
   private readonly calls = new Map<string, OpenCall>();
+  private readonly createdAt = Date.now();
   private election: Election | null = null;
   private announcement: Announcement | null = null;
   private lastMessage = "";
@@ -110,14 +111,17 @@ export class Tab implements Candidate {
     const isFinished = () => ![...this.calls.values()].some(mustFinish) || undefined;
     await within(this.setup.timers, timeout, (signal) => until(this.changes, isFinished, signal));
     this.isClosing = true;
+    if (!this.election?.owner) for (const id of this.calls.keys()) this.election?.tellOwner({ type: "cancel", id });
     this.election?.leave(Math.max(0, timeout - (Date.now() - start) / 1000));
     await this.election?.done;
     this.end(new RoamcastError("closed", "the client is closed; call createClient for a new one"));
   }
 
   admit(signOut: SignOut, isAllowed = true): boolean {
-    this.signOut ??= signOut;
-    if (isAllowed && signOut.serial <= this.signOut.serial) return true;
+    if (isAllowed && !this.predates(signOut)) {
+      this.signOut ??= signOut;
+      return true;
+    }
     this.signOut = signOut;
     this.end(
       new RoamcastError("signed-out", "the user is signed out; call createClient in a page after the next sign-in"),
@@ -139,10 +143,11 @@ export class Tab implements Candidate {
         this.answered(message);
         break;
       case "event":
-        this.observed(message.event);
+        // Without an announcement, the tab cannot know whether it has slept through a sign-out.
+        if (this.announcement) this.observed(message.event);
         break;
       case "receipt":
-        this.receipts.emit(message.receipt);
+        if (this.announcement) this.receipts.emit(message.receipt);
         break;
       case "released":
         if (message.term !== this.announcement?.term) break;
@@ -150,6 +155,12 @@ export class Tab implements Candidate {
         this.election?.tellOwner({ type: "hello" });
         break;
     }
+  }
+
+  private predates({ serial }: SignOut): boolean {
+    if (this.signOut) return serial > this.signOut.serial;
+    // The tab has only the time to go by. A serial in the future means that the clock was set back.
+    return !this.setup.environment.isServiceWorker && this.createdAt < serial && serial <= Date.now();
   }
 
   /** Join or leave the other tabs, as the activity and the calls require. */
@@ -205,7 +216,7 @@ export class Tab implements Candidate {
     const { term, account } = this.announcement;
     const { id, request, triedAt } = call;
     call.triedAt ??= account?.sends ?? Number.POSITIVE_INFINITY;
-    this.election?.tellOwner({ type: "call", term, call: { id, request, triedAt } });
+    this.election?.tellOwner({ type: "call", term, call: { id, request, triedAt, serial: this.signOut?.serial } });
   }
 
   private answered({ id, value, error }: Answer): void {
