@@ -32,6 +32,12 @@ INTERRUPTIONS = {
     }""",
 }
 """Scripts that stop the next message between two of its steps."""
+INTERRUPTED_SIGN_OUT = """async () => {
+    const { user } = JSON.parse(localStorage["session bob"]);
+    const client = (await import("/roamcast.js")).createClient({ user, enrol() {} });
+    const signOut = client.signOut.bind(client);
+    client.signOut = (options) => signOut(options).then(() => new Promise(() => { document.title = "interrupted" }));
+}"""
 
 expect.set_options(timeout=60_000)
 
@@ -153,6 +159,15 @@ def test_two_people_chat_through_a_killed_station_and_without_a_network(tmp_path
         # A new host may get earlier broadcasts, if the killed station enrols it before it has caught up.
         expect(bob.locator("li.own .text")).to_have_text(["hello"])
         assert "You said: a secret" not in str(bob.context.storage_state(indexed_db=True))
+
+        bob.evaluate(INTERRUPTED_SIGN_OUT)
+        bob.get_by_role("button", name="Sign out").click()
+        expect(bob).to_have_title("interrupted")
+        with bob.expect_response("**/leave"):
+            bob.goto(own)
+            bob.wait_for_selector("#join:visible, #compose:visible")
+            assert bob.get_by_label("Name").is_visible()
+        assert "You said: hello" not in str(bob.context.storage_state(indexed_db=True))
 
         assert example.finish(signal.SIGINT) == 130
         example.assert_clean_exit()

@@ -1,7 +1,7 @@
 // The chat. Wherever a tab is killed, each message in the history is sent once, and each received one is saved once.
 import { openHistory } from "./history.js";
 import { createClient } from "./roamcast.js";
-import { beginSession, endSession, isOutdated, post, savedSession } from "./session.js";
+import { beginSession, endingSessions, endSession, isOutdated, post, savedSession } from "./session.js";
 import { $, handler, notify, showError, showRow, showScreen, showStatus } from "./view.js";
 
 const NOTICES = {
@@ -9,10 +9,21 @@ const NOTICES = {
   "state-lost": "The browser had cleared this chat's data. Some messages may be missing.",
 };
 
-function chat(session) {
-  const { name, user, token } = session;
+function clientOf({ user, token }) {
   const enrol = async ({ device, publicKey }) => (await post("enrol", { token, device, publicKey })).credential;
-  const client = createClient({ user, enrol });
+  return createClient({ user, enrol });
+}
+
+function signOut(session) {
+  return endSession(session, async () => {
+    await clientOf(session).signOut({ leave: true });
+    await openHistory(`history ${session.user}`, () => {}).erase();
+  });
+}
+
+function chat(session) {
+  const { name, user } = session;
+  const client = clientOf(session);
   const messages = openHistory(`history ${user}`, () => refresh().catch(report));
   const followed = new Set();
   const isSignedOut = () => client.status.state === "signed-out";
@@ -50,11 +61,6 @@ function chat(session) {
   /** This runs at the start and at each connection, so it also finishes the work of a tab that was killed. */
   const catchUp = () => Promise.all([refresh(), sendUnsent()]).catch(report);
 
-  async function signOut() {
-    await client.signOut({ leave: true });
-    await Promise.all([messages.erase(), endSession(session)]);
-  }
-
   // This runs in one tab, and the event is acknowledged when it has finished. The history already has our own messages.
   client.onEvent(async ({ type, own, key, sender, text }, { signal }) => {
     if (type === "message" && !own) await messages.add({ id: key.join("/"), sender: sender.split(".")[0], text }, signal);
@@ -80,14 +86,14 @@ function chat(session) {
   });
   $("#kill").onclick = handler(async () => notify((await post("kill", { station: client.status.station })).notice, 10));
   $("#sign-out").onclick = handler(async () => {
-    if (!client.status.outbox || confirm("Signing out discards the messages that are still waiting.")) await signOut();
+    if (!client.status.outbox || confirm("Signing out discards the messages that are still waiting.")) await signOut(session);
   });
 
   history.replaceState(null, "", `?${new URLSearchParams({ name })}`);
   showScreen(name);
   showStatus(client.status);
   catchUp();
-  isOutdated(session).then((outdated) => outdated && signOut()).catch(showError);
+  isOutdated(session).then((outdated) => outdated && signOut(session)).catch(showError);
 }
 
 function askForName() {
@@ -97,6 +103,7 @@ function askForName() {
 
 navigator.serviceWorker?.register("worker.js");
 $("#join").onsubmit = handler(async () => chat(await beginSession($("#name").value.trim())));
+for (const session of endingSessions()) signOut(session).catch(showError); // its tab was closed too early
 const saved = savedSession();
 if (saved) chat(saved);
 else askForName();

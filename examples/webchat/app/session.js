@@ -21,10 +21,21 @@ export async function beginSession(name) {
   return session;
 }
 
-export async function endSession({ name, token }) {
-  localStorage.removeItem(`session ${name}`);
-  if (localStorage.getItem("last") === name) localStorage.removeItem("last");
+/** No page resumes the session from now on. It is among `endingSessions` until `erase` has succeeded. */
+export async function endSession(session, erase) {
+  const { name, user, token } = session;
+  localStorage.setItem(`ending ${user}`, JSON.stringify(session));
+  if (JSON.parse(localStorage.getItem(`session ${name}`))?.user === user) {
+    localStorage.removeItem(`session ${name}`);
+    if (localStorage.getItem("last") === name) localStorage.removeItem("last");
+  }
+  await erase();
+  localStorage.removeItem(`ending ${user}`);
   await post("leave", { token }).catch(() => {}); // offline, the name stays taken
+}
+
+export function endingSessions() {
+  return Object.entries(localStorage).flatMap(([key, value]) => (key.startsWith("ending ") ? [JSON.parse(value)] : []));
 }
 
 /** Each run of the example has a new group, in which earlier sessions are useless. */
