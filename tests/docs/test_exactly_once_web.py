@@ -37,7 +37,8 @@ def build(folder: Path, code: str) -> None:
         "tsc --strict --noEmit --skipLibCheck --module preserve app.ts",
         "esbuild page.js --bundle --log-level=warning --outfile=built.js",
     ):
-        assert run_tool("npm", "exec", "--offline", "--prefix", package, "-c", command, cwd=folder) == (0, "")
+        tool, *arguments = command.split()
+        assert run_tool(package / "node_modules/.bin" / tool, *arguments, cwd=folder) == (0, "")
 
 
 def logged(tab: Tab) -> list[str]:
