@@ -1,0 +1,1 @@
+"""A small chat for Android, iOS and the web with Expo, and its backend."""
