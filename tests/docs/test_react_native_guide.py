@@ -53,20 +53,28 @@ def ports():
 
 
 @pytest.fixture(scope="module")
-def app(tmp_path_factory, ports):
-    """A copy of the example, installed and exported for all three platforms."""
+def app(tmp_path_factory):
+    """An installed copy of the example."""
     home = tmp_path_factory.mktemp("checkout")
     ignore = shutil.ignore_patterns("node_modules", ".expo")
     shutil.copytree(built(), home / "mh_agent/typescript", ignore=ignore)
     folder = shutil.copytree(EXAMPLE, home / "examples/expo", ignore=ignore)
     npm("ci", "--no-audit", "--no-fund", cwd=folder)
-    with pytest.MonkeyPatch.context() as patch:
-        for name in ("CI", "EXPO_OFFLINE", "EXPO_NO_TELEMETRY"):
-            patch.setenv(name, "1")
-        patch.setenv("TMPDIR", str(home))  # Metro's cache would keep an earlier run's address
-        patch.setenv("EXPO_PUBLIC_BACKEND", f"http://127.0.0.1:{ports['7090']}")
-        npm("exec", "--", "expo", "export", "--platform", "all", cwd=folder)
     return folder
+
+
+@pytest.fixture
+def export(app, ports, monkeypatch):
+    """A function that exports the app for a platform, and returns the folder."""
+    for name in ("CI", "EXPO_OFFLINE", "EXPO_NO_TELEMETRY"):
+        monkeypatch.setenv(name, "1")
+    monkeypatch.setenv("EXPO_PUBLIC_BACKEND", f"http://127.0.0.1:{ports['7090']}")
+
+    def export(platform):
+        npm("exec", "--", "expo", "export", "--clear", "--platform", platform, cwd=app)  # a cache has an old address
+        return app / "dist"
+
+    return export
 
 
 @contextmanager
@@ -85,8 +93,8 @@ def backend(home, ports):
 
 
 @pytest.fixture
-def page(app):
-    handler = partial(SimpleHTTPRequestHandler, directory=app / "dist")
+def page(export):
+    handler = partial(SimpleHTTPRequestHandler, directory=export("web"))
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server, open_page(390, 700) as page:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         errors = []
@@ -112,8 +120,8 @@ def test_the_example_has_no_type_errors(app):
 
 
 @pytest.mark.parametrize("platform", ["android", "ios"])
-def test_hermes_compiles_the_app_with_the_client(app, platform):
-    [bundle] = (app / "dist/_expo/static/js" / platform).glob("*.hbc")
+def test_hermes_compiles_the_app_with_the_client(export, platform):
+    [bundle] = (export(platform) / "_expo/static/js" / platform).glob("*.hbc")
     assert b"roamcast_in_use" in bundle.read_bytes()
 
 
