@@ -1,5 +1,6 @@
 /** The state in a SQLite database that the application has opened for it. */
 
+import { hexToBytes } from "@noble/ciphers/utils.js";
 import type { Store } from "../agent/platform.js";
 import type { Changes, Records } from "../core/state.js";
 import { messageOf, RoamcastError } from "../errors.js";
@@ -37,7 +38,11 @@ export class SqliteStore implements Store {
 
   async load(): Promise<Records> {
     const rows = (await this.run("SELECT name, value FROM roamcast")) as { name: string; value: ArrayBuffer }[];
-    return new Map(rows.map(({ name, value }) => [name, new Uint8Array(value)]));
+    const isShared = rows.some(({ value }) => ArrayBuffer.isView(value) && value.byteLength < value.buffer.byteLength);
+    if (!isShared) return new Map(rows.map(({ name, value }) => [name, new Uint8Array(value)]));
+    // On the web, expo-sqlite 57 returns views of SQLite's memory, which later rows have overwritten. Text is copied.
+    const texts = (await this.run("SELECT name, hex(value) AS hex FROM roamcast")) as { name: string; hex: string }[];
+    return new Map(texts.map(({ name, hex }) => [name, hexToBytes(hex)]));
   }
 
   commit(changes: Changes): Promise<void> {
