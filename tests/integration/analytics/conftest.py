@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import uuid
 from collections.abc import Iterator
@@ -21,6 +22,8 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkEngine]:
     with SparkEngine.started(
         str(staging), master="local[2,4]", conf={"spark.driver.extraJavaOptions": FAST_JAVA}
     ) as engine:
+        jvm = engine.session.sparkContext._gateway.proc
+        atexit.register(jvm.communicate, timeout=60)  # which ends it; an orphan would be missing from the CPU report
         yield engine
     assert list(staging.iterdir()) == []
 
