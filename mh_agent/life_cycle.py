@@ -20,7 +20,7 @@ from roamcast.middleware.mobile_host.errors import AgentEnded
 
 LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
 DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
-DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them"
+DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them, or restart their reader"
 UNREAD: Final = "events are waiting for a reader; keep one running in another thread or task, or use drain()"
 _log = logging.getLogger("roamcast.mh_agent.agent")
 

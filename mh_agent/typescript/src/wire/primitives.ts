@@ -56,7 +56,7 @@ export function primitivesOf(native: Partial<Primitives> | undefined): Primitive
   for (const name of given) {
     // A native binding may read the whole buffer behind a view, and may return a Buffer. Copies avoid both.
     all[name] = (...inputs: Uint8Array[]) => {
-      const whole = inputs.map((input) => (input.length === input.buffer.byteLength ? input : input.slice()));
+      const whole = inputs.map((input) => (input.length === input.buffer.byteLength ? input : new Uint8Array(input)));
       const output: unknown = Reflect.apply(native[name] as () => unknown, native, whole);
       if (!ArrayBuffer.isView(output)) throw new Error("it returns no bytes");
       return new Uint8Array(output as Uint8Array);
