@@ -1,39 +1,38 @@
 /** The two screens: signing in, and a chat with the office. */
 
 import { useCallback, useEffect, useMemo, useState } from "react";
-import { Button, ScrollView, StyleSheet, Text, TextInput, View } from "react-native";
+import { ActivityIndicator, Button, ScrollView, StyleSheet, Text, TextInput, View } from "react-native";
 import { useEvents, useObserver, useStatus } from "roamcast/react";
-import { addUnsent, type Line, linesOf, save, sendUnsent, signOut } from "./chat";
+import { addUnsent, type Line, linesOf, save, sendUnsent } from "./chat";
 import { clientOf } from "./client";
-import { sql } from "./database";
+import { signIn, signOut, userAtStart } from "./session";
 
 type Fail = (error: Error) => void;
 
 export function App() {
   const [user, setUser] = useState<string | null>();
   const [error, fail] = useState<Error>();
-  const load = useCallback(async () => {
-    const [session] = await sql<{ user: string }>("SELECT user FROM session");
-    setUser(session?.user ?? null);
-    fail(undefined);
-  }, []);
-  useEffect(() => void load().catch(fail), [load]);
+  useEffect(() => void userAtStart.then(setUser, fail), []);
 
-  const signIn = async (name: string) => {
-    if (!/^[a-z0-9]{1,40}$/i.test(name)) throw new Error("A name has up to 40 letters from a to z and digits.");
-    await sql("INSERT OR IGNORE INTO session VALUES (?)", name.toLowerCase()).then(load);
+  const enter = async (name: string) => {
+    setUser(await signIn(name));
+    fail(undefined);
   };
-  const endSession = () => sql("DELETE FROM session").then(load);
+  const leave = (name: string) => {
+    setUser(undefined);
+    signOut(name).then(setUser, fail);
+  };
   return (
     <View style={styles.screen}>
       {error && <Text role="alert">{error.message}</Text>}
-      {user === null && <Entry label="Name" action="Sign in" submit={signIn} fail={fail} />}
-      {user && <Chat key={user} user={user} endSession={endSession} fail={fail} />}
+      {user === undefined && !error && <ActivityIndicator />}
+      {user === null && <Entry label="Name" action="Sign in" submit={enter} fail={fail} />}
+      {user && <Chat key={user} user={user} leave={() => leave(user)} fail={fail} />}
     </View>
   );
 }
 
-function Chat({ user, endSession, fail }: { user: string; endSession(): Promise<void>; fail: Fail }) {
+function Chat({ user, leave, fail }: { user: string; leave(): void; fail: Fail }) {
   const client = useMemo(() => clientOf(user), [user]);
   const { state, outbox, problem } = useStatus(client);
   const [lines, setLines] = useState<Line[]>([]);
@@ -50,7 +49,7 @@ function Chat({ user, endSession, fail }: { user: string; endSession(): Promise<
     <>
       <View style={styles.row}>
         <Text role="status" style={styles.wide}>{`${user}: ${problem ?? state}, ${outbox} unsent`}</Text>
-        <Button title="Sign out" onPress={() => void signOut(client).then(endSession).catch(fail)} />
+        <Button title="Sign out" onPress={leave} />
       </View>
       <Entry label="Message" action="Send" submit={(text) => addUnsent(client, text).then(showAndSend)} fail={fail} />
       <ScrollView role="list">
@@ -78,6 +77,7 @@ function Entry(props: { label: string; action: string; submit(text: string): Pro
       <TextInput
         aria-label={props.label}
         placeholder={props.label}
+        placeholderTextColor="#767676"
         maxLength={2000}
         value={text}
         onChangeText={setText}

@@ -27,8 +27,3 @@ export async function sendUnsent(client: Client) {
     await sql("UPDATE messages SET unsent = FALSE WHERE user = ? AND key = ?", client.user, line.key);
   }
 }
-
-export async function signOut(client: Client) {
-  await client.signOut({ leave: true });
-  await sql("DELETE FROM messages WHERE user = ?", client.user);
-}

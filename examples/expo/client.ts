@@ -1,9 +1,9 @@
 import { getRandomValues } from "expo-crypto";
 import { addNetworkStateListener } from "expo-network";
 import * as SecureStore from "expo-secure-store";
-import { openDatabaseAsync } from "expo-sqlite";
 import { AppState, Platform } from "react-native";
 import { createClient } from "roamcast/react-native";
+import { openClientDatabase } from "./database";
 
 const BACKEND = process.env.EXPO_PUBLIC_BACKEND ?? "http://127.0.0.1:7090";
 
@@ -19,7 +19,7 @@ export function clientOf(user: string) {
   return createClient({
     user,
     enrol: ({ signal, ...request }) => fetch(`${BACKEND}/enrol`, { ...post, body: JSON.stringify(request), signal }),
-    openDatabase: openDatabaseAsync,
+    openDatabase: openClientDatabase, // on phones, expo-sqlite's openDatabaseAsync is enough
     keystore: Platform.OS === "web" ? undefined : keystore,
     appState: AppState,
     watchNetwork: addNetworkStateListener,

@@ -1,13 +1,14 @@
 /** The app's own database: who is signed in, and the messages. The client keeps its state in another. */
 
-import { openDatabaseAsync } from "expo-sqlite";
+import { deleteDatabaseAsync, openDatabaseAsync } from "expo-sqlite";
+import { Platform } from "react-native";
 
 const opened = openDatabaseAsync("app.db").then(async (database) => {
   await database.execAsync(`
     PRAGMA synchronous = EXTRA;
     PRAGMA fullfsync = ON;
     PRAGMA secure_delete = ON;
-    CREATE TABLE IF NOT EXISTS session (user TEXT PRIMARY KEY);
+    CREATE TABLE IF NOT EXISTS session (user TEXT PRIMARY KEY, leaving INTEGER);
     CREATE TABLE IF NOT EXISTS messages (
       id INTEGER PRIMARY KEY, user TEXT, key TEXT, sender TEXT, text TEXT, unsent INTEGER, UNIQUE (user, key)
     );`);
@@ -17,4 +18,17 @@ const opened = openDatabaseAsync("app.db").then(async (database) => {
 /** Run one statement, and return its rows. */
 export async function sql<Row>(statement: string, ...values: string[]): Promise<Row[]> {
   return (await opened).getAllAsync<Row>(statement, values);
+}
+
+const clientDatabases = new Set<string>();
+
+export function openClientDatabase(name: string) {
+  clientDatabases.add(name);
+  return openDatabaseAsync(name);
+}
+
+/** On the web, expo-sqlite has room for only six files. The emptied database of a user who has left would keep one. */
+export async function deleteClientDatabases() {
+  if (Platform.OS === "web") for (const name of clientDatabases) await deleteDatabaseAsync(name);
+  clientDatabases.clear();
 }

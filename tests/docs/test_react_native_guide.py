@@ -19,6 +19,7 @@ from playwright.sync_api import expect
 from examples.support.ports import free_port
 from tests.support.browser import open_page
 from tests.support.relays import is_listening
+from tests.support.tools import run_tool
 from tests.support.waiting import until
 from tests.typescript import built, npm
 
@@ -26,15 +27,14 @@ ROOT = Path(__file__).resolve().parents[2]
 GUIDE = (ROOT / "docs/applications/react-native.md").read_text()
 EXAMPLE = ROOT / "examples/expo"
 PATIENT = {"timeout": 60_000}
-STALL_MARKING = """
-const post = Worker.prototype.postMessage;
-Worker.prototype.postMessage = function (message) {
-  if (message.data?.source?.includes("SET unsent")) window.isStalled = true;
-  else post.call(this, message);
-};
-null;
-"""
-"""Keeps the statement that marks a row as sent from reaching SQLite's worker."""
+STALL = """(words) => {
+  const post = Worker.prototype.postMessage;
+  Worker.prototype.postMessage = function (message) {
+    if (message.data?.source?.includes(words)) window.isStalled = true;
+    else post.call(this, message);
+  };
+}"""
+"""Keeps the statement with these words from reaching SQLite's worker."""
 
 pytestmark = pytest.mark.long
 
@@ -45,6 +45,13 @@ def test_the_guides_code_is_the_examples():
     assert len(blocks) == GUIDE.count("```ts") > 0
     for name, code in blocks:
         assert code in (EXAMPLE / name).read_text(), name
+
+
+@pytest.mark.full
+def test_lint_and_format():
+    biome = built() / "node_modules/.bin/biome"
+    code, output = run_tool("node", biome, "ci", "--error-on-warnings", cwd=EXAMPLE)
+    assert code == 0, output
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +138,7 @@ def test_each_message_is_answered_once_and_the_next_user_sees_none(page, ports, 
         enter(page, "Message", "<b>one</b>")
         expect_lines(page, "<b>one</b>")
 
-    page.evaluate(STALL_MARKING)
+    page.evaluate(STALL, "SET unsent")
     enter(page, "Message", "two")
     page.wait_for_function("window.isStalled")
     page.reload()  # the message is in the outbox, and its row is still unsent
@@ -141,11 +148,15 @@ def test_each_message_is_answered_once_and_the_next_user_sees_none(page, ports, 
         expect_lines(page, "<b>one</b>", "two")
         enter(page, "Message", "three")
         expect_lines(page, "<b>one</b>", "two", "three")
-        for user in ("eve", "bob", "cyd", "dee", "fay", "ada"):
-            page.get_by_role("button", name="Sign out").click()
+        page.evaluate(STALL, "DELETE FROM messages")
+        page.get_by_role("button", name="Sign out").click()
+        page.wait_for_function("window.isStalled")
+        page.reload()
+        for user in ("eve", "bob", "cyd", "dee", "fay", "ada"):  # more users than expo-sqlite has files for
             enter(page, "Name", user)
             enter(page, "Message", user)
             expect_lines(page, user)
+            page.get_by_role("button", name="Sign out").click()
 
 
 def test_the_backend_refuses_bad_requests(ports, tmp_path):
