@@ -184,6 +184,25 @@ test("in Node a client adopts a file, and erases it even if it is damaged", asyn
   assert.doesNotMatch(content(), /private/);
 });
 
+test("a sign-out erases a damaged former state, but not a file that is no state", async (t) => {
+  const { path, content } = newFolder(t);
+  const state = `${path}/old`;
+  const agent = await node.open(CREDENTIAL, { state, suspended: true });
+  await agent.send("bob", "private").then(() => agent.close());
+  writeFileSync(state, readFileSync(state).fill(0xff, 24, 28));
+  const httpAgent = { addRequest() {} } as never; // which never connects
+  const options = { ...OPTIONS, directory: path, httpAgent, adopt: { host: "ada", credential: CREDENTIAL, state } };
+  await assert.rejects(node.createClient(options).receipts(), /damaged/);
+  await node.createClient(options).signOut();
+  assert.doesNotMatch(content(), /private/);
+  assert.deepEqual(await node.createClient(options).receipts(), []);
+  await node.createClient(options).signOut({ timeout: 0 });
+
+  writeFileSync(state, "a letter");
+  await node.createClient(options).signOut();
+  assert.equal(readFileSync(state, "utf8"), "a letter");
+});
+
 function Page({ client }: { client: browser.Client }) {
   useEvents(client, () => {});
   return useStatus(client).state;

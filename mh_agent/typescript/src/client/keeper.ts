@@ -7,7 +7,7 @@ import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
 import { Account, isUnreadable } from "./account.js";
-import { adopt } from "./adoption.js";
+import { adopt, eraseFormer } from "./adoption.js";
 import { Delivery } from "./delivery.js";
 import { enrol } from "./enrolment.js";
 import type { Activity, ErasableStore, Setup } from "./environment.js";
@@ -121,19 +121,21 @@ export class Keeper {
       let account = new Account(setup, store, new Map());
       try {
         account = new Account(setup, store, await store.load());
-        if (erase) await this.adoptToErase(account);
+        if (erase) await this.awaitFormer((signal) => adopt(setup, account, signal));
       } catch (error) {
         if (!(erase && isUnreadable(error))) throw error; // erasure is the remedy for a damaged state
+        const erased = this.awaitFormer((signal) => eraseFormer(setup, signal));
+        await erased.catch((refusal) => isUnreadable(refusal) || Promise.reject(refusal));
       }
       await account.signOut(erase);
       this.account = account;
     }).catch((error) => Promise.reject(asRoamcastError(error)));
   }
 
-  private async adoptToErase(account: Account): Promise<void> {
+  private async awaitFormer(work: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const { setup } = this.home;
-    const move = (signal: AbortSignal) => adopt(setup, account, signal).then(() => true);
-    if (!(await within(setup.timers, FORMER_STORE_TIMEOUT, move, this.lost)))
+    const finish = (signal: AbortSignal) => work(signal).then(() => true);
+    if (!(await within(setup.timers, FORMER_STORE_TIMEOUT, finish, this.lost)))
       throw new RoamcastError("state-in-use", "an agent from open still has the user's state; close its tab");
   }
 
