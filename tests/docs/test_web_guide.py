@@ -155,6 +155,7 @@ def say(tab: Tab, text: str) -> None:
 def sign_out(tab: Tab) -> None:
     tab.run("document.querySelector('button').click()")
     tab.expect("document.cookie", "user=")
+    tab.expect("client.status.state", "signed-out")
 
 
 def test_the_code_has_no_type_errors(project):
@@ -279,6 +280,16 @@ def test_signing_out_offline_with_a_frozen_tab_leaves_nothing_for_the_next_user(
     tab.run("client.signOut({ leave: true, timeout: 50 }).then(openChat('eve').erase)")
     assert not [trace for trace in [*traces, eve] if trace in tab.run("stored()")]
     assert bob.agent.send(eve, "the host has left").wait(TIMEOUT_S) == "refused"
+
+
+def test_a_tab_that_is_closed_during_the_sign_out_leaves_no_session(device):
+    tab = device.open("ada")
+    tab.run("client.onEvent(() => new Promise(() => { window.isSaving = true }))")  # the sign-out waits for it
+    say(tab, "last words")
+    tab.expect("window.isSaving")
+    assert tab.run("document.querySelector('button').click(); document.cookie") == "user="
+    tab.close()
+    device.open().expect("document.cookie", "user=")
 
 
 def test_one_user_has_two_browsers_and_a_misbehaving_page_cannot_take_either(device, chromium, port, bob):

@@ -23,6 +23,7 @@ function signIn(user: string) {
   const { client } = openChat(user);
   const endSession = () => {
     document.cookie = "user=";
+    main.render(null);
   };
   const follow = (sent?: roamcast.MessageKey) =>
     aside.render(<StrictMode key={user}>{[1, 2].map((n) => <Observer key={n} client={client} sent={sent} />)}</StrictMode>);

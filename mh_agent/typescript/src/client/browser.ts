@@ -12,7 +12,10 @@ export interface BrowserClientOptions extends ClientOptions {
   adopt?: (Adoption & { state?: string | undefined }) | undefined;
 }
 
-/** Return the user's client. This has no effect until the client is used, so a render may call it, also on a server. */
+/**
+ * Return the user's client, which has no effect until it is used. A component must keep it, as with `useMemo`, because
+ * a client that is created after a sign-out signs the user in again. A server may render that component too.
+ */
 export function createClient(options: BrowserClientOptions): Client {
   const name = storageName(options);
   const environment: Environment = {

@@ -33,7 +33,10 @@ interface Network {
   isConnected?: boolean | null | undefined;
 }
 
-/** Return the user's client. This has no effect until the client is used, so a render may call it. */
+/**
+ * Return the user's client, which has no effect until it is used. A component must keep it, as with `useMemo`, because
+ * a client that is created after a sign-out signs the user in again.
+ */
 export function createClient(options: ReactNativeClientOptions): Client {
   const name = storageName(options);
   const { openDatabase, appState, keystore, watchNetwork, adopt } = options;

@@ -1,4 +1,4 @@
-/** One client for each user, however often a render or a hot update calls `createClient`. */
+/** One client for each user, which `createClient` returns until it is closed or signed out. */
 
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
