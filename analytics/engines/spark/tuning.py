@@ -43,8 +43,6 @@ def on_one_machine(configured: str, cores: int, memory_mib: int) -> dict[str, st
     settings = {
         "spark.driver.defaultJavaOptions": COMPILER_OPTIONS,
         "spark.sql.adaptive.advisoryPartitionSizeInBytes": PARTITION_BYTES,
-        "spark.sql.artifact.isolation.enabled": "false",  # else tasks ask the driver for each class that they miss
-        "spark.sql.ui.explainMode": "simple",  # Spark renders every query's plan as text, even without a UI
     }
     if not re.search(r"-XX:\+Use\w+GC", configured):  # Java refuses a second collector
         collector = "Serial" if cores <= SERIAL_CORES_MAX else "Parallel"
