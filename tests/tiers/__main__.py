@@ -42,7 +42,7 @@ def stages(tiers: Sequence[str]) -> list[Stage]:
     if tiers == ("quick",):
         return [Stage("units", units, cores), Stage("processes", WITH_PROCESSES, 2)]
     return [
-        Stage("units", units, cores if "long" in tiers else cores - 1),
+        Stage("units", units, cores),
         Stage("processes", WITH_PROCESSES, 4, "not spark"),
         Stage("spark", WITH_PROCESSES, 0, "spark"),  # one process, so that the tests share a JVM
     ]

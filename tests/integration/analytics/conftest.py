@@ -16,14 +16,19 @@ from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
 
 
+def end_jvm(gateway) -> None:
+    """Wait for the JVM to exit, because an orphan would be missing from the CPU report."""
+    gateway.shutdown()
+    gateway.proc.communicate(timeout=60)
+
+
 @pytest.fixture(scope="session")
 def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkEngine]:
     staging = tmp_path_factory.mktemp("staging")
     with SparkEngine.started(
         str(staging), master="local[2,4]", conf={"spark.driver.extraJavaOptions": FAST_JAVA}
     ) as engine:
-        jvm = engine.session.sparkContext._gateway.proc
-        atexit.register(jvm.communicate, timeout=60)  # which ends it; an orphan would be missing from the CPU report
+        atexit.register(end_jvm, engine.session.sparkContext._gateway)
         yield engine
     assert list(staging.iterdir()) == []
 
