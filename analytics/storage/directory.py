@@ -1,7 +1,7 @@
 """An `Output` in a local directory.
 
-A folder is written under a hidden name, synced, and then renamed. Its previous content is moved aside just before, and
-back if the rename fails or the run is killed in between.
+A folder is written under a hidden name in the root, where no query over a table finds it, synced, and then renamed. Its
+previous content is moved aside just before, and back if the rename fails or the run is killed in between.
 """
 
 from __future__ import annotations
@@ -54,9 +54,16 @@ class DirectoryOutput:
         """See `Output`."""
         return sorted(path.name for path in self.root.glob("[!.]*") if _has(path, name))
 
+    def names_in(self, folder: str) -> list[str]:
+        """See `Output`."""
+        try:
+            return sorted(name for name in os.listdir(self.root / folder) if not name.startswith("."))
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+
     def files_in(self, folder: str) -> list[str]:
         """See `Output`."""
-        return sorted(path.name for path in (self.root / folder).glob("[!.]*") if path.is_file())
+        return [name for name in self.names_in(folder) if (self.root / folder / name).is_file()]
 
     def open(self, path: str) -> BinaryIO:
         """See `Output`."""
@@ -66,13 +73,14 @@ class DirectoryOutput:
     def replacing(self, folder: str, run: str) -> Iterator[Create]:
         """See `Output`."""
         target = self.root / folder
-        part, old = (target.with_name(f".{target.name}.{run}{suffix}") for suffix in (PART, OLD))
+        part = target.with_name(f".{target.name}.{run}{PART}")
         try:
             part.mkdir(parents=True)
+            part = self._moved_up(part)
             yield partial(_created, part)
             for path, _, _ in os.walk(part, topdown=False):
                 _sync_folder(Path(path))
-            _swap(part, target, old)
+            _swap(part, target, part.with_suffix(OLD))
         except OSError as error:
             raise PublishError(f"{target}: could not be written ({error}); nothing was changed") from None
         finally:
@@ -88,12 +96,26 @@ class DirectoryOutput:
         except OSError as error:
             raise PublishError(f"{self.root / name}: could not be written ({error})") from None
 
+    def _moved_up(self, part: Path) -> Path:
+        """Move an empty folder towards the root, as far as its file system reaches. Its name records the way back."""
+        while part.parent != self.root:
+            higher = part.parent.with_name(f".{part.parent.name}{part.name}")
+            try:
+                os.rename(part, higher)
+            except OSError as error:
+                if error.errno != errno.EXDEV:
+                    raise
+                break
+            part = higher
+        return part
+
     def _recover(self) -> None:
         for old in self._hidden(OLD):
-            target = old.with_name(old.name.split(".")[1])
+            target = old.parent.joinpath(*old.name.split(".")[1:-2])
             if target.exists():
                 shutil.rmtree(old)
             else:
+                target.parent.mkdir(parents=True, exist_ok=True)
                 os.rename(old, target)
         for part in self._hidden(PART):
             shutil.rmtree(part)

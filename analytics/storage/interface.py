@@ -60,6 +60,9 @@ class Output(Protocol):
     def folders_with(self, name: str) -> list[str]:
         """Return the visible subfolders that contain the file `name`, sorted."""
 
+    def names_in(self, folder: str) -> list[str]:
+        """Return the names of the visible files and subfolders in a folder, sorted. The caller holds the lock."""
+
     def files_in(self, folder: str) -> list[str]:
         """Return the names of the visible files in a folder, sorted. The list is empty if it is no folder."""
 

@@ -119,10 +119,17 @@ class ObjectStoreOutput:
         """See `Output`."""
         with reaching(self._url, PublishError):
             uploads = self._unfinished()
-            in_place = (folder for folder in self._children() if not folder.startswith(".") and folder not in uploads)
+            children = self._children(self._root)
+            in_place = (folder for folder in children if not folder.startswith(".") and folder not in uploads)
             found = [folder for folder in in_place if is_file(self._system, f"{self._root}/{folder}/{name}")]
         found += (folder for folder, upload in uploads.items() if "/" not in folder and name in upload.files)
         return sorted(found)
+
+    def names_in(self, folder: str) -> list[str]:
+        """See `Output`."""
+        with reaching(self._url, PublishError):
+            self._system.invalidate_cache()
+            return [name for name in self._children(f"{self._root}/{folder}") if not name.startswith(".")]
 
     def files_in(self, folder: str) -> list[str]:
         """See `Output`."""
@@ -184,16 +191,17 @@ class ObjectStoreOutput:
         """Return whether an error comes from the file system. The S3 client's network errors are no `OSError`."""
         return isinstance(error, OSError) or "boto" in type(error).__module__
 
-    def _children(self) -> list[str]:
+    def _children(self, folder: str) -> list[str]:
         try:
-            return sorted(path.rstrip("/").rpartition("/")[2] for path in self._system.ls(self._root, detail=False))
+            return sorted(path.rstrip("/").rpartition("/")[2] for path in self._system.ls(folder, detail=False))
         except FileNotFoundError:
             return []
 
     def _parts(self) -> list[str]:
         """Return the prefixes of all uploads."""
         self._system.invalidate_cache()
-        return [f"{self._root}/{name}" for name in self._children() if name.startswith(".") and name.endswith(PART)]
+        names = self._children(self._root)
+        return [f"{self._root}/{name}" for name in names if name.startswith(".") and name.endswith(PART)]
 
     def _committed(self, part: str) -> _Upload | None:
         """Return the upload under a prefix, or None if it lacks its manifest or a file."""
