@@ -4,23 +4,24 @@
 
 -- view early_bases
 -- The sessions whose base does not cover all that was sent before their host's enrolment.
-SELECT b.client FROM bases b JOIN lifetimes l ON l.client = b.client
-WHERE l.is_enrolled AND l.turn = 1 AND b.base < {{ pick('l.s', 'b.slot') }}
+SELECT b.client FROM {{ ref('bases') }} b JOIN {{ ref('lifetimes') }} l ON l.client = b.client
+WHERE l.is_enrolled AND l.turn = 1 AND b.base < {{ pick('l.start', 'b.slot') }}
 
 -- check not_owed if any('journals') or any('early_bases')
 -- says host {host} received {message}, which was sent before it was enrolled
 SELECT d.client, d.station, d.id AS message, d.place, d.wall
-FROM deliveries d JOIN lifetimes l ON l.client = d.client JOIN entries x ON x.id = d.id
+FROM {{ ref('deliveries') }} d JOIN {{ ref('lifetimes') }} l ON l.client = d.client
+JOIN {{ ref('entries') }} x ON x.id = d.id
 WHERE l.is_enrolled AND l.turn = 1 AND d.position > 0 AND x.kind = {{ Kind.BROADCAST }}
-    AND {{ n_of('d.id') }} <= {{ pick('l.s', slot_of('d.id')) }}
+    AND {{ n_of('d.id') }} <= {{ pick('l.start', slot_of('d.id')) }}
 
 -- table listed if any('spools') or any('journals')
 -- The deliveries that a spool or a journal names.
-SELECT d.*, x.scope, x.target, {{ each('x.p#') }}, x.slot, x.n, sender.host AS sender_host, c.host
-FROM deliveries d
-JOIN clients c ON c.client = d.client
-LEFT JOIN known_entries x ON x.id = d.id AND d.message IS NOT NULL
-LEFT JOIN clients sender ON sender.client = x.client
+SELECT d.*, x.scope, x.target, {{ each('x.position#') }}, x.slot, x.n, sender.host AS sender_host, c.host
+FROM {{ ref('deliveries') }} d
+JOIN {{ ref('clients') }} c ON c.client = d.client
+LEFT JOIN {{ ref('known_entries') }} x ON x.id = d.id AND d.message IS NOT NULL
+LEFT JOIN {{ ref('clients') }} sender ON sender.client = x.client
 WHERE d.position < 0 OR d.station = 0
 
 -- check invented if any('listed', 'message IS NULL')
@@ -28,21 +29,21 @@ WHERE d.position < 0 OR d.station = 0
 -- The only copy may be in a log that is missing or was lost. Just before midnight, it may be in the next day's.
 SELECT client, station, id AS message, place, wall,
     if({{ among(slot_of('id'), incomplete | list + lost | list) }}, 'undecided', 'violation') AS severity
-FROM listed
+FROM {{ ref('listed') }}
 WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ edge }}
 
 -- check below_window if floor and any('listed', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
 SELECT 'undecided' AS severity, d.client, min_by(d.station, d.place) AS station, min_by(d.id, d.place) AS message,
     min(d.place) AS place, min_by(d.wall, d.place) AS wall, count(*) AS count
-FROM listed d JOIN logged_sessions s ON s.client = d.client AND s.e = d.e
+FROM {{ ref('listed') }} d JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
 WHERE d.message IS NULL AND {{ n_of('d.id') }} < {{ lookup(slot_of('d.id'), floor, 0) }} AND s.wall >= {{ since }}
 GROUP BY d.client
 
 -- check not_meant if any('listed')
 -- says host {host} received {message}, which is not for it
 SELECT client, station, id AS message, place, wall
-FROM listed
+FROM {{ ref('listed') }}
 WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host)
     OR (scope = {{ TO_SENDER }} AND sender_host <> host)
 
@@ -51,46 +52,53 @@ WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host)
 -- history begins before the logs, it may have been subscribed.
 WITH published AS (
     SELECT d.*, s.session, s.station AS session_station, d.n > {{ item('s.base', 'd.slot') }} AS is_uncovered
-    FROM {{ with_via('listed', 'target') }} d JOIN logged_sessions s ON s.client = d.client AND s.e = d.e
-    WHERE d.scope = {{ TO_TOPIC }} AND (d.wall < {{ edge }} OR d.position < 0 OR {{ pick('d.p', 's.station') }} > 0)),
+    FROM {{ with_via(ref('listed'), 'target') }} d
+    JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
+    WHERE d.scope = {{ TO_TOPIC }}
+        AND (d.wall < {{ edge }} OR d.position < 0 OR {{ pick('d.position', 's.station') }} > 0)),
 in_order AS (
-    SELECT d.client, d.place, d.id, d.via, {{ pick('d.p', 'd.session_station') }} <= v.allowed AS is_allowed
-    FROM published d JOIN spans v ON v.session = d.session AND v.depth = 0 AND v.topic = d.via
+    SELECT d.client, d.place, d.id, d.via, {{ pick('d.position', 'd.session_station') }} <= v.allowed AS is_allowed
+    FROM published d JOIN {{ ref('spans') }} v ON v.session = d.session AND v.depth = 0 AND v.topic = d.via
     WHERE d.position >= 0 AND d.is_uncovered
-        AND {{ pick('d.p', 'd.session_station') }} > v.low AND {{ pick('d.p', 'd.session_station') }} <= v.high),
+        AND {{ pick('d.position', 'd.session_station') }} > v.low
+        AND {{ pick('d.position', 'd.session_station') }} <= v.high),
 -- A spooled message follows the last change before it in the spool.
 in_spool AS (
     SELECT d.client, d.place, d.id, d.via, max_by(c.is_sub, c.turn) AS is_allowed
     FROM published d
-    JOIN spools p ON p.session = d.session AND p.message = d.message
-    JOIN session_changes sc ON sc.session = d.session AND sc.topic = d.via AND sc.spool_position < p.position
-    JOIN changes c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.change
+    JOIN {{ ref('spools') }} p ON p.session = d.session AND p.message = d.message
+    JOIN {{ ref('session_changes') }} sc ON sc.session = d.session AND sc.topic = d.via
+        AND sc.spool_position < p.position
+    JOIN {{ ref('changes') }} c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.change
     WHERE d.position < 0
     GROUP BY d.client, d.place, d.id, d.via),
 -- Without one, it is judged in the earlier session that spooled it, and its SUB must not have ended since.
 origins AS (
-    SELECT d.client, d.place, d.id, d.message, d.e, d.via, max(s.session) AS session
+    SELECT d.client, d.place, d.id, d.message, d.epoch, d.via, max(s.session) AS session
     FROM published d
     ANTI JOIN in_spool w ON w.client = d.client AND w.place = d.place AND w.id = d.id AND w.via = d.via
-    JOIN passings p ON p.client = d.client AND p.message = d.message
-    JOIN logged_sessions s ON s.client = d.client AND s.seen AND s.session < d.session AND s.session <= p.session
+    JOIN {{ ref('passings') }} p ON p.client = d.client AND p.message = d.message
+    JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.seen AND s.session < d.session
+        AND s.session <= p.session
     WHERE d.position < 0
-    GROUP BY d.client, d.place, d.id, d.message, d.e, d.via),
+    GROUP BY d.client, d.place, d.id, d.message, d.epoch, d.via),
 at_origin AS (
-    SELECT d.client, d.place, d.id, d.via, {{ pick('m.p', 'v.station') }} <= v.allowed
+    SELECT d.client, d.place, d.id, d.via, {{ pick('m.position', 'v.station') }} <= v.allowed
         {% if any('ends') %}
-        AND coalesce(x.final_e > d.e OR (x.final_e = d.e AND x.final_c > {{ BEFORE }}), true)
+        AND coalesce(x.final_epoch > d.epoch OR (x.final_epoch = d.epoch AND x.final_cursor > {{ BEFORE }}), true)
         {% endif %} AS is_allowed
     FROM origins d
-    JOIN messages m ON m.message = d.message
-    JOIN spans v ON v.session = d.session AND v.topic = d.via
-    {% if any('ends') %}LEFT JOIN ends x ON x.client = v.client AND x.topic = v.topic AND x.change = v.change{% endif %}
-    WHERE {{ pick('m.p', 'v.station') }} > v.low AND {{ pick('m.p', 'v.station') }} <= v.high),
+    JOIN {{ ref('messages') }} m ON m.message = d.message
+    JOIN {{ ref('spans') }} v ON v.session = d.session AND v.topic = d.via
+    {% if any('ends') %}LEFT JOIN {{ ref('ends') }} x ON x.client = v.client AND x.topic = v.topic
+    AND x.change = v.change{% endif %}
+    WHERE {{ pick('m.position', 'v.station') }} > v.low AND {{ pick('m.position', 'v.station') }} <= v.high),
 rulings AS (
     SELECT client, place, id, bool_or(is_allowed) AS is_allowed, count(DISTINCT via) AS judged
     FROM (SELECT * FROM in_order UNION ALL SELECT * FROM in_spool UNION ALL SELECT * FROM at_origin)
     GROUP BY client, place, id),
-histories AS (SELECT client, min_by(le, session) <> 0 AS begins_late FROM logged_sessions GROUP BY client)
+histories AS (SELECT client, min_by(previous_epoch, session) <> 0 AS begins_late
+    FROM {{ ref('logged_sessions') }} GROUP BY client)
 SELECT d.client, d.station, d.id AS message, d.place, d.wall, d.target AS topic,
     coalesce(r.judged, 0) < if({{ wildcard_of('d.target') }} IS NULL, 1, 2)
         AND {{ 'h.begins_late' if has_subscriptions else 'true' }} AS is_unknown
@@ -101,8 +109,8 @@ WHERE d.via = d.target AND NOT coalesce(r.is_allowed, false)
 
 -- check not_subscribed if any('unsubscribed')
 -- says host {host} received {message} on {topic:topic} at {place:place} ({station:source}), where it was not subscribed to it
-SELECT * FROM unsubscribed WHERE NOT is_unknown
+SELECT * FROM {{ ref('unsubscribed') }} WHERE NOT is_unknown
 
 -- check subscription_unknown if any('unsubscribed')
 -- says host {host} received {message} on {topic:topic} at {place:place} ({station:source}), and its earlier subscriptions are unknown
-SELECT 'undecided' AS severity, * FROM unsubscribed WHERE is_unknown
+SELECT 'undecided' AS severity, * FROM {{ ref('unsubscribed') }} WHERE is_unknown

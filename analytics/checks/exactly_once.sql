@@ -6,45 +6,46 @@
 -- view owed
 -- A contested message is optional: some stations deliver it and others only its refusal.
 WITH audiences AS (
-    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM lifetimes
+    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('lifetimes') }}
     UNION ALL
-    SELECT *, {{ TO_HOST }}, host FROM lifetimes),
-required AS (SELECT * FROM messages WHERE is_within_cut AND NOT is_contested)
+    SELECT *, {{ TO_HOST }}, host FROM {{ ref('lifetimes') }}),
+required AS (SELECT * FROM {{ ref('messages') }} WHERE is_within_cut AND NOT is_contested)
 SELECT a.client, m.message
 FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
-WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.s', slot_of('m.message')) }}
+WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.start', slot_of('m.message')) }}
 {% if any('carried_owed') %}
 UNION ALL
-SELECT {{ 'DISTINCT' if any('aliases') }} client, message FROM backlog SEMI JOIN required USING (message)
+SELECT {{ 'DISTINCT' if any('aliases') }} client, message FROM {{ ref('backlog') }} SEMI JOIN required USING (message)
 WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
 {% endif %}
 {% if any('subscribed_messages') %}
 UNION ALL
-SELECT client, message FROM subscribed_messages SEMI JOIN required USING (message)
+SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN required USING (message)
 {% endif %}
 
 -- view ledger
 -- For a client with a journal, `claimed` counts the stations' claims and `acks` the journal's rows.
-SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM owed
+SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM {{ ref('owed') }}
 UNION ALL
-SELECT client, message, 1, if(station = 0, 0, 1), false FROM deliveries WHERE acked AND message IS NOT NULL
+SELECT client, message, 1, if(station = 0, 0, 1), false FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
 {% if any('journals') %}
 UNION ALL
-SELECT client, message, 0, 1, false FROM journal_claims WHERE acked AND message IS NOT NULL
+SELECT client, message, 0, 1, false FROM {{ ref('journal_claims') }} WHERE acked AND message IS NOT NULL
 {% endif %}
 
 -- table unbalanced
 -- The stretches of an origin's messages in which a client did not simply acknowledge what it is owed. Elsewhere the
 -- salted hashes of both sides cancel out, so deliveries are summed up where they are and not matched one by one.
 SELECT client, shiftright(message, {{ bucket_bits }}) AS stretch
-FROM ledger
+FROM {{ ref('ledger') }}
 GROUP BY client, shiftright(message, {{ bucket_bits }})
 HAVING bool_or(acks <> claimed) OR sum(if(is_owed, 1, -1)) <> 0 OR bit_xor({{ hash_function }}({{ salt }}, message)) <> 0
 
 -- table imbalances if any('unbalanced')
 -- The messages that a client did not acknowledge exactly once.
 SELECT g.client, g.message, sum(g.acks) AS acks, sum(g.claimed) AS claimed, bool_or(g.is_owed) AS is_owed
-FROM ledger g SEMI JOIN unbalanced u ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
+FROM {{ ref('ledger') }} g
+SEMI JOIN {{ ref('unbalanced') }} u ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
 GROUP BY g.client, g.message
 HAVING sum(g.acks) > 1 OR (bool_or(g.is_owed) AND (sum(g.acks) = 0 OR sum(g.claimed) = 0))
 
@@ -56,7 +57,7 @@ SELECT client, id AS message, acks, station, place, wall, first_place AS other_p
 FROM (
     SELECT d.*, b.acks, row_number() OVER same AS turn, first_value(d.place) OVER same AS first_place,
         first_value(d.station) OVER same AS first_station, first_value(d.id) OVER same AS first_id
-    FROM deliveries d JOIN imbalances b ON b.client = d.client AND b.message = d.message
+    FROM {{ ref('deliveries') }} d JOIN {{ ref('imbalances') }} b ON b.client = d.client AND b.message = d.message
     WHERE d.acked AND b.acks > 1
     WINDOW same AS (PARTITION BY d.client, d.message ORDER BY d.place, d.wall, d.station))
 WHERE turn = 2
@@ -68,17 +69,19 @@ SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(given_u
     max(unverified) AS unverified
 FROM (
     SELECT b.client, b.slot, b.final_base AS passed, b.final_base AS claimed, 0 AS given_up,
-        if(b.le <> 0 AND p.e IS NULL, b.final_base, 0) AS unverified
-    FROM bases b LEFT JOIN logged_sessions p ON p.client = b.client AND p.e = b.le
+        if(b.previous_epoch <> 0 AND p.epoch IS NULL, b.final_base, 0) AS unverified
+    FROM {{ ref('bases') }} b
+    LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = b.client AND p.epoch = b.previous_epoch
     WHERE b.seen
     UNION ALL
-    SELECT l.client, b.slot, 0, 0, b.base, 0 FROM bases b JOIN lineage l ON l.ancestor = b.client WHERE b.seen AND b.gap
+    SELECT l.client, b.slot, 0, 0, b.base, 0
+    FROM {{ ref('bases') }} b JOIN {{ ref('lineage') }} l ON l.ancestor = b.client WHERE b.seen AND b.gap
     UNION ALL
     SELECT client, {{ slot_of('id') }}, {{ n_of('id') }}, if(station = 0, 0, {{ n_of('id') }}), 0, 0
-    FROM deliveries WHERE acked AND message IS NOT NULL
+    FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
     {% if any('journals') %}
     UNION ALL
-    SELECT client, {{ slot_of('id') }}, 0, {{ n_of('id') }}, 0, 0 FROM journal_claims
+    SELECT client, {{ slot_of('id') }}, 0, {{ n_of('id') }}, 0, 0 FROM {{ ref('journal_claims') }}
     WHERE acked AND message IS NOT NULL
     {% endif %})
 GROUP BY client, slot
@@ -88,19 +91,20 @@ GROUP BY client, slot
 -- its journal has. A vector covers a resent message if it covers any of its entries.
 WITH unpaid AS (
     SELECT b.client, b.message, b.acks > 0 AS by_journal
-    FROM imbalances b
+    FROM {{ ref('imbalances') }} b
     {% if any('lifetimes', 'turn > line') %}
     ANTI JOIN (
-        SELECT l.client, d.message FROM deliveries d JOIN lineage l ON l.ancestor = d.client
+        SELECT l.client, d.message FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
         WHERE l.client <> l.ancestor AND d.acked) inherited USING (client, message)
     {% endif %}
     {% if any('journals') %}
     ANTI JOIN (
-        SELECT j.client, x.message FROM journals j JOIN clients c USING (client)
-        JOIN known_entries x ON x.target = c.host AND x.kind = {{ Kind.REFUSED }}
+        SELECT j.client, x.message FROM {{ ref('journals') }} j JOIN {{ ref('clients') }} c USING (client)
+        JOIN {{ ref('known_entries') }} x ON x.target = c.host AND x.kind = {{ Kind.REFUSED }}
         {% if any('withheld') %}
         UNION ALL
-        SELECT client, message FROM withheld SEMI JOIN subscribed_messages USING (client, session, message)
+        SELECT client, message
+        FROM {{ ref('withheld') }} SEMI JOIN {{ ref('subscribed_messages') }} USING (client, session, message)
         {% endif %}) excused ON excused.client = b.client AND excused.message = b.message AND b.acks = 0
     {% endif %}
     WHERE b.is_owed AND (b.acks = 0 OR b.claimed = 0)),
@@ -109,11 +113,11 @@ covered AS (
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed, bool_or(x.n <= p.given_up) AS is_given_up,
         bool_or(x.n <= p.unverified) AS is_unverified
     FROM unpaid u
-    JOIN lifetimes l ON l.client = u.client
-    JOIN known_entries x ON x.message = u.message
-    LEFT JOIN host_progress p ON p.client = u.client AND p.slot = x.slot
+    JOIN {{ ref('lifetimes') }} l ON l.client = u.client
+    JOIN {{ ref('known_entries') }} x ON x.message = u.message
+    LEFT JOIN {{ ref('host_progress') }} p ON p.client = u.client AND p.slot = x.slot
     GROUP BY u.client, u.message, u.by_journal, l.is_active
-    HAVING bool_and(x.n > {{ pick('l.s', 'x.slot') }}))
+    HAVING bool_and(x.n > {{ pick('l.start', 'x.slot') }}))
 SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
     CASE
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
@@ -124,78 +128,80 @@ SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
         ELSE 'missing'
     END AS fate
 FROM covered c
-{% if any('straddlers') %}LEFT JOIN straddlers z ON z.client = c.client{% endif %}
+{% if any('straddlers') %}LEFT JOIN {{ ref('straddlers') }} z ON z.client = c.client{% endif %}
 {% if any('spools') %}
 -- What waits in the spool of the client's current session is pending, although the base covers it.
 LEFT JOIN (
     SELECT DISTINCT p.client, p.message
-    FROM spooled p
-    JOIN (SELECT coalesce(max(if(seen, session, NULL)), max(session)) AS session FROM logged_sessions
+    FROM {{ ref('spooled') }} p
+    JOIN (SELECT coalesce(max(if(seen, session, NULL)), max(session)) AS session FROM {{ ref('logged_sessions') }}
         GROUP BY client) latest
         ON latest.session = p.session
-    JOIN sessions s ON s.session = p.session
+    JOIN {{ ref('sessions') }} s ON s.session = p.session
     WHERE p.position > s.acked) w ON w.client = c.client AND w.message = c.message
 {% endif %}
 
 -- view pending if any('undelivered')
-SELECT client, message, hlc FROM undelivered WHERE fate = 'pending' AND NOT by_journal
+SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE fate = 'pending' AND NOT by_journal
 
 -- table skipped if any('undelivered', "fate IN ('missing', 'unverified')")
 -- The messages that a client went past, with the first session whose base covers each.
 WITH covering AS (
     SELECT u.client, u.message, u.fate, u.by_journal, u.wall, min(b.session) AS session
-    FROM undelivered u
-    JOIN known_entries x ON x.message = u.message
-    LEFT JOIN bases b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
+    FROM {{ ref('undelivered') }} u
+    JOIN {{ ref('known_entries') }} x ON x.message = u.message
+    LEFT JOIN {{ ref('bases') }} b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
     WHERE u.fate IN ('missing', 'unverified')
     GROUP BY u.client, u.message, u.fate, u.by_journal, u.wall)
-SELECT c.client, c.message, c.fate, c.by_journal, s.station, s.e AS place, s.le, coalesce(s.wall, c.wall) AS wall,
-    if(s.e IS NULL,
+SELECT c.client, c.message, c.fate, c.by_journal, s.station, s.epoch AS place, s.previous_epoch,
+    coalesce(s.wall, c.wall) AS wall,
+    if(s.epoch IS NULL,
         concat('it has acknowledged later messages of station ', {{ slot_of('c.message') }}),
-        concat('session ', s.e, ' at station ', s.station, ' marks it as delivered')) AS reason
-FROM covering c LEFT JOIN logged_sessions s ON s.session = c.session
+        concat('session ', s.epoch, ' at station ', s.station, ' marks it as delivered')) AS reason
+FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.session
 
 -- check missing if any('skipped')
 -- says host {host} never acknowledged {message}, and {reason}
-SELECT client, message, station, place, wall, reason FROM skipped WHERE fate = 'missing' AND NOT by_journal
+SELECT client, message, station, place, wall, reason FROM {{ ref('skipped') }} WHERE fate = 'missing' AND NOT by_journal
 
 -- check unverified if any('skipped')
--- says no log shows that host {host} acknowledged {message}, although {reason}; the log of its earlier session {le} is missing
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason, le
-FROM skipped WHERE fate = 'unverified' AND NOT by_journal
+-- says no log shows that host {host} acknowledged {message}, although {reason}; the log of its earlier session {previous_epoch} is missing
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason, previous_epoch
+FROM {{ ref('skipped') }} WHERE fate = 'unverified' AND NOT by_journal
 
 -- check given_unclaimed if any('journals') and any('skipped')
 -- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM skipped
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped') }}
 WHERE fate = 'missing' AND by_journal
 
 -- check base_too_low if any('carried_marks')
 -- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
 -- Settled entries yield no claims, so the base alone shows this. A base may leave out a station that has ended.
-SELECT s.client, min_by(s.station, s.session) AS station, min(s.e) AS place, min(s.wall) AS wall,
-    {{ id('m.slot', 'm.n') }} AS message, m.e AS earlier
-FROM logged_sessions s JOIN carried_marks m ON m.client = s.client AND m.e < s.e
+SELECT s.client, min_by(s.station, s.session) AS station, min(s.epoch) AS place, min(s.wall) AS wall,
+    {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
+FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_marks') }} m ON m.client = s.client AND m.epoch < s.epoch
 WHERE s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }}
-GROUP BY s.client, m.slot, m.n, m.e
+GROUP BY s.client, m.slot, m.n, m.epoch
 
 -- table regressions
 -- The sessions whose base is below what the client's sessions so far marked as delivered for good.
-SELECT client, e, slot, marked
+SELECT client, epoch, slot, marked
 FROM (
-    SELECT client, e, slot, base,
+    SELECT client, epoch, slot, base,
         max(if(seen, final_base, 0)) OVER (PARTITION BY client, slot ORDER BY session) AS marked
-    FROM bases)
+    FROM {{ ref('bases') }})
 WHERE base < marked
 
 -- check base_unearned if any('regressions')
--- says session {marking_e} of host {host} at station {station} marks {message} as delivered, but it was delivered in session {e}
-SELECT d.client, d.id AS message, d.e, d.place, d.wall, min(b.e) AS marking_e, min_by(b.station, b.session) AS station
-FROM deliveries d
-JOIN regressions r ON r.client = d.client AND r.e = d.e AND r.slot = {{ slot_of('d.id') }}
+-- says session {marking_epoch} of host {host} at station {station} marks {message} as delivered, but it was delivered in session {epoch}
+SELECT d.client, d.id AS message, d.epoch, d.place, d.wall, min(b.epoch) AS marking_epoch,
+    min_by(b.station, b.session) AS station
+FROM {{ ref('deliveries') }} d
+JOIN {{ ref('regressions') }} r ON r.client = d.client AND r.epoch = d.epoch AND r.slot = {{ slot_of('d.id') }}
     AND {{ n_of('d.id') }} <= r.marked
-JOIN bases b ON b.client = r.client AND b.slot = r.slot AND b.seen AND b.final_base >= {{ n_of('d.id') }}
+JOIN {{ ref('bases') }} b ON b.client = r.client AND b.slot = r.slot AND b.seen AND b.final_base >= {{ n_of('d.id') }}
 WHERE d.acked AND d.position > 0 AND d.message IS NOT NULL
-GROUP BY d.client, d.id, d.e, d.place, d.wall
+GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 
 -- table gap_notices if any('logged_sessions', 'gap AND seen')
 -- Each gap of which a host was notified must follow from an expiry, a new incarnation or the loss of a station. An
@@ -204,21 +210,23 @@ GROUP BY d.client, d.id, d.e, d.place, d.wall
 -- a session without one, a grace period later.
 WITH inherited AS (
     SELECT DISTINCT l.client
-    FROM lifetimes l JOIN incarnations a ON a.host = l.host AND a.turn < l.turn JOIN members m ON m.client = a.client
+    FROM {{ ref('lifetimes') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
+    JOIN {{ ref('members') }} m ON m.client = a.client
     WHERE m.what = {{ EXPIRED }}
         AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
 notices AS (
-    SELECT s.client, s.station, s.e AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
+    SELECT s.client, s.station, s.epoch AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
             l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
         row_number() OVER (PARTITION BY s.client ORDER BY s.session) AS turn
-        {% if lost %}, p.e IS NULL AS may_follow_loss{% endif %}
-    FROM logged_sessions s JOIN lifetimes l ON l.client = s.client LEFT JOIN inherited i ON i.client = s.client
+        {% if lost %}, p.epoch IS NULL AS may_follow_loss{% endif %}
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('lifetimes') }} l ON l.client = s.client
+    LEFT JOIN inherited i ON i.client = s.client
     {% if lost %}
     LEFT JOIN (
-        SELECT DISTINCT client, e FROM logged_sessions
-        WHERE NOT gap AND wall > (SELECT max(wall) FROM closed_events WHERE heir = 0) + {{ grace }}) p
-        ON p.client = s.client AND p.e = s.le
+        SELECT DISTINCT client, epoch FROM {{ ref('logged_sessions') }}
+        WHERE NOT gap AND wall > (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) + {{ grace }}) p
+        ON p.client = s.client AND p.epoch = s.previous_epoch
     {% endif %}
     WHERE s.gap AND s.seen)
 SELECT n.client, n.station, n.place, n.wall, if(n.turn = 1, coalesce(u.given_up, 0), 0) AS given_up,
@@ -228,16 +236,16 @@ SELECT n.client, n.station, n.place, n.wall, if(n.turn = 1, coalesce(u.given_up,
         {% if lost %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
-LEFT JOIN (SELECT client, count(*) AS given_up FROM undelivered WHERE fate = 'given up' AND NOT by_journal
+LEFT JOIN (SELECT client, count(*) AS given_up FROM {{ ref('undelivered') }} WHERE fate = 'given up' AND NOT by_journal
     GROUP BY client) u
     ON u.client = n.client
 
 -- check discontinuity if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {given_up} messages discarded
-SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM gap_notices WHERE reason IS NOT NULL
+SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
 -- A group reports a loss only once all its stations are upgraded, which no log shows.
 SELECT '{{ 'undecided' if lost else 'violation' }}' AS severity, client, station, place, wall
-FROM gap_notices WHERE reason IS NULL AND wall < {{ edge }}
+FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ edge }}

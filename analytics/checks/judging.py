@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import asdict
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
 from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_check
 from roamcast.analytics.checks.report import Report, sorted_findings
+from roamcast.analytics.derived.phases import Evidence, Period
 from roamcast.analytics.derived.roster import Roster, enlist
 from roamcast.analytics.derived.vocabulary import CONSTANTS
 from roamcast.analytics.engines.steps import all_steps
@@ -35,14 +35,15 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     Raises:
         EngineError: The engine failed.
     """
-    _define_options(workspace, options)
+    workspace.group_tasks["live_inversions"] = (live_order.inversions, live_order.SCHEMA)
+    workspace.enter(_period(workspace, options))
     roster = enlist(workspace, loaded, options)
     checks = [step for step in all_steps() if step.kind == "check"]
 
     gaps = _check_files(workspace, loaded, roster, options)
     gaps += (row for step in checks if step.file == EVIDENCE_FILE for row in run_check(workspace, step, roster.names))
     incomplete = frozenset(finding["station"] for finding in gaps)
-    _define_evidence(workspace, loaded, roster, options, incomplete)
+    workspace.enter(_evidence(loaded, roster, options, incomplete))
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = [row for step in guarantees for row in run_check(workspace, step, roster.names, options.since)]
@@ -53,15 +54,9 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     return Report(sorted_findings(findings), workspace, loaded, roster, options, incomplete, folded)
 
 
-def _define_options(workspace: Workspace, options: Options) -> None:
-    workspace.group_tasks["live_inversions"] = (live_order.inversions, live_order.SCHEMA)
-    workspace.define(
-        **CONSTANTS,
-        **asdict(options.sizes),
-        LIVE_ACCEPTED=live_order.ACCEPTED,
-        LIVE_HANDED=live_order.HANDED,
-        LIVE_HEARD=live_order.HEARD,
-        LIVE_OVERLAP_MAX=live_order.OVERLAP_MAX,
+def _period(workspace: Workspace, options: Options) -> Period:
+    return Period(
+        sizes=options.sizes,
         bucket_count=(workspace.count("order_events") >> options.sizes.bucket_bits) + 2,
         hash_function=workspace.engine.hash_function,
         salt=secrets.randbits(62),
@@ -84,9 +79,7 @@ def _check_files(workspace: Workspace, loaded: Loaded, roster: Roster, options: 
     return gaps + completeness.stations(files, mentioned, before, loaded.first_later_day)
 
 
-def _define_evidence(
-    workspace: Workspace, loaded: Loaded, roster: Roster, options: Options, incomplete: frozenset[int]
-) -> None:
+def _evidence(loaded: Loaded, roster: Roster, options: Options, incomplete: frozenset[int]) -> Evidence:
     reach: dict[int, int] = {}
     for file in loaded.segments:
         if file.station and file.status != FORGED:
@@ -94,7 +87,7 @@ def _define_evidence(
             reach[file.station] = max(reach.get(file.station, 0), min(end, options.until or end))
     # A lost station takes its last entries with it.
     lost_send_severity = UNDECIDED if incomplete else INFO if roster.lost else VIOLATION
-    workspace.define(
+    return Evidence(
         incomplete=incomplete,
         lost_send_severity=f"'{lost_send_severity}'",
         mail_unsure=incomplete | options.mail_unsure,

@@ -3,47 +3,51 @@
 -- A log may omit live events, so every finding rests on rows that are present. A live message is named (slot, stamp).
 
 -- view live_rows
-SELECT l.station AS slot, l.stamp, c.client, l.host, l.e, l.number, l.kind, l.addressee, l.delta, l.deadline, l.horizon,
+SELECT l.station AS slot, l.stamp, c.client, l.host, l.epoch, l.number, l.kind, l.addressee, l.delta, l.deadline,
+    l.horizon,
     l.past, l.floor, l.wall, l.seg, l.off, f.log + l.off AS log
-FROM live_events l JOIN clients c USING (host, incarnation) JOIN files f ON f.file = l.file
+FROM {{ ref('live_events') }} l JOIN {{ ref('clients') }} c USING (host, incarnation)
+JOIN {{ ref('files') }} f ON f.file = l.file
 
 -- view heard_rows
-SELECT f.client, f.log + h.off AS log, h.e, h.c, h.slot, h.stamp, h.after, h.remaining, h.wall, f.is_usable
-FROM heard_events h JOIN files f ON f.file = h.file
+SELECT f.client, f.log + h.off AS log, h.epoch, h.cursor, h.slot, h.stamp, h.after, h.remaining, h.wall, f.is_usable
+FROM {{ ref('heard_events') }} h JOIN {{ ref('files') }} f ON f.file = h.file
 WHERE f.client IS NOT NULL
 
 -- table accepted if any('live_events')
-SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY slot, stamp ORDER BY log) AS turn FROM live_rows)
+SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY slot, stamp ORDER BY log) AS turn FROM {{ ref('live_rows') }})
 WHERE turn = 1
 
 -- table handed if any('handed_events')
 -- The deliveries by stations. The columns from `accepted` are null if no log has the acceptance.
 SELECT h.station, h.slot, h.stamp, h.position, h.reading, h.hosts, h.wall, h.seg, h.off, f.log + h.off AS log,
     a.client AS sender, a.number, a.deadline, a.floor
-FROM handed_events h JOIN files f ON f.file = h.file LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
+FROM {{ ref('handed_events') }} h JOIN {{ ref('files') }} f ON f.file = h.file
+LEFT JOIN {{ ref('accepted') }} a ON a.slot = h.slot AND a.stamp = h.stamp
 
 -- table heard if any('heard_events')
 -- The deliveries in journals.
-SELECT h.client, h.log, {{ place('h.e', 'h.c') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall,
+SELECT h.client, h.log, {{ place('h.epoch', 'h.cursor') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall,
     listener.host,
     a.client AS sender, a.host AS sender_host, a.number, a.kind, a.addressee, a.floor
-FROM heard_rows h JOIN clients listener ON listener.client = h.client
-LEFT JOIN accepted a ON a.slot = h.slot AND a.stamp = h.stamp
+FROM {{ ref('heard_rows') }} h JOIN {{ ref('clients') }} listener ON listener.client = h.client
+LEFT JOIN {{ ref('accepted') }} a ON a.slot = h.slot AND a.stamp = h.stamp
 WHERE h.is_usable
 
 -- check live_untold if any('untold_events')
 -- says station {station} had more live messages than its log lists
-SELECT 'info' AS severity, station, sum(taken + handed) AS count, max(wall) AS wall FROM untold_events GROUP BY station
+SELECT 'info' AS severity, station, sum(taken + handed) AS count, max(wall) AS wall
+FROM {{ ref('untold_events') }} GROUP BY station
 
 -- check live_late if any('handed')
 -- says station {station} delivered live message {message} {excess} us after its deadline, by its own clock
 SELECT station, slot, stamp AS n, position AS place, wall, reading - stamp - deadline AS excess
-FROM handed WHERE reading > stamp + deadline
+FROM {{ ref('handed') }} WHERE reading > stamp + deadline
 
 -- check live_twice if any('handed')
 -- says station {station} delivered live message {message} again
 SELECT station, slot, stamp AS n, position AS place, wall
-FROM (SELECT *, row_number() OVER (PARTITION BY station, slot, stamp ORDER BY log) AS turn FROM handed)
+FROM (SELECT *, row_number() OVER (PARTITION BY station, slot, stamp ORDER BY log) AS turn FROM {{ ref('handed') }})
 WHERE turn > 1
 
 -- check live_early if any('handed')
@@ -51,12 +55,12 @@ WHERE turn > 1
 -- The floor lists the log entries that precede the message. It counts only as far back as the station's log goes.
 WITH probes AS (
     SELECT station, log, pair_slot AS slot, least(pair_value, {{ lookup('pair_slot', cuts, NEVER) }}) - 1 AS had
-    FROM {{ pairs('(SELECT station, log, floor FROM handed)', 'floor') }})
+    FROM {{ pairs('(SELECT station, log, floor FROM ' ~ ref('handed') ~ ')', 'floor') }})
 SELECT if({{ among('h.station', incomplete) }}, 'undecided', 'violation') AS severity, h.station, h.slot, h.stamp AS n,
     h.position AS place, h.wall, {{ id('b.slot', 'b.had + 1') }} AS other
 FROM {{ first_beyond('probes', 'station, log, slot, had') }} b
-JOIN handed h ON h.log = b.log
-JOIN (SELECT station, slot, min(n) AS lowest FROM runs GROUP BY station, slot) r ON r.station = b.station
+JOIN {{ ref('handed') }} h ON h.log = b.log
+JOIN (SELECT station, slot, min(n) AS lowest FROM {{ ref('runs') }} GROUP BY station, slot) r ON r.station = b.station
     AND r.slot = b.slot
 WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
 
@@ -65,17 +69,18 @@ WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
 -- there of that host's messages up to that number, and the first one of its later messages. A suppressed
 -- duplicate is no delivery, even if the log lacks the message's first entry.
 WITH probes AS (
-    SELECT station, sender AS client, number, log, true AS is_sender FROM handed WHERE sender IS NOT NULL
+    SELECT station, sender AS client, number, log, true AS is_sender FROM {{ ref('handed') }} WHERE sender IS NOT NULL
     UNION ALL
-    SELECT h.station, j.client, j.after, h.log, false FROM handed h
-    JOIN heard j ON j.slot = h.slot AND j.stamp = h.stamp),
+    SELECT h.station, j.client, j.after, h.log, false FROM {{ ref('handed') }} h
+    JOIN {{ ref('heard') }} j ON j.slot = h.slot AND j.stamp = h.stamp),
 merged AS (
     SELECT station, client, number, log, is_sender, CAST(NULL AS BIGINT) AS position FROM probes
     UNION ALL
-    SELECT k.station, m.client, m.number, NULL, NULL, min({{ pick('m.p', 'k.station') }})
-    FROM entries m CROSS JOIN {{ all_slots('k', 'station') }}
+    SELECT k.station, m.client, m.number, NULL, NULL, min({{ pick('m.position', 'k.station') }})
+    FROM {{ ref('entries') }} m CROSS JOIN {{ all_slots('k', 'station') }}
     SEMI JOIN probes p ON p.client = m.client
-    {% if any('duplicate_events') %}ANTI JOIN suppressed d ON d.station = k.station AND d.id = m.id{% endif %}
+    {% if any('duplicate_events') %}ANTI JOIN {{ ref('suppressed') }} d ON d.station = k.station
+    AND d.id = m.id{% endif %}
     WHERE m.is_sent AND NOT m.repeats_settled
     GROUP BY k.station, m.client, m.number)
 SELECT log, max(earlier) AS earlier, min(later) AS later
@@ -92,56 +97,58 @@ GROUP BY log
 -- check live_early if any('live_neighbours')
 -- says station {station} delivered live message {message} before a message that its sender had sent before
 SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
-FROM handed h JOIN live_neighbours b ON b.log = h.log JOIN orders o ON o.station = h.station AND o.position = b.earlier
+FROM {{ ref('handed') }} h JOIN {{ ref('live_neighbours') }} b ON b.log = h.log
+JOIN {{ ref('orders') }} o ON o.station = h.station AND o.position = b.earlier
 WHERE b.earlier > h.position
 
 -- check live_overtaken if any('live_neighbours')
 -- says station {station} delivered live message {message} after a message that comes after it
 SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
-FROM handed h JOIN live_neighbours b ON b.log = h.log JOIN orders o ON o.station = h.station AND o.position = b.later
+FROM {{ ref('handed') }} h JOIN {{ ref('live_neighbours') }} b ON b.log = h.log
+JOIN {{ ref('orders') }} o ON o.station = h.station AND o.position = b.later
 WHERE b.later <= h.position
 
 -- check live_twice if any('heard')
 -- says {host} received live message {message} again, at {place:place}
 SELECT client, slot, stamp AS n, place, wall
-FROM (SELECT *, row_number() OVER (PARTITION BY client, slot, stamp ORDER BY log) AS turn FROM heard)
+FROM (SELECT *, row_number() OVER (PARTITION BY client, slot, stamp ORDER BY log) AS turn FROM {{ ref('heard') }})
 WHERE turn > 1
 
 -- check live_late if any('heard')
 -- says {host} received live message {message} after its deadline, at {place:place}
-SELECT client, slot, stamp AS n, place, wall FROM heard WHERE remaining < 0
+SELECT client, slot, stamp AS n, place, wall FROM {{ ref('heard') }} WHERE remaining < 0
 
 -- check live_not_meant if any('heard')
 -- says {host} received live message {message} though it was not for it, at {place:place}
 SELECT client, slot, stamp AS n, place, wall
-FROM heard WHERE sender_host = host OR (kind = {{ Kind.MAIL }} AND addressee <> host)
+FROM {{ ref('heard') }} WHERE sender_host = host OR (kind = {{ Kind.MAIL }} AND addressee <> host)
 
 -- view journaled_entries
 -- The first row of each message in a journal.
 SELECT g.client, min(g.place) AS place, x.slot, x.n, x.client AS sender, x.number
-FROM journal_rows g JOIN entries x ON x.id = g.id
+FROM {{ ref('journal_rows') }} g JOIN {{ ref('entries') }} x ON x.id = g.id
 GROUP BY g.client, x.slot, x.n, x.client, x.number
 
 -- check live_early if any('heard') and any('journal_rows')
 -- says {host} received live message {message} before a message that comes before it, at {place:place}
 WITH merged AS (
     SELECT client, pair_slot AS origin, place, log, pair_value AS needed, CAST(NULL AS BIGINT) AS given
-    FROM {{ pairs('heard', 'floor') }}
+    FROM {{ pairs(ref('heard'), 'floor') }}
     UNION ALL
-    SELECT client, slot, place, NULL, NULL, n FROM journaled_entries)
+    SELECT client, slot, place, NULL, NULL, n FROM {{ ref('journaled_entries') }})
 SELECT h.client, h.slot, h.stamp AS n, h.place, h.wall
-FROM heard h
+FROM {{ ref('heard') }} h
 SEMI JOIN {{ scan('merged', 'client, origin', 'place', ties='log IS NULL', min={'later': 'given'}, backward=true) }} m
     ON m.log = h.log AND m.later <= m.needed
 
 -- check live_overtaken if any('heard') and any('journal_rows')
 -- says {host} received live message {message} after a message that its sender sent later, at {place:place}
 WITH merged AS (
-    SELECT client, sender, place, log, CAST(NULL AS BIGINT) AS given FROM heard WHERE sender IS NOT NULL
+    SELECT client, sender, place, log, CAST(NULL AS BIGINT) AS given FROM {{ ref('heard') }} WHERE sender IS NOT NULL
     UNION ALL
-    SELECT client, sender, place, NULL, number FROM journaled_entries WHERE sender IS NOT NULL)
+    SELECT client, sender, place, NULL, number FROM {{ ref('journaled_entries') }} WHERE sender IS NOT NULL)
 SELECT h.client, h.slot, h.stamp AS n, h.place, h.wall
-FROM heard h
+FROM {{ ref('heard') }} h
 JOIN {{ scan('merged', 'client, sender', 'place', ties='log IS NOT NULL', max={'highest': 'given'}) }} m
     ON m.log = h.log
 WHERE m.highest > h.number
@@ -150,17 +157,17 @@ WHERE m.highest > h.number
 -- A live message expires after delta, so their order is checked in independent parts by stamp, each with the two deltas
 -- before it. live_order.py checks one part in a task.
 WITH merged AS (
-    SELECT {{ LIVE_ACCEPTED }} AS event, slot AS owner, log, slot, stamp, client, e, number, delta, past,
+    SELECT {{ LIVE_ACCEPTED }} AS event, slot AS owner, log, slot, stamp, client, epoch, number, delta, past,
         CAST(0 AS BIGINT) AS place, wall
-    FROM accepted
+    FROM {{ ref('accepted') }}
     UNION ALL
-    SELECT {{ LIVE_HANDED }}, station, log, slot, stamp, 0, 0, 0, 0, NULL, position, wall FROM handed
+    SELECT {{ LIVE_HANDED }}, station, log, slot, stamp, 0, 0, 0, 0, NULL, position, wall FROM {{ ref('handed') }}
     UNION ALL
-    SELECT {{ LIVE_HEARD }}, client, log, slot, stamp, client, 0, after, 0, NULL, place, wall FROM heard),
+    SELECT {{ LIVE_HEARD }}, client, log, slot, stamp, client, 0, after, 0, NULL, place, wall FROM {{ ref('heard') }}),
 sizes AS (
     SELECT overlap, greatest({{ live_part }}, overlap) AS width
-    FROM (SELECT least(2 * coalesce(max(delta), 0), {{ LIVE_OVERLAP_MAX }}) AS overlap FROM accepted))
-SELECT part * width AS part, event, owner, log, slot, stamp, client, e, number, delta, past, place, wall
+    FROM (SELECT least(2 * coalesce(max(delta), 0), {{ LIVE_OVERLAP_MAX }}) AS overlap FROM {{ ref('accepted') }}))
+SELECT part * width AS part, event, owner, log, slot, stamp, client, epoch, number, delta, past, place, wall
 FROM (
     SELECT m.*, s.width,
         explode(sequence(CAST(floor(m.stamp / s.width) AS BIGINT),
@@ -170,9 +177,9 @@ FROM (
 -- check live_causal if any('live_inversions')
 -- says station {station} delivered live message {message} after live message {other}, which comes after it
 SELECT owner AS station, slot, n, other_slot, other_n, place, other_place, wall
-FROM live_inversions WHERE event = {{ LIVE_HANDED }}
+FROM {{ ref('live_inversions') }} WHERE event = {{ LIVE_HANDED }}
 
 -- check live_causal if any('live_inversions')
 -- says {host} received live message {message} after live message {other}, which comes after it, at {place:place}
 SELECT owner AS client, slot, n, other_slot, other_n, place, other_place, wall
-FROM live_inversions WHERE event = {{ LIVE_HEARD }}
+FROM {{ ref('live_inversions') }} WHERE event = {{ LIVE_HEARD }}

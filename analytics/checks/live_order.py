@@ -12,15 +12,10 @@ from dataclasses import dataclass
 import numpy as np
 import pyarrow as pa
 
+from roamcast.analytics.derived.vocabulary import ACCEPTED, HANDED, HEARD
 from roamcast.analytics.model.ids import SLOT_BITS
 from roamcast.analytics.model.tables import Ints, column
 from roamcast.middleware.model.delivery_log import PLACE_SHIFT
-
-ACCEPTED, HANDED, HEARD = 0, 1, 2
-"""The values of the input column `event`. `owner` is a station for the first two, and a client for the third."""
-
-OVERLAP_MAX = 600_000_000
-"""The longest overlap of two parts in microseconds, so that a false delta cannot make a part much larger."""
 
 ROUNDS_MAX = 64
 """The number of stations and hosts through which a chain of messages is followed."""
@@ -112,14 +107,16 @@ class _Part:
 
     def _program_orders(self) -> Iterator[_ProgramOrder]:
         """Yield what each station had delivered or accepted before an acceptance, and what each host had heard."""
-        log, client, e, number, place = (self._columns[name] for name in ("log", "client", "e", "number", "place"))
+        log, client, epoch, number, place = (
+            self._columns[name] for name in ("log", "client", "epoch", "number", "place")
+        )
         for station in np.unique(self._owner[: self._accepted]).tolist():
             sent, handed = self._rows(ACCEPTED, station), self._rows(HANDED, station)
             yield _ProgramOrder(sent, handed, np.searchsorted(log[handed], log[sent]))
             yield _ProgramOrder(sent, sent, np.arange(len(sent)))
         for owner in np.unique(self._owner[self._event == HEARD]).tolist():
             sent, heard = np.flatnonzero(client[: self._accepted] == owner), self._rows(HEARD, owner)
-            in_earlier_sessions = np.searchsorted(place[heard], e[sent] << PLACE_SHIFT)
+            in_earlier_sessions = np.searchsorted(place[heard], epoch[sent] << PLACE_SHIFT)
             before_own_messages = np.searchsorted(number[heard], number[sent])
             yield _ProgramOrder(sent, heard, np.maximum(in_earlier_sessions, before_own_messages))
 

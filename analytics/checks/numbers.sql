@@ -3,15 +3,16 @@
 -- check sent_twice if any('sends', 'copies > 1 AND NOT is_resent')
 -- says sequence number {number} of host {host} is {other} and {message}
 SELECT x.client, x.number, x.id AS message, s.id AS other, x.wall
-FROM sends s JOIN entries x ON x.client = s.client AND x.number = s.number AND x.is_sent AND x.id <> s.id
+FROM {{ ref('sends') }} s
+JOIN {{ ref('entries') }} x ON x.client = s.client AND x.number = s.number AND x.is_sent AND x.id <> s.id
 WHERE NOT s.is_resent
 
 -- check sent_twice if floor and any('entries', 'repeats_settled')
 -- says station {station} delivered {message}, although an earlier night has settled number {number} of host {host}
 -- Every station had ordered the settled entry before this day began, so it must suppress this one.
 SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall
-FROM entries x JOIN placements p ON p.id = x.id
-ANTI JOIN suppressed d ON d.station = p.station AND d.id = p.id
+FROM {{ ref('entries') }} x JOIN {{ ref('placements') }} p ON p.id = x.id
+ANTI JOIN {{ ref('suppressed') }} d ON d.station = p.station AND d.id = p.id
 WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
 GROUP BY x.client, x.number, x.id
 
@@ -20,17 +21,19 @@ GROUP BY x.client, x.number, x.id
 -- A loss explains nothing that was sent later by a host whose sessions were all at other stations.
 SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s.number - s.previous - 1 AS count,
 {% if lost and not incomplete %}
-    if(v.client IS NULL AND y.wall > (SELECT max(wall) FROM closed_events WHERE heir = 0), 'violation', 'info')
+    if(v.client IS NULL AND y.wall > (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0), 'violation',
+        'info')
 {% else %}
     {{ lost_send_severity }}
 {% endif %} AS severity
-FROM sends s JOIN sends b ON b.client = s.client AND b.number = s.previous JOIN entries x ON x.id = s.id
-JOIN clients c ON c.client = s.client
+FROM {{ ref('sends') }} s JOIN {{ ref('sends') }} b ON b.client = s.client AND b.number = s.previous
+JOIN {{ ref('entries') }} x ON x.id = s.id
+JOIN {{ ref('clients') }} c ON c.client = s.client
 {% if lost and not incomplete %}
-JOIN entries y ON y.id = b.id
+JOIN {{ ref('entries') }} y ON y.id = b.id
 LEFT JOIN (
-    SELECT client FROM logged_sessions WHERE {{ among('station', lost) }}
-    UNION SELECT client FROM orphaned_sessions WHERE former IS NULL) v ON v.client = s.client
+    SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
+    UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL) v ON v.client = s.client
 {% endif %}
 WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
@@ -38,5 +41,5 @@ WHERE s.number > greatest(s.previous, c.settled_number) + 1
 -- says host {host}: nothing is known of sequence numbers {low} to {high}
 SELECT {{ lost_send_severity }} AS severity, s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
     s.number - 1 AS high, s.number - c.settled_number - 1 AS count
-FROM sends s JOIN clients c ON c.client = s.client JOIN entries x ON x.id = s.id
+FROM {{ ref('sends') }} s JOIN {{ ref('clients') }} c ON c.client = s.client JOIN {{ ref('entries') }} x ON x.id = s.id
 WHERE s.previous IS NULL AND s.number > c.settled_number + 1

@@ -9,24 +9,24 @@
 SELECT p.station AS slot, p.number AS n, {{ id('p.station', 'p.number') }} AS id, p.addressee, p.after, p.size,
     p.vector,
     p.wall, p.seg, p.off, f.log + p.off AS log, p.seg = 0 AS is_carried
-FROM posted_events p
-JOIN files f ON f.file = p.file
-LEFT JOIN (SELECT station, max(number) AS number FROM posted_events WHERE seg = 0 GROUP BY station) c
+FROM {{ ref('posted_events') }} p
+JOIN {{ ref('files') }} f ON f.file = p.file
+LEFT JOIN (SELECT station, max(number) AS number FROM {{ ref('posted_events') }} WHERE seg = 0 GROUP BY station) c
     ON c.station = p.station
 WHERE p.seg = 0 OR p.number > coalesce(c.number, -1)
 
 -- view first_posts
-SELECT id, min(log) AS log, min_by(addressee, log) AS addressee FROM posts GROUP BY id
+SELECT id, min(log) AS log, min_by(addressee, log) AS addressee FROM {{ ref('posts') }} GROUP BY id
 
 -- table arrivals if any('arrived_events')
 -- `post` is the log position of the mail's post, or null if no log has it.
 SELECT a.station, a.position, a.slot, a.number AS n, {{ id('a.slot', 'a.number') }} AS id, a.wall, a.seg, a.off,
     f.log + a.off AS log, a.seg = 0 AS is_carried, p.log AS post, p.addressee
-FROM arrived_events a
-JOIN files f ON f.file = a.file
-LEFT JOIN (SELECT station, max(position) AS position FROM arrived_events WHERE seg = 0 GROUP BY station) c
+FROM {{ ref('arrived_events') }} a
+JOIN {{ ref('files') }} f ON f.file = a.file
+LEFT JOIN (SELECT station, max(position) AS position FROM {{ ref('arrived_events') }} WHERE seg = 0 GROUP BY station) c
     ON c.station = a.station
-LEFT JOIN first_posts p ON p.id = {{ id('a.slot', 'a.number') }} AND p.addressee <> 0
+LEFT JOIN {{ ref('first_posts') }} p ON p.id = {{ id('a.slot', 'a.number') }} AND p.addressee <> 0
 WHERE a.seg = 0 OR a.position > coalesce(c.position, -1)
 
 -- table mail_origins
@@ -34,10 +34,10 @@ WHERE a.seg = 0 OR a.position > coalesce(c.position, -1)
 SELECT slot, coalesce(min(n), 0) AS lowest, coalesce(max(n), 0) AS highest,
     coalesce(max(if(is_carried, n, NULL)), 0) AS settled, {{ lookup('slot', reach, 0) }} AS reach
 FROM (
-    SELECT slot, n, is_carried FROM posts
-    UNION ALL SELECT addressee, NULL, NULL FROM posts
-    UNION ALL SELECT slot, NULL, NULL FROM arrivals
-    UNION ALL SELECT pair_slot, NULL, NULL FROM {{ pairs('posts', 'vector') }})
+    SELECT slot, n, is_carried FROM {{ ref('posts') }}
+    UNION ALL SELECT addressee, NULL, NULL FROM {{ ref('posts') }}
+    UNION ALL SELECT slot, NULL, NULL FROM {{ ref('arrivals') }}
+    UNION ALL SELECT pair_slot, NULL, NULL FROM {{ pairs(ref('posts'), 'vector') }})
 GROUP BY slot
 
 -- table mail_headers
@@ -45,9 +45,9 @@ GROUP BY slot
 WITH changed AS (
     SELECT slot, n, log, origin, max(value) AS value
     FROM (
-        SELECT slot, n, log, pair_slot AS origin, pair_value AS value FROM {{ pairs('posts', 'vector') }}
+        SELECT slot, n, log, pair_slot AS origin, pair_value AS value FROM {{ pairs(ref('posts'), 'vector') }}
         UNION ALL
-        SELECT p.slot, p.n, p.log, o.slot, 0 FROM posts p CROSS JOIN mail_origins o)
+        SELECT p.slot, p.n, p.log, o.slot, 0 FROM {{ ref('posts') }} p CROSS JOIN {{ ref('mail_origins') }} o)
     GROUP BY slot, n, log, origin)
 SELECT log AS post, origin, if(origin = slot, n - 1, highest) AS value
 FROM {{ scan('changed', 'slot, origin', 'n', ties='log', max={'highest': 'value'}) }}
@@ -56,30 +56,31 @@ FROM {{ scan('changed', 'slot, origin', 'n', ties='log', max={'highest': 'value'
 -- Each post with its first arrival, and the first arrival at its addressee that has it in its past.
 WITH merged AS (
     SELECT a.station, h.origin, h.value, a.position, CAST(NULL AS BIGINT) AS post
-    FROM arrivals a JOIN mail_headers h ON h.post = a.post
+    FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_headers') }} h ON h.post = a.post
     UNION ALL
-    SELECT addressee, slot, n, NULL, log FROM posts),
+    SELECT addressee, slot, n, NULL, log FROM {{ ref('posts') }}),
 successors AS (
     SELECT post, successor
     FROM {{ scan('merged', 'station, origin', 'value', ties='post IS NOT NULL',
                  min={'successor': 'position'}, backward=true) }}
     WHERE post IS NOT NULL),
 arrived AS (
-    SELECT id, min(position) AS position, min_by(wall, position) AS wall FROM arrivals WHERE station = addressee
+    SELECT id, min(position) AS position, min_by(wall, position) AS wall
+    FROM {{ ref('arrivals') }} WHERE station = addressee
     GROUP BY id),
 fates AS (
     SELECT p.*, a.position AS arrived_at, a.wall AS arrival_wall,
         if(s.successor < coalesce(a.position, {{ NEVER }}), s.successor, NULL) AS overtaken_at,
         {{ among('p.slot', ended) }} OR {{ among('p.addressee', ended) }} AS is_excused
-    FROM posts p JOIN successors s ON s.post = p.log LEFT JOIN arrived a ON a.id = p.id)
+    FROM {{ ref('posts') }} p JOIN successors s ON s.post = p.log LEFT JOIN arrived a ON a.id = p.id)
 SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT is_excused AS is_in_flight FROM fates
 
 -- check mail_numbers if any('posts') or any('arrivals')
 -- says station {station} has {what} {number} of station mail next to {previous} in its log
 WITH numbered AS (
-    SELECT slot AS station, 'number' AS what, n AS number, log, wall, is_carried FROM posts
+    SELECT slot AS station, 'number' AS what, n AS number, log, wall, is_carried FROM {{ ref('posts') }}
     UNION ALL
-    SELECT station, 'inbox position', position, log, wall, is_carried FROM arrivals)
+    SELECT station, 'inbox position', position, log, wall, is_carried FROM {{ ref('arrivals') }})
 SELECT {{ mail_severity('station') }} AS severity, station, what, number, previous, wall,
     if(what = 'number', 0, number) AS place
 FROM {{ scan('numbered', 'station, what', 'number', ties='log',
@@ -94,7 +95,7 @@ SELECT if(is_certain, {{ mail_severity('slot') }}, 'undecided') AS severity, sta
     if(post IS NULL, 'has not logged it', concat('had posted it to station ', addressee)) AS reason
 FROM (
     SELECT a.*, a.post IS NOT NULL OR a.n < o.highest OR a.wall + {{ grace }} < o.reach AS is_certain
-    FROM arrivals a JOIN mail_origins o ON o.slot = a.slot
+    FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
     WHERE a.addressee <> a.station
         OR (a.post IS NULL AND a.n > greatest(o.lowest, o.settled) AND o.reach > 0 AND NOT {{ among('a.slot', lost) }}))
 WHERE is_certain OR wall <= {{ edge }}
@@ -103,23 +104,24 @@ WHERE is_certain OR wall <= {{ edge }}
 -- says mail {message} arrived at station {station} again{remark}
 SELECT {{ mail_severity('a.station', 'a.slot') }} AS severity, a.station, a.id AS message, a.position AS place, a.wall,
     if(a.turn > 1, '', ': an earlier night has seen it settled') AS remark
-FROM (SELECT *, row_number() OVER (PARTITION BY station, id ORDER BY position, log) AS turn FROM arrivals) a
-JOIN mail_origins o ON o.slot = a.slot
+FROM (SELECT *, row_number() OVER (PARTITION BY station, id ORDER BY position, log) AS turn
+    FROM {{ ref('arrivals') }}) a
+JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
 WHERE NOT a.is_carried AND (a.turn > 1 OR (
     a.post IS NULL AND a.n <= o.settled AND NOT {{ among('a.slot', ended) }} AND NOT {{ among('a.station', ended) }}))
 
 -- table overtaken_mail if any('mail_fates', 'overtaken_at IS NOT NULL')
 SELECT {{ mail_severity('p.addressee', 'p.slot') }} AS severity, p.addressee AS station, p.id AS message, a.id AS other,
     p.arrived_at AS place, p.overtaken_at AS other_place, coalesce(p.arrival_wall, a.wall) AS wall, p.is_excused
-FROM mail_fates p JOIN arrivals a ON a.station = p.addressee AND a.position = p.overtaken_at
+FROM {{ ref('mail_fates') }} p JOIN {{ ref('arrivals') }} a ON a.station = p.addressee AND a.position = p.overtaken_at
 
 -- check mail_causal if any('overtaken_mail')
 -- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that came at {place}
-SELECT * FROM overtaken_mail WHERE place IS NOT NULL
+SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NOT NULL
 
 -- check mail_lost if any('overtaken_mail')
 -- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that never came
-SELECT * FROM overtaken_mail WHERE place IS NULL AND NOT is_excused
+SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NULL AND NOT is_excused
 
 -- check mail_waiting if any('mail_fates', 'is_in_flight')
 -- says mail {message} to station {station} has not arrived there
@@ -128,7 +130,7 @@ SELECT if(is_overdue, 'undecided', 'info') AS severity, addressee AS station, id
 FROM (
     SELECT *, wall + {{ grace }} < least({{ lookup('slot', reach, 0) }}, {{ lookup('addressee', reach, 0) }})
         AS is_overdue
-    FROM mail_fates WHERE is_in_flight)
+    FROM {{ ref('mail_fates') }} WHERE is_in_flight)
 WHERE is_overdue OR {{ until }} = 0
 
 -- check mail_header if any('posts') and any('arrivals')
@@ -140,22 +142,22 @@ WHERE is_overdue OR {{ until }} = 0
     and not any('inboxes', 'lowest <> 1') %}
 WITH merged AS (
     SELECT a.station, h.origin, a.position, h.value AS received, CAST(NULL AS BIGINT) AS post
-    FROM arrivals a JOIN mail_headers h ON h.post = a.post
+    FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_headers') }} h ON h.post = a.post
     UNION ALL
-    SELECT station, slot, position, n, NULL FROM arrivals
+    SELECT station, slot, position, n, NULL FROM {{ ref('arrivals') }}
     UNION ALL
     SELECT p.slot, o.slot, p.after, 0, p.log
-    FROM posts p CROSS JOIN mail_origins o
+    FROM {{ ref('posts') }} p CROSS JOIN {{ ref('mail_origins') }} o
     WHERE p.addressee <> p.slot AND o.slot <> p.slot AND NOT p.is_carried)
 SELECT {{ mail_severity('p.slot') }} AS severity, p.slot AS station, p.id AS message, p.wall, min(h.origin) AS origin,
     min_by(h.value, h.origin) AS value, min_by(m.had, h.origin) AS had
 FROM {{ scan('merged', 'station, origin', 'position', ties='post IS NOT NULL', max={'had': 'received'}) }} m
-JOIN mail_headers h ON h.post = m.post AND h.origin = m.origin
-JOIN posts p ON p.log = m.post
-JOIN mail_origins o ON o.slot = p.slot AND (o.lowest = 1 OR o.settled > 0)
-SEMI JOIN inboxes i ON i.station = p.slot
+JOIN {{ ref('mail_headers') }} h ON h.post = m.post AND h.origin = m.origin
+JOIN {{ ref('posts') }} p ON p.log = m.post
+JOIN {{ ref('mail_origins') }} o ON o.slot = p.slot AND (o.lowest = 1 OR o.settled > 0)
+SEMI JOIN {{ ref('inboxes') }} i ON i.station = p.slot
 WHERE h.value {{ '<>' if is_complete else '<' }} m.had
 GROUP BY p.slot, p.id, p.log, p.wall
 
 -- view inboxes
-SELECT station, min(position) AS lowest, max(position) AS highest FROM arrivals GROUP BY station
+SELECT station, min(position) AS lowest, max(position) AS highest FROM {{ ref('arrivals') }} GROUP BY station

@@ -2,7 +2,7 @@
 
 -- check order_conflict if any('displaced')
 -- says station {station} has two messages at position {place} of its order: {message} and {other}
-SELECT station, holder AS message, id AS other, position AS place, wall FROM displaced WHERE id <> holder
+SELECT station, holder AS message, id AS other, position AS place, wall FROM {{ ref('displaced') }} WHERE id <> holder
 
 -- check facts_differ if any('testimonies')
 -- says stations {station} and {other_station} disagree about message {message}: {differences}
@@ -15,21 +15,21 @@ FROM (
             {% for fact in FACTS %},
                 if(o.{{ fact }} <> r.{{ fact }}, concat('{{ fact }} ', o.{{ fact }}, ' and ', r.{{ fact }}), NULL)
             {% endfor %}) AS differences
-        FROM testimonies o JOIN testimonies r ON r.id = o.id AND r.turn = 1)
+        FROM {{ ref('testimonies') }} o JOIN {{ ref('testimonies') }} r ON r.id = o.id AND r.turn = 1)
     WHERE differences <> '')
 WHERE rank = 1
 
 -- check ordered_twice if any('repeats')
 -- says station {station} ordered {message} again at {place}
-SELECT station, id AS message, position AS place, wall FROM repeats
+SELECT station, id AS message, position AS place, wall FROM {{ ref('repeats') }}
 
 -- table position_gaps if any('order_extents', 'has_gaps')
 -- A station's log has no positions between `low` and `high`.
 WITH present AS (
-    SELECT station, lowest, highest FROM order_words WHERE bit_count(bits) = 32
+    SELECT station, lowest, highest FROM {{ ref('order_words') }} WHERE bit_count(bits) = 32
     UNION ALL
     SELECT station, 32 * word + bit, 32 * word + bit
-    FROM (SELECT *, explode(sequence(0, 31)) AS bit FROM order_words WHERE bit_count(bits) < 32)
+    FROM (SELECT *, explode(sequence(0, 31)) AS bit FROM {{ ref('order_words') }} WHERE bit_count(bits) < 32)
     WHERE (shiftright(bits, CAST(bit AS INT)) & 1) = 1)
 SELECT station, low, lowest AS high
 FROM {{ scan('present', 'station', 'lowest', max={'low': 'highest'}, exclusive=true) }}
@@ -41,41 +41,43 @@ WHERE lowest > low + 1
 WITH neighbours AS (
     SELECT station, slot, n, id, position, wall,
         {{ id('slot', 'previous_n') }} AS previous
-    FROM {{ scan('orders', 'station, slot', 'n', ties='position', max={'previous_n': 'n'}, exclusive=true) }}
+    FROM {{ scan(ref('orders'), 'station, slot', 'n', ties='position', max={'previous_n': 'n'}, exclusive=true) }}
     WHERE n > previous_n + 1)
 SELECT x.station, x.previous + 1 AS message, x.id AS other, x.position AS place, x.wall, x.id - x.previous - 1 AS count,
-    x.previous, {{ pick('t.p', 'x.station') }} AS previous_position
-FROM neighbours x JOIN tallies t ON t.id = x.previous
+    x.previous, {{ pick('t.position', 'x.station') }} AS previous_position
+FROM neighbours x JOIN {{ ref('tallies') }} t ON t.id = x.previous
 {% if any('position_gaps') %}
-ANTI JOIN position_gaps g ON g.station = x.station
-    AND g.low >= least(x.position, {{ pick('t.p', 'x.station') }})
-    AND g.high <= greatest(x.position, {{ pick('t.p', 'x.station') }})
+ANTI JOIN {{ ref('position_gaps') }} g ON g.station = x.station
+    AND g.low >= least(x.position, {{ pick('t.position', 'x.station') }})
+    AND g.high <= greatest(x.position, {{ pick('t.position', 'x.station') }})
 {% endif %}
 
 -- check beyond_cut if cuts
 -- says {message} was ordered, but the stream of station {station} was cut at {cut}
 -- What only lost stations had ordered was lost with them, although their hosts may have received it.
 SELECT slot AS station, id AS message, wall, {{ lookup('slot', cuts, NEVER) }} AS cut
-FROM entries
+FROM {{ ref('entries') }}
 WHERE NOT is_within_cut
-    AND (false {% for slot in slots if slot not in lost %} OR (p{{ slot }} > 0 AND slot <> {{ slot }}){% endfor %})
+    AND (false {% for slot in slots if slot not in lost %}
+        OR (position{{ slot }} > 0 AND slot <> {{ slot }}){% endfor %})
 
 -- table disowned if any('entries', 'NOT has_origin')
 -- Entries that are absent from their origin's log. That is a violation once the log continues for the grace period.
 -- Just before midnight it is nothing: the origin orders an entry after its peers do, or its clock is ahead.
-WITH reach AS (SELECT {{ each('max(w#) AS w#') }} FROM streams),
+WITH reach AS (SELECT {{ each('max(wall#) AS wall#') }} FROM {{ ref('streams') }}),
 graded AS (
     SELECT x.slot, x.id, x.wall,
         CASE
             WHEN {{ among('x.slot', lost) }} THEN 'info'
             WHEN {{ among('x.slot', incomplete) }} THEN 'undecided'
             WHEN greatest(x.hlc, x.wall) >= {{ edge }} THEN NULL
-            WHEN greatest(x.hlc, x.wall) + {{ grace }} < {{ pick('r.w', 'x.slot') }} THEN 'violation'
+            WHEN greatest(x.hlc, x.wall) + {{ grace }} < {{ pick('r.wall', 'x.slot') }} THEN 'violation'
             ELSE 'undecided'
         END AS severity
-    FROM entries x JOIN streams t ON t.slot = x.slot CROSS JOIN reach r
+    FROM {{ ref('entries') }} x JOIN {{ ref('streams') }} t ON t.slot = x.slot CROSS JOIN reach r
     WHERE NOT x.has_origin
-        AND coalesce(x.n > t.lowest_own, {{ among('x.slot', incomplete) }} OR {{ pick('r.w', 'x.slot') }} IS NOT NULL))
+        AND coalesce(x.n > t.lowest_own, {{ among('x.slot', incomplete) }}
+            OR {{ pick('r.wall', 'x.slot') }} IS NOT NULL))
 SELECT slot AS station, severity, min(id) AS message, min_by(wall, id) AS wall, count(*) AS count,
     if(count(*) > 1, concat(' and ', count(*) - 1, ' more'), '') AS more
 FROM graded
@@ -84,16 +86,16 @@ GROUP BY slot, severity
 
 -- check invented if any('disowned')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
-SELECT * FROM disowned WHERE severity = 'violation'
+SELECT * FROM {{ ref('disowned') }} WHERE severity = 'violation'
 
 -- check origin_log_missing if any('disowned')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
-SELECT * FROM disowned WHERE severity <> 'violation'
+SELECT * FROM {{ ref('disowned') }} WHERE severity <> 'violation'
 
 -- check messages_unknown
 -- says no log has {count} of station {station}'s messages {n} to {highest}
 SELECT 'undecided' AS severity, slot AS station, slot, lowest AS n, highest, highest - lowest + 1 - known AS count
 FROM (
     SELECT t.slot, t.lowest, t.known, greatest(t.highest, b.claimed) AS highest
-    FROM streams t LEFT JOIN claimed_streams b ON b.slot = t.slot)
+    FROM {{ ref('streams') }} t LEFT JOIN {{ ref('claimed_streams') }} b ON b.slot = t.slot)
 WHERE highest - lowest + 1 > known

@@ -1,25 +1,27 @@
 -- Checks that the clock and the vector timestamp of each message exceed everything that its sender had received.
 
 -- table outdated
--- The entries that fail either check. d# and `clock` are the highest entry of origin # and the highest clock before
+-- The entries that fail either check. prior# and `clock` are the highest entry of origin # and the highest clock before
 -- them.
 WITH fresh AS (
     SELECT client, number, hlc
-        {% for slot in slots %}, {{ 'n' if slot in cuts else 'r' }}{{ slot }} AS n{{ slot }}{% endfor %}
-    FROM causes)
+        {% for slot in slots %},
+        {{ 'within' if slot in cuts else 'received' }}{{ slot }} AS within{{ slot }}{% endfor %}
+    FROM {{ ref('causes') }})
 SELECT x.id, x.slot, x.n, x.client, x.number, x.hlc, x.wall, x.has_origin, x.is_within_cut, p.clock,
-    {{ each('p.d#, t.t#') }}
-FROM {{ scan('fresh', 'client', 'number', max=dict(vector('d#', 'n#'), clock='hlc')) }} p
-JOIN entries x ON x.client = p.client AND x.number = p.number AND x.is_sent
-JOIN stamps t ON t.id = x.id
-WHERE x.hlc <= p.clock OR {{ each('t.t# < p.d#', ' OR ') }}
+    {{ each('p.prior#, t.stamp#') }}
+FROM {{ scan('fresh', 'client', 'number', max=dict(vector('prior#', 'within#'), clock='hlc')) }} p
+JOIN {{ ref('entries') }} x ON x.client = p.client AND x.number = p.number AND x.is_sent
+JOIN {{ ref('stamps') }} t ON t.id = x.id
+WHERE x.hlc <= p.clock OR {{ each('t.stamp# < p.prior#', ' OR ') }}
 
 -- check clock_not_extension if any('outdated', 'hlc <= clock')
 -- says {message} of host {host} has clock {hlc}, but the host had {other} with clock {clock} before it sent at {place:place}
-WITH known AS (SELECT client, hlc, id FROM receipts UNION ALL SELECT client, hlc, id FROM sends)
+WITH known AS (SELECT client, hlc, id FROM {{ ref('receipts') }} UNION ALL SELECT client, hlc, id
+    FROM {{ ref('sends') }})
 SELECT y.client, y.slot AS station, y.id AS message, min(x.id) AS other, s.place, y.wall, y.hlc, y.clock
-FROM outdated y
-JOIN sends s ON s.client = y.client AND s.number = y.number
+FROM {{ ref('outdated') }} y
+JOIN {{ ref('sends') }} s ON s.client = y.client AND s.number = y.number
 JOIN known x ON x.client = y.client AND x.hlc = y.clock
 WHERE y.hlc <= y.clock AND y.is_within_cut
 GROUP BY y.client, y.slot, y.id, s.place, y.wall, y.hlc, y.clock
@@ -30,24 +32,25 @@ GROUP BY y.client, y.slot, y.id, s.place, y.wall, y.hlc, y.clock
 -- the last change. A station that knows of another one's end leaves it out, because everybody has its whole stream.
 -- An incomplete log may lack the event of such an end, and a station that joined later never logs it.
 WITH understated AS (
-    SELECT y.id, y.slot, y.n, y.client, y.number, y.wall, k.origin, {{ pick('y.t', 'k.origin') }} AS stamped,
-        {{ pick('y.d', 'k.origin') }} AS had, max(r.n) AS unbroken_from
-    FROM outdated y CROSS JOIN {{ all_slots('k', 'origin') }}
-    JOIN runs r ON r.station = y.slot AND r.slot = y.slot AND r.follows_gap AND r.n <= y.n
-    WHERE y.has_origin AND {{ pick('y.t', 'k.origin') }} < {{ pick('y.d', 'k.origin') }}
+    SELECT y.id, y.slot, y.n, y.client, y.number, y.wall, k.origin, {{ pick('y.stamp', 'k.origin') }} AS stamped,
+        {{ pick('y.prior', 'k.origin') }} AS had, max(r.n) AS unbroken_from
+    FROM {{ ref('outdated') }} y CROSS JOIN {{ all_slots('k', 'origin') }}
+    JOIN {{ ref('runs') }} r ON r.station = y.slot AND r.slot = y.slot AND r.follows_gap AND r.n <= y.n
+    WHERE y.has_origin AND {{ pick('y.stamp', 'k.origin') }} < {{ pick('y.prior', 'k.origin') }}
     GROUP BY ALL),
 known AS (
     SELECT * FROM understated WHERE origin = slot OR unbroken_from = {{ lookup('slot', floor, 1) }}
     UNION
     SELECT y.* FROM understated y
-    SEMI JOIN stamp_changes c ON c.slot = y.slot AND c.entry = y.origin AND c.n BETWEEN y.unbroken_from AND y.n)
+    SEMI JOIN {{ ref('stamp_changes') }} c ON c.slot = y.slot AND c.entry = y.origin AND c.n BETWEEN y.unbroken_from
+        AND y.n)
 SELECT y.client, y.slot AS station, y.id AS message, x.id AS other, s.place, min(x.place) AS other_place, y.wall,
     y.stamped, y.origin,
     if({{ among('y.slot', incomplete) }} {{ 'OR y.stamped = 0' if incomplete }}, 'undecided', 'violation') AS severity
 FROM known y
-JOIN sends s ON s.client = y.client AND s.number = y.number
-JOIN receipts x ON x.client = y.client AND x.id = {{ id('y.origin', 'y.had') }}
-LEFT JOIN (SELECT station, slot, min(wall) AS wall FROM closed_events GROUP BY station, slot) c
+JOIN {{ ref('sends') }} s ON s.client = y.client AND s.number = y.number
+JOIN {{ ref('receipts') }} x ON x.client = y.client AND x.id = {{ id('y.origin', 'y.had') }}
+LEFT JOIN (SELECT station, slot, min(wall) AS wall FROM {{ ref('closed_events') }} GROUP BY station, slot) c
     ON c.station = y.slot AND c.slot = y.origin
 WHERE NOT {{ among('y.origin', cuts) }} OR y.wall < c.wall
 GROUP BY y.client, y.slot, y.id, x.id, s.place, y.wall, y.stamped, y.origin

@@ -2,21 +2,22 @@
 
 -- view given_rows
 -- `log` is the order of a journal's events.
-SELECT f.client, f.log + g.off AS log, g.e, g.c, g.slot, g.n, g.host32, g.number, g.wall, g.seg, g.off, f.path,
+SELECT f.client, f.log + g.off AS log, g.epoch, g.cursor, g.slot, g.n, g.host32, g.number, g.wall, g.seg, g.off, f.path,
     f.is_usable
-FROM given_events g JOIN files f ON f.file = g.file
+FROM {{ ref('given_events') }} g JOIN {{ ref('files') }} f ON f.file = g.file
 WHERE f.client IS NOT NULL
 
 -- view sent_rows
-SELECT f.client, f.log + s.off AS log, s.number, s.e, s.c, s.addressee, s.wall, f.is_usable
-FROM sent_events s JOIN files f ON f.file = s.file
+SELECT f.client, f.log + s.off AS log, s.number, s.epoch, s.cursor, s.addressee, s.wall, f.is_usable
+FROM {{ ref('sent_events') }} s JOIN {{ ref('files') }} f ON f.file = s.file
 WHERE f.client IS NOT NULL
 
 -- table reused_ids if any('given_events') and (lost or incomplete)
--- The rows whose id stands for another message in the logs. A station that starts from an old copy assigns ids again until
--- it notices, and then counts as lost. If its log is missing, so may be the record of that loss.
+-- The rows whose id stands for another message in the logs. A station that starts from an old copy assigns ids again
+-- until it notices, and then counts as lost. If its log is missing, so may be the record of that loss.
 SELECT g.client, g.log, x.id
-FROM given_rows g JOIN known_entries x ON x.id = {{ id('g.slot', 'g.n') }} LEFT JOIN clients s ON s.client = x.client
+FROM {{ ref('given_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = {{ id('g.slot', 'g.n') }}
+LEFT JOIN {{ ref('clients') }} s ON s.client = x.client
 WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', incomplete) }} AND NOT x.has_origin))
     AND (x.scope = {{ TO_NOBODY }} OR g.number <> x.number
         OR (x.is_sent AND (s.incarnation & {{ 2 ** 32 - 1 }}) <> g.host32))
@@ -25,17 +26,18 @@ WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', incomplete) }} AND NOT
 -- The rows are in the order of delivery whatever they say about positions, so `place` never decreases.
 WITH unsettled AS (
     SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
-    FROM given_rows g
-    {% if any('reused_ids') %}LEFT JOIN reused_ids r ON r.client = g.client AND r.log = g.log{% endif %}
-    LEFT JOIN known_entries x ON x.id = {{ id('g.slot', 'g.n') }} {{ 'AND r.id IS NULL' if any('reused_ids') }}
-    {% if any('carried_owed') %}LEFT JOIN backlog b ON b.client = g.client AND b.id = x.id{% endif %}
+    FROM {{ ref('given_rows') }} g
+    {% if any('reused_ids') %}LEFT JOIN {{ ref('reused_ids') }} r ON r.client = g.client AND r.log = g.log{% endif %}
+    LEFT JOIN {{ ref('known_entries') }} x
+        ON x.id = {{ id('g.slot', 'g.n') }} {{ 'AND r.id IS NULL' if any('reused_ids') }}
+    {% if any('carried_owed') %}LEFT JOIN {{ ref('backlog') }} b ON b.client = g.client AND b.id = x.id{% endif %}
     WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
         AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_owed') }}))
-SELECT client, log, e, c, place, id, message, hlc, number, wall, seg, off, path
-FROM {{ scan('unsettled', 'client', 'log', max={'place': place('e', 'c')}) }}
+SELECT client, log, epoch, cursor, place, id, message, hlc, number, wall, seg, off, path
+FROM {{ scan('unsettled', 'client', 'log', max={'place': place('epoch', 'cursor')}) }}
 
 -- view journal_sends
-SELECT client, number, min_by({{ place('e', 'c') }}, log) AS place FROM sent_rows WHERE is_usable
+SELECT client, number, min_by({{ place('epoch', 'cursor') }}, log) AS place FROM {{ ref('sent_rows') }} WHERE is_usable
 GROUP BY client, number
 
 -- table journals if any('given_events') or any('sent_events')
@@ -43,72 +45,75 @@ GROUP BY client, number
 -- settled messages.
 SELECT client, min(first_place) AS first_place, max(last_place) AS last_place
 FROM (
-    SELECT client, place AS first_place, place AS last_place FROM journal_rows
+    SELECT client, place AS first_place, place AS last_place FROM {{ ref('journal_rows') }}
     UNION ALL
-    SELECT client, place + 1, 0 FROM journal_sends
+    SELECT client, place + 1, 0 FROM {{ ref('journal_sends') }}
     UNION ALL
-    SELECT client, {{ place('e', 'c') }}, NULL FROM given_rows WHERE is_usable) extents
+    SELECT client, {{ place('epoch', 'cursor') }}, NULL FROM {{ ref('given_rows') }} WHERE is_usable) extents
 GROUP BY client
 HAVING count(extents.last_place) > 0
 
 -- query journaled_clients if any('journals')
-SELECT client FROM journals
+SELECT client FROM {{ ref('journals') }}
 
 -- table holes if any('files', 'is_cut_short')
 -- The places between a segment that a killed agent left and the next one.
 WITH extents AS (
-    SELECT client, log - off AS log, min({{ place('e', 'c') }}) AS low, max({{ place('e', 'c') }}) AS high
-    FROM given_rows GROUP BY ALL)
+    SELECT client, log - off AS log, min({{ place('epoch', 'cursor') }}) AS low,
+        max({{ place('epoch', 'cursor') }}) AS high
+    FROM {{ ref('given_rows') }} GROUP BY ALL)
 SELECT f.client, f.log, coalesce(max(if(x.log <= f.log, x.high, NULL)), -1) AS low,
     coalesce(min(if(x.log > f.log, x.low, NULL)), {{ NEVER }}) AS high
-FROM files f LEFT JOIN extents x ON x.client = f.client
+FROM {{ ref('files') }} f LEFT JOIN extents x ON x.client = f.client
 WHERE f.is_cut_short
 GROUP BY f.client, f.log
 
 -- table withheld if any('journals') and any('changes')
 -- Topic messages that an agent may acknowledge in a session without passing them to the application.
 WITH offered AS (
-    SELECT c.client, s.session, c.message FROM claims c JOIN logged_sessions s USING (client, e, station)
+    SELECT c.client, s.session, c.message
+    FROM {{ ref('claims') }} c JOIN {{ ref('logged_sessions') }} s USING (client, epoch, station)
     UNION
-    SELECT client, session, message FROM subscribed_messages),
+    SELECT client, session, message FROM {{ ref('subscribed_messages') }}),
 absent AS (
-    SELECT o.client, o.session, o.message, s.e, s.station, s.base, m.kind, m.target AS topic, m.number, m.place,
-        {{ pick('m.p', 's.station') }} AS position
+    SELECT o.client, o.session, o.message, s.epoch, s.station, s.base, m.kind, m.target AS topic, m.number, m.place,
+        {{ pick('m.position', 's.station') }} AS position
     FROM offered o
-    SEMI JOIN journals j ON j.client = o.client
-    ANTI JOIN journal_rows g ON g.client = o.client AND g.message = o.message
-    JOIN messages m ON m.message = o.message AND m.scope = {{ TO_TOPIC }}
-    JOIN logged_sessions s ON s.session = o.session)
+    SEMI JOIN {{ ref('journals') }} j ON j.client = o.client
+    ANTI JOIN {{ ref('journal_rows') }} g ON g.client = o.client AND g.message = o.message
+    JOIN {{ ref('messages') }} m ON m.message = o.message AND m.scope = {{ TO_TOPIC }}
+    JOIN {{ ref('logged_sessions') }} s ON s.session = o.session)
 -- Presence that is older than what the application may have, possibly as a retained message, which no journal records.
-SELECT a.client, a.session, a.e, a.message
+SELECT a.client, a.session, a.epoch, a.message
 FROM absent a
-JOIN known_entries newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic AND newer.place = a.place
+JOIN {{ ref('known_entries') }} newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic
+    AND newer.place = a.place
     AND (newer.number > a.number OR (newer.number = a.number AND newer.kind > a.kind))
-LEFT JOIN journal_rows g ON g.client = a.client AND g.message = newer.message
+LEFT JOIN {{ ref('journal_rows') }} g ON g.client = a.client AND g.message = newer.message
 WHERE a.kind >= {{ Kind.ONLINE }} AND (
-    g.client IS NOT NULL OR {{ pick('newer.p', 'a.station') }} < a.position
+    g.client IS NOT NULL OR {{ pick('newer.position', 'a.station') }} < a.position
     OR newer.n <= {{ item('a.base', 'newer.slot') }})
 UNION
 -- A message that precedes, at this station, an unsubscription which the application saw in an earlier session.
-SELECT a.client, a.session, a.e, a.message
+SELECT a.client, a.session, a.epoch, a.message
 FROM {{ with_via('absent', 'topic', any('wildcards')) }} a
-JOIN session_changes sc ON sc.session = a.session AND sc.topic = a.via
-JOIN changes c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.change
-JOIN journal_rows g ON g.client = c.client AND g.message = c.change AND g.e < a.e
+JOIN {{ ref('session_changes') }} sc ON sc.session = a.session AND sc.topic = a.via
+JOIN {{ ref('changes') }} c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.change
+JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.message = c.change AND g.epoch < a.epoch
 WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 
 -- table orphans if lost
 -- The messages that a journal has from beyond the cut of a lost station. The agent drops them if they are resent.
 SELECT DISTINCT g.client, s.client AS sender, g.number
-FROM given_rows g JOIN clients s ON (s.incarnation & {{ 2 ** 32 - 1 }}) = g.host32
+FROM {{ ref('given_rows') }} g JOIN {{ ref('clients') }} s ON (s.incarnation & {{ 2 ** 32 - 1 }}) = g.host32
 WHERE g.n > {{ lookup('g.slot', cuts, NEVER) }}
 
 -- table journal_claims if any('journals')
 -- The stations' claims about clients with journals. `log` is the first row of the journal with that message. A journal
 -- may end before a message that the application still holds, and at midnight, if the host's clock is ahead.
-WITH journaled AS (SELECT client, message, min(log) AS log, min_by(e, log) AS e FROM journal_rows
+WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) AS epoch FROM {{ ref('journal_rows') }}
     GROUP BY client, message)
-SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journal,
+SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
     c.place > j.last_place AS is_after_journal,
     g.log IS NULL AND c.acked AND {{ 'h.client IS NOT NULL' if any('holes') else 'false' }} AS is_in_hole,
     g.log IS NULL AND coalesce(
@@ -117,21 +122,22 @@ SELECT c.*, g.log, g.e AS journal_e, c.place < j.first_place AS is_before_journa
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
         {% if any('reused_ids') %}OR u.client IS NOT NULL{% endif %}
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
-FROM timed_claims c
-JOIN journals j ON j.client = c.client
+FROM {{ ref('claims') }} c
+JOIN {{ ref('journals') }} j ON j.client = c.client
 LEFT JOIN journaled g ON g.client = c.client AND g.message = c.message
-LEFT JOIN known_entries x ON x.id = c.id AND c.message IS NOT NULL
+LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND c.message IS NOT NULL
 {% if any('holes') %}
-LEFT JOIN (SELECT DISTINCT k.client, k.place FROM claims k JOIN holes o ON o.client = k.client
+LEFT JOIN (SELECT DISTINCT k.client, k.place FROM {{ ref('claims') }} k JOIN {{ ref('holes') }} o ON o.client = k.client
            WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
 {% endif %}
 {% if any('orphans') %}
-LEFT JOIN orphans r ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
+LEFT JOIN {{ ref('orphans') }} r ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
 {% endif %}
 {% if any('reused_ids') %}
-LEFT JOIN (SELECT DISTINCT client, id FROM reused_ids) u ON u.client = c.client AND u.id = c.id
+LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('reused_ids') }}) u ON u.client = c.client AND u.id = c.id
 {% endif %}
 {% if any('withheld') %}
-LEFT JOIN (SELECT DISTINCT client, e, message FROM withheld) w ON w.client = c.client AND w.e = c.e
+LEFT JOIN (SELECT DISTINCT client, epoch, message FROM {{ ref('withheld') }}) w ON w.client = c.client
+    AND w.epoch = c.epoch
     AND w.message = c.message
 {% endif %}

@@ -8,7 +8,7 @@
 -- The BIND entry of a host's first incarnation, or the JOIN entry with its rank. With failover, the first may join too.
 SELECT client, bool_or(kind = {{ Kind.BIND }}) AS is_bound, max(if(kind = {{ Kind.JOIN }}, id, NULL)) AS join_id,
     coalesce(max(if(kind = {{ Kind.JOIN }}, number, NULL)), 0) AS join_rank
-FROM entries
+FROM {{ ref('entries') }}
 WHERE kind IN ({{ Kind.BIND }}, {{ Kind.JOIN }}) AND client IS NOT NULL
 GROUP BY client
 
@@ -19,12 +19,13 @@ WITH attendance AS (
     SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall,
         min_by(gap, session) AS first_gap,
         max_by(wall, session) AS last_wall
-    FROM logged_sessions GROUP BY client),
+    FROM {{ ref('logged_sessions') }} GROUP BY client),
 known AS (
     SELECT c.client, c.host, s.first_session, coalesce(s.first_wall, 0) AS first_wall, s.first_gap,
         coalesce(s.last_wall, 0) AS last_wall, j.join_id, coalesce(j.join_rank, 0) AS join_rank,
         coalesce(j.is_bound, false) AS is_bound, c.incarnation = 0 AS is_placeholder
-    FROM clients c LEFT JOIN attendance s ON s.client = c.client LEFT JOIN joins j ON j.client = c.client
+    FROM {{ ref('clients') }} c LEFT JOIN attendance s ON s.client = c.client
+    LEFT JOIN {{ ref('joins') }} j ON j.client = c.client
     WHERE c.incarnation = 0 OR s.client IS NOT NULL),
 placed AS (
     SELECT *, max(join_rank) OVER (PARTITION BY host ORDER BY first_wall) AS rank_so_far,
@@ -41,31 +42,31 @@ SELECT *, max(if(turn = 1 OR first_gap, turn, NULL)) OVER (PARTITION BY host ORD
 FROM ranked
 
 -- table lifetimes
--- Nothing up to s# of origin # is pending for the client. It `is_active` unless it left, expired or was replaced.
+-- Nothing up to start# of origin # is pending for the client. It `is_active` unless it left, expired or was replaced.
 -- It `has_rejoined` if it has a JOIN entry and is not known to be the host's first incarnation.
 WITH enrolments AS (
     SELECT host, bool_or(what = {{ ENROLLED }}) AS is_enrolled, bool_or(what = {{ LEFT }}) AS has_left,
         max(if(what <> {{ ENROLLED }} AND incarnation = 0, wall, NULL)) AS ended_unbound,
-        {{ each('max(if(what = ' ~ ENROLLED ~ ', ' ~ item('base', '#') ~ ', NULL)) AS s#') }}
-    FROM member_events GROUP BY host),
-expiries AS (SELECT client, max(wall) AS ended FROM members WHERE what <> {{ ENROLLED }} GROUP BY client),
+        {{ each('max(if(what = ' ~ ENROLLED ~ ', ' ~ item('base', '#') ~ ', NULL)) AS start#') }}
+    FROM {{ ref('member_events') }} GROUP BY host),
+expiries AS (SELECT client, max(wall) AS ended FROM {{ ref('members') }} WHERE what <> {{ ENROLLED }} GROUP BY client),
 joined AS (
-    SELECT i.*, s.base, {{ each('m.s#') }}, coalesce(m.is_enrolled, false) AND i.line = 1 AS is_enrolled,
+    SELECT i.*, s.base, {{ each('m.start#') }}, coalesce(m.is_enrolled, false) AND i.line = 1 AS is_enrolled,
         coalesce(m.has_left, false) AS has_left, greatest(x.ended, if(i.turn = 1, m.ended_unbound, NULL)) AS ended,
         coalesce(m.is_enrolled AND i.turn = 1 AND s.opening <> {{ JOINED_AT }}, false) AS is_first
-    FROM incarnations i
-    JOIN incarnations head ON head.host = i.host AND head.turn = i.line
-    LEFT JOIN logged_sessions s ON s.session = head.first_session
+    FROM {{ ref('incarnations') }} i
+    JOIN {{ ref('incarnations') }} head ON head.host = i.host AND head.turn = i.line
+    LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = head.first_session
     LEFT JOIN enrolments m ON m.host = i.host
     LEFT JOIN expiries x ON x.client = i.client)
 SELECT client, host, turn, line, first_session, join_id, join_rank, is_enrolled, ended IS NOT NULL AS has_expired,
     join_rank <> 0 AND NOT is_first AS has_rejoined,
     NOT has_left AND turn = turns AND coalesce(ended < last_wall, true) AS is_active,
-    {{ each('if(is_enrolled, s#, ' ~ item('base', '#') ~ ') AS s#') }}
+    {{ each('if(is_enrolled, start#, ' ~ item('base', '#') ~ ') AS start#') }}
 FROM joined
 WHERE is_enrolled OR base IS NOT NULL
 
 -- view lineage
 -- Each client with itself and the earlier incarnations whose deliveries count for it.
 SELECT l.client, a.client AS ancestor
-FROM lifetimes l JOIN lifetimes a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn
+FROM {{ ref('lifetimes') }} l JOIN {{ ref('lifetimes') }} a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn

@@ -2,119 +2,125 @@
 
 -- query published_clients if any('clients')
 SELECT c.client, c.host, c.incarnation, c.name, coalesce(j.join_rank, 0) AS join_rank
-FROM clients c LEFT JOIN joins j ON j.client = c.client ORDER BY c.client
+FROM {{ ref('clients') }} c LEFT JOIN {{ ref('joins') }} j ON j.client = c.client ORDER BY c.client
 
 -- query published_messages if any('order_events') or any('carried_entries')
 SELECT slot, n, kind, coalesce(client, -1) AS client, number, hlc, place, addressee, size, wall, has_origin
-FROM known_entries ORDER BY slot, n
+FROM {{ ref('known_entries') }} ORDER BY slot, n
 
 -- query published_stamps if any('stamp_changes')
 -- A change repeats only if its origin logged the entry twice.
-SELECT {{ 'DISTINCT' if any('testimonies') }} slot, entry, n, value FROM stamp_changes
+SELECT {{ 'DISTINCT' if any('testimonies') }} slot, entry, n, value FROM {{ ref('stamp_changes') }}
 ORDER BY slot, entry, n, value
 
 -- query published_orders if any('order_events') or any('carried_entries')
 -- Of the backlog, only what was delivered during the night.
-SELECT station, position, slot, n, wall, seg, off FROM orders WHERE n >= {{ lookup('slot', floor, 0) }}
+SELECT station, position, slot, n, wall, seg, off FROM {{ ref('orders') }} WHERE n >= {{ lookup('slot', floor, 0) }}
 {% if any('carried_entries') %}
 UNION ALL
-SELECT k.station, {{ pick('x.p', 'k.station') }}, x.slot, x.n, {{ pick('x.w', 'k.station') }}, 0, 0
-FROM backlog_entries x SEMI JOIN claims c ON c.id = x.id AND c.message IS NOT NULL
+SELECT k.station, {{ pick('x.position', 'k.station') }}, x.slot, x.n, {{ pick('x.wall', 'k.station') }}, 0, 0
+FROM {{ ref('backlog_entries') }} x SEMI JOIN {{ ref('claims') }} c ON c.id = x.id AND c.message IS NOT NULL
 CROSS JOIN {{ all_slots('k', 'station') }}
-WHERE {{ pick('x.p', 'k.station') }} IS NOT NULL
+WHERE {{ pick('x.position', 'k.station') }} IS NOT NULL
 {% endif %}
 ORDER BY station, position
 
 -- query published_sessions if any('session_events')
-SELECT client, station, e, opening, le, c, gap, base, spool, reported, given, wall, seg, off FROM logged_sessions
+SELECT client, station, epoch, opening, previous_epoch, cursor, gap, base, spool, reported, given, wall, seg, off
+FROM {{ ref('logged_sessions') }}
 ORDER BY session
 
 -- query published_acks if any('acks')
-SELECT client, e, c, station, wall, seg, off FROM acks ORDER BY client, e, c
+SELECT client, epoch, cursor, station, wall, seg, off FROM {{ ref('acks') }} ORDER BY client, epoch, cursor
 
 -- query published_members if any('member_events')
-SELECT client, station, what, base, wall FROM members ORDER BY client, station, wall, what
+SELECT client, station, what, base, wall FROM {{ ref('members') }} ORDER BY client, station, wall, what
 
 -- query published_handoffs if any('handoff_events')
-SELECT client, station, e, successor, wall FROM handoffs ORDER BY client, e, wall, station
+SELECT client, station, epoch, successor, wall FROM {{ ref('handoffs') }} ORDER BY client, epoch, wall, station
 
 -- query published_closed if any('closed_events')
-SELECT station, slot, heir, cut, wall FROM closed_events ORDER BY slot, station, wall
+SELECT station, slot, heir, cut, wall FROM {{ ref('closed_events') }} ORDER BY slot, station, wall
 
 -- query published_resumed if any('resumed_events')
-SELECT client, station, e, alone, acked, wall FROM resumptions ORDER BY client, e, station
+SELECT client, station, epoch, alone, acked, wall FROM {{ ref('resumptions') }} ORDER BY client, epoch, station
 
 -- query published_duplicates if any('duplicate_events')
-SELECT station, min_by(position, wall) AS position, slot, n, min(wall) AS wall FROM duplicate_events
+SELECT station, min_by(position, wall) AS position, slot, n, min(wall) AS wall FROM {{ ref('duplicate_events') }}
 GROUP BY station, slot, n ORDER BY station, slot, n
 
 -- query published_changes if any('logged_changes')
 SELECT *
 FROM (
     SELECT x.client, x.addressee AS topic, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.slot, x.n, x.place, k.station,
-        {{ pick('x.p', 'k.station') }} AS position
-    FROM all_entries x CROSS JOIN {{ all_slots('k', 'station') }}
+        {{ pick('x.position', 'k.station') }} AS position
+    FROM {{ ref('all_entries') }} x CROSS JOIN {{ all_slots('k', 'station') }}
     WHERE x.scope = {{ TO_SENDER }}
     UNION ALL
     SELECT client, topic, number, true, {{ slot_of('change') }}, {{ n_of('change') }}, place, 0, 0
-    FROM logged_changes WHERE is_carried)
+    FROM {{ ref('logged_changes') }} WHERE is_carried)
 WHERE position IS NOT NULL
 ORDER BY client, topic, number, slot, n, station
 
 -- query published_ended if any('ended_events')
-SELECT client, topic, slot, n, e, c, last, station, wall FROM ended_events JOIN clients USING (host, incarnation)
-ORDER BY client, e, c, slot, n, wall, station
+SELECT client, topic, slot, n, epoch, cursor, last, station, wall
+FROM {{ ref('ended_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
+ORDER BY client, epoch, cursor, slot, n, wall, station
 
 -- query published_given if any('given_events')
-SELECT client, log, e, c, slot, n, host32, number, wall FROM given_rows WHERE n >= {{ lookup('slot', floor, 0) }}
+SELECT client, log, epoch, cursor, slot, n, host32, number, wall
+FROM {{ ref('given_rows') }} WHERE n >= {{ lookup('slot', floor, 0) }}
 ORDER BY client, log
 
 -- query published_sent if any('sent_events')
-SELECT client, log, number, e, c, addressee, wall FROM sent_rows ORDER BY client, log
+SELECT client, log, number, epoch, cursor, addressee, wall FROM {{ ref('sent_rows') }} ORDER BY client, log
 
 -- query published_holes if any('holes')
-SELECT client, low, high FROM holes ORDER BY log
+SELECT client, low, high FROM {{ ref('holes') }} ORDER BY log
 
 -- query published_posts if any('posts')
-SELECT slot, n, addressee, after, size, vector, wall, seg, off, log FROM posts ORDER BY slot, n, log
+SELECT slot, n, addressee, after, size, vector, wall, seg, off, log FROM {{ ref('posts') }} ORDER BY slot, n, log
 
 -- query published_arrivals if any('arrivals')
-SELECT station, position, slot, n, wall, seg, off, log FROM arrivals ORDER BY station, position, log
+SELECT station, position, slot, n, wall, seg, off, log FROM {{ ref('arrivals') }} ORDER BY station, position, log
 
 -- query published_lives if any('live_events')
-SELECT slot, stamp, client, e, number, kind, addressee, delta, deadline, horizon, past, floor, wall, seg, off, log
-FROM live_rows ORDER BY stamp, slot, log
+SELECT slot, stamp, client, epoch, number, kind, addressee, delta, deadline, horizon, past, floor, wall, seg, off, log
+FROM {{ ref('live_rows') }} ORDER BY stamp, slot, log
 
 -- query published_handed if any('handed')
-SELECT station, slot, stamp, position, reading, hosts, wall, seg, off, log FROM handed ORDER BY station, log
+SELECT station, slot, stamp, position, reading, hosts, wall, seg, off, log
+FROM {{ ref('handed') }} ORDER BY station, log
 
 -- query published_missed if any('missed_events')
-SELECT station, cause, slot, count, wall FROM missed_events ORDER BY station, seg, off, wall
+SELECT station, cause, slot, count, wall FROM {{ ref('missed_events') }} ORDER BY station, seg, off, wall
 
 -- query published_untold if any('untold_events')
-SELECT station, taken, handed, wall FROM untold_events ORDER BY station, seg, off, wall
+SELECT station, taken, handed, wall FROM {{ ref('untold_events') }} ORDER BY station, seg, off, wall
 
 -- query published_heard if any('heard_events')
-SELECT client, log, e, c, slot, stamp, after, remaining, wall FROM heard_rows ORDER BY client, log
+SELECT client, log, epoch, cursor, slot, stamp, after, remaining, wall FROM {{ ref('heard_rows') }} ORDER BY client, log
 
 -- query published_ranges
-SELECT client, station, e, scope, target, low, high, acked FROM ranges
-ORDER BY client, e, station, scope, target, low
+SELECT client, station, epoch, scope, target, low, high, acked FROM {{ ref('ranges') }}
+ORDER BY client, epoch, station, scope, target, low
 
 -- query published_pending if any('pending')
-SELECT client, {{ slot_of('message') }} AS slot, {{ n_of('message') }} AS n FROM pending ORDER BY client, slot, n
+SELECT client, {{ slot_of('message') }} AS slot, {{ n_of('message') }} AS n
+FROM {{ ref('pending') }} ORDER BY client, slot, n
 
 -- query published_latencies
-SELECT subject, id, bucket, count FROM latencies ORDER BY subject, id, bucket
+SELECT subject, id, bucket, count FROM {{ ref('latencies') }} ORDER BY subject, id, bucket
 
 -- query published_gaps
-SELECT client, e, former, station, began, ended, ended AS wall FROM gaps ORDER BY client, e, station
+SELECT client, epoch, former, station, began, ended, ended AS wall
+FROM {{ ref('gaps') }} ORDER BY client, epoch, station
 
 -- query published_deliveries
 -- Those that were acknowledged during the day, and those that are not acknowledged yet.
-SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.e,
+SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.epoch,
     d.position,
     d.wall, d.acked
-FROM timed_claims d JOIN clients c ON c.client = d.client
+FROM {{ ref('claims') }} d JOIN {{ ref('clients') }} c ON c.client = d.client
 WHERE d.wall >= {{ since }} OR d.wall = 0
 ORDER BY d.client, d.place, d.station

@@ -5,7 +5,7 @@
 
 -- view suppressed
 -- The entries that a station marked as duplicates.
-SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM duplicate_events
+SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM {{ ref('duplicate_events') }}
 
 -- table aliases if any('duplicate_events') or any('resumed_events', 'alone <> 0')
 -- The entries of messages that were resent and correctly suppressed. Other entries with one number are `sent_twice`.
@@ -13,18 +13,18 @@ SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM duplicate_events
 -- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut
 -- of a lost station, which no other station has seen. A message is contested if one station accepted it and one refused
 -- it.
-WITH marks AS (SELECT id, {{ each('bool_or(station = #) AS m#') }} FROM suppressed GROUP BY id),
+WITH marks AS (SELECT id, {{ each('bool_or(station = #) AS marked#') }} FROM {{ ref('suppressed') }} GROUP BY id),
 sent AS (
     SELECT f.*, m.id IS NOT NULL AS is_marked,
-        {{ each('f.p# IS NOT NULL AND NOT coalesce(m.m#, false) AS delivers#') }},
+        {{ each('f.position# IS NOT NULL AND NOT coalesce(m.marked#, false) AS delivers#') }},
         f.kind IN ({{ Kind.REFUSED }}, {{ Kind.NOSUB }}) AS is_refused,
         f.size{% for part in ('f.slot', 'f.n') %}
             - CASE WHEN {{ part }} < 24 THEN 1 WHEN {{ part }} < 256 THEN 2 WHEN {{ part }} < 65536 THEN 3
                 WHEN {{ part }} < 4294967296 THEN 5 ELSE 9 END{% endfor %} AS size_without_id,
         f.kind = {{ Kind.REFUSED }} OR f.n > {{ lookup('f.slot', cuts, NEVER) }} AS is_separate
-    FROM facts f LEFT JOIN marks m ON m.id = f.id
+    FROM {{ ref('facts') }} f LEFT JOIN marks m ON m.id = f.id
     WHERE {{ among('f.kind', SENT_KINDS) }}),
-failed_over AS (SELECT DISTINCT host, incarnation FROM resumed_events WHERE alone <> 0),
+failed_over AS (SELECT DISTINCT host, incarnation FROM {{ ref('resumed_events') }} WHERE alone <> 0),
 resent AS (
     SELECT host, incarnation, number, min(if(is_separate, NULL, id)) AS message,
         count(if(is_separate, NULL, 1)) AS copies, bool_or(is_refused) AND NOT bool_and(is_refused) AS is_contested
@@ -47,15 +47,17 @@ FROM sent c JOIN resent r USING (host, incarnation, number)
 {% if any('aliases') %}
 SELECT message, min(scope) AS scope, min(target) AS target, min(kind) AS kind, min(client) AS client,
     min(number) AS number, min(place) AS place, min(addressee) AS addressee, min(copies) AS copies, min(hlc) AS hlc,
-    min(wall) AS wall, least({{ each('min(w#)') }}, {{ NEVER }}) AS first_wall, {{ each('min(p#) AS p#') }},
+    min(wall) AS wall, least({{ each('min(wall#)') }}, {{ NEVER }}) AS first_wall,
+    {{ each('min(position#) AS position#') }},
     bool_and(is_within_cut) AS is_within_cut, bool_or(is_contested) AS is_contested,
     bool_or(is_backlog) AS is_backlog
-FROM known_entries
+FROM {{ ref('known_entries') }}
 WHERE NOT repeats_settled
 GROUP BY message
 {% else %}
 SELECT message, scope, target, kind, client, number, place, addressee, copies, hlc, wall,
-    least({{ each('w#') }}, {{ NEVER }}) AS first_wall, {{ each('p#') }}, is_within_cut, is_contested, is_backlog
-FROM known_entries
+    least({{ each('wall#') }}, {{ NEVER }}) AS first_wall, {{ each('position#') }}, is_within_cut, is_contested,
+    is_backlog
+FROM {{ ref('known_entries') }}
 WHERE NOT repeats_settled
 {% endif %}

@@ -9,6 +9,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from roamcast.analytics.derived.phases import Stations
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
@@ -32,7 +33,7 @@ FILES = _schema("file", "log", "client", path=pa.string(), is_usable=pa.bool_(),
 SUCCESSION = _schema("slot", "station", "depth")
 """Each station with itself at depth 0, and with its successor, that one's successor and so on."""
 CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
-CARRIED_MARKS = _schema("client", "slot", "n", "e")
+CARRIED_MARKS = _schema("client", "slot", "n", "epoch")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +75,7 @@ def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
     roster = Roster(slots, clients, names, workspace.fetch("logged_closures"), _broken(journals, owners))
 
     # A vector needs at least one column, and no station has slot 0.
-    workspace.define(slots=slots or [0], backlog_slots=backlog.slots, cuts=roster.cuts, lost=roster.lost)
+    workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))
     workspace.put("clients", _client_rows(roster, options), CLIENTS)
     workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)
     workspace.put("succession", _succession_rows(roster), SUCCESSION)
@@ -159,5 +160,5 @@ def _stamp_rows(options: Options) -> Iterator[dict[str, int]]:
 
 def _mark_rows(roster: Roster, options: Options) -> Iterator[dict[str, int]]:
     for number, client in enumerate(roster.clients):
-        for slot, (n, e) in options.acknowledged.get(client, {}).items():
-            yield {"client": number, "slot": slot, "n": n, "e": e}
+        for slot, (n, epoch) in options.acknowledged.get(client, {}).items():
+            yield {"client": number, "slot": slot, "n": n, "epoch": epoch}

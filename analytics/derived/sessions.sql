@@ -2,59 +2,69 @@
 
 -- table acks
 -- The earliest event for each position. A HELLO acknowledges the position that it reports for the previous session.
-SELECT client, e, c, station, wall, seg, off
+SELECT client, epoch, cursor, station, wall, seg, off
 FROM (
-    SELECT *, row_number() OVER (PARTITION BY client, e, c ORDER BY wall, is_hello, seg > 0, station, seg, off) AS turn
+    SELECT *, row_number() OVER (PARTITION BY client, epoch, cursor ORDER BY wall, is_hello, seg > 0, station, seg, off)
+        AS turn
     FROM (
-        SELECT host, incarnation, e, c, station, wall, seg, off, false AS is_hello FROM ack_events
+        SELECT host, incarnation, epoch, cursor, station, wall, seg, off, false AS is_hello FROM {{ ref('ack_events') }}
         UNION ALL
-        SELECT host, incarnation, le, c, station, wall, seg, off, true FROM session_events WHERE le <> 0)
-    JOIN clients USING (host, incarnation))
+        SELECT host, incarnation, previous_epoch, cursor, station, wall, seg, off, true
+        FROM {{ ref('session_events') }} WHERE previous_epoch <> 0)
+    JOIN {{ ref('clients') }} USING (host, incarnation))
 WHERE turn = 1
 
 -- table logged_sessions
--- `session` sorts by (client, e). `reported` is the acknowledged position; `given` is higher if a send says so.
+-- `session` sorts by (client, epoch). `reported` is the acknowledged position; `given` is higher if a send says so.
 -- A session that the host has not `seen` never got its WELCOME through, and its base claims nothing.
 WITH progress AS (
-    SELECT client, e, max(acked) AS acked, max(taken) AS taken
+    SELECT client, epoch, max(acked) AS acked, max(taken) AS taken
     FROM (
-        SELECT client, e, c AS acked, CAST(NULL AS BIGINT) AS taken FROM acks
+        SELECT client, epoch, cursor AS acked, CAST(NULL AS BIGINT) AS taken FROM {{ ref('acks') }}
         UNION ALL
-        SELECT client, {{ e_of('place') }}, NULL, {{ position_of('place') }} FROM entries WHERE is_sent)
-    GROUP BY client, e)
-SELECT (s.client * {{ E_LIMIT }} + s.e) * {{ SLOT_LIMIT }} + s.station AS session,
-    s.client, s.host, s.e, s.station, s.opening, s.le, s.c, s.gap <> 0 AS gap, s.base, s.spool, s.wall, s.seg, s.off,
-    greatest(s.opening, p.acked) AS reported, greatest(s.opening, p.acked, p.taken) AS given, p.e IS NOT NULL AS seen
+        SELECT client, {{ epoch_of('place') }}, NULL, {{ position_of('place') }}
+        FROM {{ ref('entries') }} WHERE is_sent)
+    GROUP BY client, epoch)
+SELECT (s.client * {{ E_LIMIT }} + s.epoch) * {{ SLOT_LIMIT }} + s.station AS session,
+    s.client, s.host, s.epoch, s.station, s.opening, s.previous_epoch, s.cursor, s.gap <> 0 AS gap, s.base, s.spool,
+    s.wall, s.seg, s.off,
+    greatest(s.opening, p.acked) AS reported, greatest(s.opening, p.acked, p.taken) AS given,
+    p.epoch IS NOT NULL AS seen
 FROM (
-    SELECT *, row_number() OVER (PARTITION BY client, e, station ORDER BY wall, le DESC, seg, off) AS turn
-    FROM session_events JOIN clients USING (host, incarnation)) s
-LEFT JOIN progress p ON p.client = s.client AND p.e = s.e
+    SELECT *, row_number() OVER (PARTITION BY client, epoch, station ORDER BY wall, previous_epoch DESC, seg, off)
+        AS turn
+    FROM {{ ref('session_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)) s
+LEFT JOIN progress p ON p.client = s.client AND p.epoch = s.epoch
 WHERE s.turn = 1
 
 -- table resumptions if any('resumed_events')
 -- The sessions that began with a resume token. `given` is the host's own report; version 0.2.0 did not log it.
-SELECT client, station, e, alone <> 0 AS alone, acked, given, wall
+SELECT client, station, epoch, alone <> 0 AS alone, acked, given, wall
 FROM (
     SELECT c.client, r.*, t.given,
-        row_number() OVER (PARTITION BY c.client, r.e, r.station ORDER BY r.wall, r.seg, r.off, t.seg, t.off) AS turn
-    FROM resumed_events r
-    JOIN clients c ON c.host = r.host AND c.incarnation = r.incarnation
-    LEFT JOIN token_events t ON t.host = r.host AND t.incarnation = r.incarnation AND t.e = r.e AND t.station = r.station)
+        row_number() OVER (PARTITION BY c.client, r.epoch, r.station ORDER BY r.wall, r.seg, r.off, t.seg, t.off)
+            AS turn
+    FROM {{ ref('resumed_events') }} r
+    JOIN {{ ref('clients') }} c ON c.host = r.host AND c.incarnation = r.incarnation
+    LEFT JOIN {{ ref('token_events') }} t ON t.host = r.host AND t.incarnation = r.incarnation AND t.epoch = r.epoch
+        AND t.station = r.station)
 WHERE turn = 1
 
 -- query unlogged_tokens if any('resumptions', 'given IS NULL')
-SELECT count(*) AS count FROM resumptions {% if any('journals') %}ANTI JOIN journals USING (client){% endif %}
+SELECT count(*) AS count
+FROM {{ ref('resumptions') }} {% if any('journals') %}ANTI JOIN {{ ref('journals') }} USING (client){% endif %}
 WHERE given IS NULL AND wall >= {{ since }}
 
 -- table token_bases if any('resumptions')
 -- The base of a token session covers what the application has `received`, acknowledged or not. An agent that restarts
 -- goes back to its last acknowledgement, so only the part that no later base goes back on is `kept`.
 WITH tokens AS (
-    SELECT s.session, s.client, s.le, s.seen, s.gap, s.wall, k.slot,
+    SELECT s.session, s.client, s.previous_epoch, s.seen, s.gap, s.wall, k.slot,
         {{ item('s.base', 'k.slot') }} AS base, {{ item('r.acked', 'k.slot') }} AS acked,
         {{ item('if(s.gap, r.acked, s.base)', 'k.slot') }} AS received,
         {{ item('coalesce(r.given, s.base)', 'k.slot') }} AS given
-    FROM logged_sessions s JOIN resumptions r USING (client, e, station) CROSS JOIN {{ all_slots('k') }})
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station)
+    CROSS JOIN {{ all_slots('k') }})
 SELECT *, greatest(least(acked, received), least(received, min(if(seen, base, NULL)) OVER later)) AS kept
 FROM tokens
 WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED PRECEDING)
@@ -65,53 +75,58 @@ WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED 
 WITH probes AS (
     SELECT p.session, p.client, t.session AS successor, t.wall, p.station, t.slot, v.is_ack,
         least(t.given, CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept ELSE t.acked END) AS had
-    FROM token_bases t JOIN logged_sessions p ON p.client = t.client AND p.e = t.le
+    FROM {{ ref('token_bases') }} t
+    JOIN {{ ref('logged_sessions') }} p ON p.client = t.client AND p.epoch = t.previous_epoch
     CROSS JOIN (VALUES (true), (false)) AS v (is_ack))
 SELECT session, max(if(is_ack, covered, NULL)) AS acked, max(covered) AS given, max(wall) AS left_at
 FROM (
     SELECT b.session, b.is_ack, b.wall, least(b.position - 1, coalesce(x.highest, 0)) AS covered
     FROM {{ first_beyond('probes', 'session, successor, wall, station, is_ack', any('carried_owed')) }} b
-    LEFT JOIN order_ends x ON x.station = b.station)
+    LEFT JOIN {{ ref('order_ends') }} x ON x.station = b.station)
 GROUP BY session
 
 -- view sessions
 -- `left_at` is the time at which a token session continued this one.
-SELECT s.session, s.client, s.host, s.e, s.station, s.opening, s.le, s.c, s.gap, s.base, s.spool, s.wall, s.seg, s.off,
+SELECT s.session, s.client, s.host, s.epoch, s.station, s.opening, s.previous_epoch, s.cursor, s.gap, s.base, s.spool,
+    s.wall, s.seg, s.off,
     s.seen, s.reported,
 {% if any('token_progress') %}
     greatest(s.reported, t.acked) AS acked, greatest(s.given, t.given) AS given, coalesce(t.left_at, 0) AS left_at
-FROM logged_sessions s LEFT JOIN token_progress t ON t.session = s.session
+FROM {{ ref('logged_sessions') }} s LEFT JOIN {{ ref('token_progress') }} t ON t.session = s.session
 {% else %}
     s.reported AS acked, s.given, 0 AS left_at
-FROM logged_sessions s
+FROM {{ ref('logged_sessions') }} s
 {% endif %}
 
 -- view bases
 -- One row per session and origin. `final_base` is the part of the base that no later session delivers again.
-SELECT s.session, s.client, s.e, s.le, s.station, s.seen, s.gap, s.wall, k.slot, {{ item('s.base', 'k.slot') }} AS base,
+SELECT s.session, s.client, s.epoch, s.previous_epoch, s.station, s.seen, s.gap, s.wall, k.slot,
+    {{ item('s.base', 'k.slot') }} AS base,
 {% if any('token_bases') %}
     coalesce(t.kept, {{ item('s.base', 'k.slot') }}) AS final_base
-FROM logged_sessions s CROSS JOIN {{ all_slots('k') }}
-LEFT JOIN token_bases t ON t.session = s.session AND t.slot = k.slot AND NOT t.gap
+FROM {{ ref('logged_sessions') }} s CROSS JOIN {{ all_slots('k') }}
+LEFT JOIN {{ ref('token_bases') }} t ON t.session = s.session AND t.slot = k.slot AND NOT t.gap
 {% else %}
     {{ item('s.base', 'k.slot') }} AS final_base
-FROM logged_sessions s CROSS JOIN {{ all_slots('k') }}
+FROM {{ ref('logged_sessions') }} s CROSS JOIN {{ all_slots('k') }}
 {% endif %}
 
 -- table spools if any('session_events', 'size(spool) > 0')
 -- The messages that a session replays at positions below 0. `message` is null if no log has the entry.
-SELECT s.session, s.client, s.e, s.pair_index - shiftright(size(s.spool), 1) AS position,
+SELECT s.session, s.client, s.epoch, s.pair_index - shiftright(size(s.spool), 1) AS position,
     {{ id('s.pair_slot', 's.pair_value') }} AS id, x.message, x.scope, x.kind, x.addressee, x.hlc, x.sent_at,
     coalesce(x.repeats_settled, false) AS repeats_settled
-FROM {{ pairs('logged_sessions', 'spool') }} s
+FROM {{ pairs(ref('logged_sessions'), 'spool') }} s
 {% if any('carried_owed') %}
-LEFT JOIN backlog b ON b.client = s.client AND b.id = {{ id('s.pair_slot', 's.pair_value') }}
+LEFT JOIN {{ ref('backlog') }} b ON b.client = s.client AND b.id = {{ id('s.pair_slot', 's.pair_value') }}
 {% endif %}
-LEFT JOIN known_entries x ON x.id = {{ id('s.pair_slot', 's.pair_value') }}
+LEFT JOIN {{ ref('known_entries') }} x ON x.id = {{ id('s.pair_slot', 's.pair_value') }}
     {% if any('carried_owed') %}AND (NOT x.is_backlog OR b.id IS NOT NULL){% endif %}
 
 -- view members
-SELECT client, host, incarnation, station, what, base, wall FROM member_events JOIN clients USING (host, incarnation)
+SELECT client, host, incarnation, station, what, base, wall
+FROM {{ ref('member_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
 
 -- view handoffs
-SELECT client, station, e, slot AS successor, wall FROM handoff_events JOIN clients USING (host, incarnation)
+SELECT client, station, epoch, slot AS successor, wall
+FROM {{ ref('handoff_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)

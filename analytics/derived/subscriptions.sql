@@ -6,90 +6,96 @@
 
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
 -- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it for this
--- incarnation. It also carries a SUB that is inherited after a new key, which precedes all changes of the heir. A change
--- that every station suppressed repeats one that an earlier night has settled.
+-- incarnation. It also carries a SUB that is inherited after a new key, which precedes all changes of the heir. A
+-- change that every station suppressed repeats one that an earlier night has settled.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
-        {{ each('x.p#') }}
-    FROM all_entries x
+        {{ each('x.position#') }}
+    FROM {{ ref('all_entries') }} x
     {% if any('duplicate_events') %}
-    ANTI JOIN (SELECT id, count(*) AS marks FROM suppressed GROUP BY id) d
+    ANTI JOIN (SELECT id, count(*) AS marks FROM {{ ref('suppressed') }} GROUP BY id) d
         ON d.id = x.id AND d.marks >= x.placings AND x.repeats_settled
     {% endif %}
     WHERE x.scope = {{ TO_SENDER }}
     UNION ALL
     SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}), coalesce(x.number, 0), true,
         coalesce(x.place, 0), s.n < {{ lookup('s.slot', floor, 0) }}, false, true, false, {{ each('NULL') }}
-    FROM subscribed_events s
-    JOIN clients c ON c.host = s.host AND c.incarnation = s.incarnation
-    LEFT JOIN all_entries x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }} AND x.client = c.client)
+    FROM {{ ref('subscribed_events') }} s
+    JOIN {{ ref('clients') }} c ON c.host = s.host AND c.incarnation = s.incarnation
+    LEFT JOIN {{ ref('all_entries') }} x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }}
+        AND x.client = c.client)
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
-    bool_or(is_backlog) AS is_backlog, {{ each('min(p#) AS p#') }}
+    bool_or(is_backlog) AS is_backlog, {{ each('min(position#) AS position#') }}
 FROM sources
 GROUP BY client, topic, change
 
 -- table changes if any('logged_changes')
 -- A settled change that precedes all unsettled entries at every station counts only if the last night has carried it.
 SELECT c.*, row_number() OVER (PARTITION BY c.client, c.topic ORDER BY c.number, c.change) AS turn
-FROM logged_changes c CROSS JOIN (SELECT {{ each('min(p#) AS p#') }} FROM entries) unsettled
-WHERE c.is_carried OR c.is_backlog OR NOT c.is_settled OR {{ each('coalesce(c.p# >= unsettled.p#, false)', ' OR ') }}
+FROM {{ ref('logged_changes') }} c
+CROSS JOIN (SELECT {{ each('min(position#) AS position#') }} FROM {{ ref('entries') }}) unsettled
+WHERE c.is_carried OR c.is_backlog OR NOT c.is_settled
+    OR {{ each('coalesce(c.position# >= unsettled.position#, false)', ' OR ') }}
 
 -- table wildcards if any('changes', 'topic >= ' ~ FAMILIES_FROM)
 -- The wildcards that some host uses.
-SELECT DISTINCT topic FROM changes WHERE topic >= {{ FAMILIES_FROM }} AND topic % {{ FAMILIES_FROM }} = 0
+SELECT DISTINCT topic FROM {{ ref('changes') }} WHERE topic >= {{ FAMILIES_FROM }} AND topic % {{ FAMILIES_FROM }} = 0
 
 -- view change_ids
 -- The entries of each change.
-SELECT client, topic, change, change AS id FROM changes
+SELECT client, topic, change, change AS id FROM {{ ref('changes') }}
 {% if any('aliases') %}
 UNION
-SELECT c.client, c.topic, c.change, a.id FROM changes c JOIN aliases a ON a.message = c.change
+SELECT c.client, c.topic, c.change, a.id FROM {{ ref('changes') }} c JOIN {{ ref('aliases') }} a ON a.message = c.change
 {% endif %}
 
 -- view held_bases
 -- The highest entry of each origin that a session's base covers. A base that once covered an entry of a lost station
 -- still covers it.
 SELECT session, client, slot, greatest(base, max(if(seen AND {{ among('slot', lost) }}, base, 0)) OVER earlier) AS n
-FROM bases
+FROM {{ ref('bases') }}
 WINDOW earlier AS (PARTITION BY client, slot ORDER BY session ROWS UNBOUNDED PRECEDING)
 
 -- table busy_sessions if any('changes')
 -- The sessions, numbered by `turn`, of the clients for which pairing every session with every change costs too much.
-SELECT session, client, e, station, turn, turns, previous_seen
+SELECT session, client, epoch, station, turn, turns, previous_seen
 FROM (
-    SELECT session, client, e, station, row_number() OVER earlier AS turn, count(*) OVER (PARTITION BY client) AS turns,
+    SELECT session, client, epoch, station, row_number() OVER earlier AS turn,
+        count(*) OVER (PARTITION BY client) AS turns,
         max(if(seen, session, NULL)) OVER strictly_earlier AS previous_seen
-    FROM logged_sessions
+    FROM {{ ref('logged_sessions') }}
     WINDOW earlier AS (PARTITION BY client ORDER BY session),
         strictly_earlier AS (PARTITION BY client ORDER BY session ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
-JOIN (SELECT client, count(*) AS change_count FROM changes GROUP BY client) counted USING (client)
+JOIN (SELECT client, count(*) AS change_count FROM {{ ref('changes') }} GROUP BY client) counted USING (client)
 WHERE turns * change_count > {{ 2 ** bucket_bits }}
 
 -- table horizons if any('busy_sessions')
 -- For each busy session and each station that orders for it: the last position whose subscriptions any step looks up.
 -- That is a delivery, or a topic message that the session passes, that its journal has, or that the next one replays.
 WITH named AS (
-    SELECT session, message FROM passings
+    SELECT session, message FROM {{ ref('passings') }}
     {% if any('spools') %}
     UNION ALL
-    SELECT s.previous_seen, p.message FROM spools p JOIN busy_sessions s ON s.session = p.session
+    SELECT s.previous_seen, p.message
+    FROM {{ ref('spools') }} p JOIN {{ ref('busy_sessions') }} s ON s.session = p.session
     {% endif %}
     {% if any('journal_rows') %}
     UNION ALL
-    SELECT if(g.c < 0, s.previous_seen, s.session), g.message
-    FROM journal_rows g JOIN busy_sessions s ON s.client = g.client AND s.e = g.e
+    SELECT if(g.cursor < 0, s.previous_seen, s.session), g.message
+    FROM {{ ref('journal_rows') }} g JOIN {{ ref('busy_sessions') }} s ON s.client = g.client AND s.epoch = g.epoch
     {% endif %})
 SELECT client, turn, station, max(position) AS position
 FROM (
-    SELECT s.client, s.turn, o.station, {{ pick('x.p', 'o.station') }} AS position
+    SELECT s.client, s.turn, o.station, {{ pick('x.position', 'o.station') }} AS position
     FROM named m
-    JOIN busy_sessions s ON s.session = m.session
-    JOIN known_entries x ON x.message = m.message AND x.scope = {{ TO_TOPIC }}
-    JOIN succession o ON o.slot = s.station
+    JOIN {{ ref('busy_sessions') }} s ON s.session = m.session
+    JOIN {{ ref('known_entries') }} x ON x.message = m.message AND x.scope = {{ TO_TOPIC }}
+    JOIN {{ ref('succession') }} o ON o.slot = s.station
     UNION ALL
-    SELECT s.client, s.turn, s.station, r.given FROM busy_sessions s JOIN sessions r ON r.session = s.session) looked_up
+    SELECT s.client, s.turn, s.station, r.given
+    FROM {{ ref('busy_sessions') }} s JOIN {{ ref('sessions') }} r ON r.session = s.session) looked_up
 WHERE position IS NOT NULL
 GROUP BY client, turn, station
 
@@ -98,29 +104,29 @@ GROUP BY client, turn, station
 -- base covers it, a horizon reaches it or the journal has it. It stops once all bases cover it and a later change.
 --
 -- Each `axis` sorts marks of sessions together with the changes: by entry number, by position, or by session number.
-WITH busy_changes AS (SELECT * FROM changes SEMI JOIN busy_sessions USING (client)),
+WITH busy_changes AS (SELECT * FROM {{ ref('changes') }} SEMI JOIN {{ ref('busy_sessions') }} USING (client)),
 merged AS (
     SELECT h.client, 'entry' AS axis, h.slot, h.n AS value, s.turn, CAST(NULL AS BIGINT) AS change
-    FROM held_bases h JOIN busy_sessions s ON s.session = h.session
+    FROM {{ ref('held_bases') }} h JOIN {{ ref('busy_sessions') }} s ON s.session = h.session
     UNION ALL
     SELECT client, 'entry', {{ slot_of('id') }}, {{ n_of('id') }}, NULL, change
-    FROM change_ids SEMI JOIN busy_sessions USING (client)
+    FROM {{ ref('change_ids') }} SEMI JOIN {{ ref('busy_sessions') }} USING (client)
     UNION ALL
-    SELECT client, 'position', station, position, turn, NULL FROM horizons
+    SELECT client, 'position', station, position, turn, NULL FROM {{ ref('horizons') }}
     UNION ALL
     -- `spans` may count a change as passed at a station that has not ordered it.
     SELECT c.client, 'position', o.station,
-        coalesce({{ pick('c.p', 'o.station') }},
-            if(c.is_settled OR {{ pick('c.p', 'o.slot') }} IS NOT NULL, 0, {{ NEVER }})), NULL, c.change
+        coalesce({{ pick('c.position', 'o.station') }},
+            if(c.is_settled OR {{ pick('c.position', 'o.slot') }} IS NOT NULL, 0, {{ NEVER }})), NULL, c.change
     FROM busy_changes c
-    JOIN (SELECT DISTINCT client, station FROM busy_sessions) visited ON visited.client = c.client
-    JOIN succession o ON o.slot = visited.station
+    JOIN (SELECT DISTINCT client, station FROM {{ ref('busy_sessions') }}) visited ON visited.client = c.client
+    JOIN {{ ref('succession') }} o ON o.slot = visited.station
     {% if any('journal_rows') %}
     UNION ALL
-    SELECT client, 'session', 0, e, turn, NULL FROM busy_sessions
+    SELECT client, 'session', 0, epoch, turn, NULL FROM {{ ref('busy_sessions') }}
     UNION ALL
-    SELECT c.client, 'session', 0, g.e, NULL, c.change
-    FROM busy_changes c JOIN journal_rows g ON g.client = c.client AND g.message = c.change
+    SELECT c.client, 'session', 0, g.epoch, NULL, c.change
+    FROM busy_changes c JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.message = c.change
     {% endif %}),
 compared AS (
     SELECT client, change, min(reached) AS first_turn, min(if(axis = 'entry', coalesce(uncovered, 0), NULL)) AS uncovered
@@ -136,44 +142,49 @@ SELECT c.client, c.topic, c.change, r.first_turn,
     greatest(r.uncovered, coalesce(min(r.uncovered) OVER later, t.turns)) AS last_turn
 FROM busy_changes c
 JOIN compared r ON r.client = c.client AND r.change = c.change
-JOIN (SELECT DISTINCT client, turns FROM busy_sessions) t ON t.client = c.client
+JOIN (SELECT DISTINCT client, turns FROM {{ ref('busy_sessions') }}) t ON t.client = c.client
 WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
 
 -- view wipes
 -- The sessions at whose start the station had ended all of the host's subscriptions. After the loss of a station, a
 -- gap may only report that loss, so the logged ends alone decide. At midnight the loss may not be logged yet.
-SELECT session, client, e FROM logged_sessions WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
+SELECT session, client, epoch
+FROM {{ ref('logged_sessions') }} WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
 {% if any('cancellations') %}
 UNION
-SELECT s.session, s.client, s.e FROM logged_sessions s JOIN cancellations x ON x.client = s.client AND x.e = s.e
-WHERE x.is_seen AND x.slot = 0 AND x.c = {{ BEFORE }}
+SELECT s.session, s.client, s.epoch
+FROM {{ ref('logged_sessions') }} s JOIN {{ ref('cancellations') }} x ON x.client = s.client AND x.epoch = s.epoch
+WHERE x.is_seen AND x.slot = 0 AND x.cursor = {{ BEFORE }}
 {% endif %}
 
 -- table session_changes
 -- Each session with each change of its client; for a busy client, only with those that can matter in the session.
 WITH pairings AS (
     SELECT s.session, s.client, c.topic, c.change
-    FROM logged_sessions s
-    {% if any('busy_sessions') %}ANTI JOIN busy_sessions b ON b.session = s.session{% endif %}
-    JOIN changes c ON c.client = s.client
+    FROM {{ ref('logged_sessions') }} s
+    {% if any('busy_sessions') %}ANTI JOIN {{ ref('busy_sessions') }} b ON b.session = s.session{% endif %}
+    JOIN {{ ref('changes') }} c ON c.client = s.client
     {% if any('busy_sessions') %}
     UNION
     SELECT s.session, s.client, r.topic, r.change
-    FROM (SELECT *, explode(sequence(first_turn, last_turn)) AS turn FROM change_reach WHERE first_turn <= last_turn) r
-    JOIN busy_sessions s ON s.client = r.client AND s.turn = r.turn
+    FROM (SELECT *, explode(sequence(first_turn, last_turn)) AS turn
+        FROM {{ ref('change_reach') }} WHERE first_turn <= last_turn) r
+    JOIN {{ ref('busy_sessions') }} s ON s.client = r.client AND s.turn = r.turn
     UNION
-    SELECT w.session, w.client, c.topic, c.change FROM wipes w JOIN changes c ON c.client = w.client
+    SELECT w.session, w.client, c.topic, c.change
+    FROM {{ ref('wipes') }} w JOIN {{ ref('changes') }} c ON c.client = w.client
     {% if any('spools') %}
     UNION
-    SELECT p.session, p.client, c.topic, c.change FROM spools p JOIN change_ids c ON c.client = p.client AND c.id = p.id
+    SELECT p.session, p.client, c.topic, c.change
+    FROM {{ ref('spools') }} p JOIN {{ ref('change_ids') }} c ON c.client = p.client AND c.id = p.id
     {% endif %}
     {% endif %})
 SELECT k.session, k.client, k.topic, k.change, bool_or({{ n_of('c.id') }} <= h.n) AS is_covered,
     {{ 'max(p.position)' if any('spools') else 'CAST(NULL AS BIGINT)' }} AS spool_position
 FROM pairings k
-JOIN change_ids c ON c.client = k.client AND c.topic = k.topic AND c.change = k.change
-JOIN held_bases h ON h.session = k.session AND h.slot = {{ slot_of('c.id') }}
-{% if any('spools') %}LEFT JOIN spools p ON p.session = k.session AND p.id = c.id{% endif %}
+JOIN {{ ref('change_ids') }} c ON c.client = k.client AND c.topic = k.topic AND c.change = k.change
+JOIN {{ ref('held_bases') }} h ON h.session = k.session AND h.slot = {{ slot_of('c.id') }}
+{% if any('spools') %}LEFT JOIN {{ ref('spools') }} p ON p.session = k.session AND p.id = c.id{% endif %}
 GROUP BY k.session, k.client, k.topic, k.change
 
 -- table cancellations if any('changes') and any('ended_events')
@@ -181,104 +192,114 @@ GROUP BY k.session, k.client, k.topic, k.change
 -- host's last session, and then applies before the next one. One is stale if the station had handed the host over, and
 -- unconfirmed if the host failed over from that session, which the station may not have noticed.
 WITH logged AS (
-    SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall
-    FROM ended_events x JOIN clients h ON h.host = x.host AND h.incarnation = x.incarnation),
+    SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, x.station, x.wall
+    FROM {{ ref('ended_events') }} x JOIN {{ ref('clients') }} h ON h.host = x.host AND h.incarnation = x.incarnation),
 -- One row per client and session number, with the last session before it that the host saw.
 attended AS (
-    SELECT client, e, is_seen, max(session) OVER earlier AS holder
+    SELECT client, epoch, is_seen, max(session) OVER earlier AS holder
     FROM (
-        SELECT client, e, coalesce(bool_or(seen), true) AS is_seen, max(if(seen, session, NULL)) AS session
+        SELECT client, epoch, coalesce(bool_or(seen), true) AS is_seen, max(if(seen, session, NULL)) AS session
         FROM (
-            SELECT client, e, session, seen FROM logged_sessions
+            SELECT client, epoch, session, seen FROM {{ ref('logged_sessions') }}
             UNION ALL
-            SELECT client, e, NULL, NULL FROM logged) known
-        GROUP BY client, e) numbered
-    WINDOW earlier AS (PARTITION BY client ORDER BY e ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
+            SELECT client, epoch, NULL, NULL FROM logged) known
+        GROUP BY client, epoch) numbered
+    WINDOW earlier AS (PARTITION BY client ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
 -- The same per station, with the time of its first handoff to a later session that the host saw.
 departures AS (
-    SELECT client, station, e, min(wall) OVER later AS left_at
+    SELECT client, station, epoch, min(wall) OVER later AS left_at
     FROM (
-        SELECT client, station, e, min(wall) AS wall
+        SELECT client, station, epoch, min(wall) AS wall
         FROM (
-            SELECT h.client, h.station, h.e, h.wall
-            FROM handoffs h SEMI JOIN logged_sessions s ON s.client = h.client AND s.e = h.e AND s.seen
+            SELECT h.client, h.station, h.epoch, h.wall
+            FROM {{ ref('handoffs') }} h
+            SEMI JOIN {{ ref('logged_sessions') }} s ON s.client = h.client AND s.epoch = h.epoch AND s.seen
             UNION ALL
-            SELECT client, station, e, NULL FROM logged) known
-        GROUP BY client, station, e) numbered
-    WINDOW later AS (PARTITION BY client, station ORDER BY e DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
+            SELECT client, station, epoch, NULL FROM logged) known
+        GROUP BY client, station, epoch) numbered
+    WINDOW later AS (PARTITION BY client, station
+        ORDER BY epoch DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
 failovers AS (
-    SELECT DISTINCT s.client, s.le FROM logged_sessions s JOIN resumptions r USING (client, e, station) WHERE r.alone)
-SELECT x.file, x.off, x.client, x.topic, x.slot, x.n, x.e, x.c, x.last, x.station, x.wall, a.is_seen,
-    a.is_seen OR o.slot IS NOT NULL AS has_custody, x.c > {{ BEFORE }} AND f.client IS NOT NULL AS is_unconfirmed,
-    x.c > {{ BEFORE }} AND coalesce(d.left_at < x.wall, false) AS is_stale
+    SELECT DISTINCT s.client, s.previous_epoch
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station) WHERE r.alone)
+SELECT x.file, x.off, x.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, x.station, x.wall, a.is_seen,
+    a.is_seen OR o.slot IS NOT NULL AS has_custody, x.cursor > {{ BEFORE }} AND f.client IS NOT NULL AS is_unconfirmed,
+    x.cursor > {{ BEFORE }} AND coalesce(d.left_at < x.wall, false) AS is_stale
 FROM logged x
-JOIN attended a ON a.client = x.client AND a.e = x.e
-JOIN departures d ON d.client = x.client AND d.station = x.station AND d.e = x.e
-LEFT JOIN succession o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND o.station = x.station
-LEFT JOIN failovers f ON f.client = x.client AND f.le = x.e
+JOIN attended a ON a.client = x.client AND a.epoch = x.epoch
+JOIN departures d ON d.client = x.client AND d.station = x.station AND d.epoch = x.epoch
+LEFT JOIN {{ ref('succession') }} o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND o.station = x.station
+LEFT JOIN failovers f ON f.client = x.client AND f.previous_epoch = x.epoch
 
 -- table ends if any('changes') and (any('cancellations') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
--- The SUBs that a station ended. Delivery is required up to the first end, at (`e`, `c`), and allowed up to `last` of
--- the first certain end, at (`final_e`, `final_c`). `last_seen` is the last session with the host before the first end.
+-- The SUBs that a station ended. Delivery is required up to the first end, at (`epoch`, `cursor`), and allowed up to
+-- `last` of the first certain end, at (`final_epoch`, `final_cursor`). `last_seen` is the last session with the host
+-- before the first end.
 WITH endings AS (
     -- A gap ends all SUBs that the station knew. One that was still in transit may have survived.
-    SELECT c.client, c.topic, c.change, w.e, {{ BEFORE }} AS c, {{ BEFORE }} AS last, true AS is_wipe,
+    SELECT c.client, c.topic, c.change, w.epoch, {{ BEFORE }} AS cursor, {{ BEFORE }} AS last, true AS is_wipe,
         NOT sc.is_covered AS is_in_transit, sc.is_covered AS is_certain
-    FROM wipes w JOIN session_changes sc USING (session, client) JOIN changes c USING (client, topic, change)
-    WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL, {{ e_of('c.place') }} < w.e)
+    FROM {{ ref('wipes') }} w JOIN {{ ref('session_changes') }} sc USING (session, client)
+    JOIN {{ ref('changes') }} c USING (client, topic, change)
+    WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL, {{ epoch_of('c.place') }} < w.epoch)
     UNION ALL
     -- A SUB that another station refused is never certain to be in force.
-    SELECT client, topic, change, 0, {{ BEFORE }}, {{ BEFORE }}, false, false, false FROM changes WHERE is_contested
+    SELECT client, topic, change, 0, {{ BEFORE }}, {{ BEFORE }}, false, false, false
+    FROM {{ ref('changes') }} WHERE is_contested
     {% if any('cancellations') %}
     UNION ALL
     -- The end of a SUB also ends the host's earlier SUBs on that topic.
-    SELECT c.client, c.topic, c.change, x.e, if(x.is_seen, x.c, {{ BEFORE }}), if(x.is_seen, x.last, {{ BEFORE }}),
+    SELECT c.client, c.topic, c.change, x.epoch, if(x.is_seen, x.cursor, {{ BEFORE }}),
+        if(x.is_seen, x.last, {{ BEFORE }}),
         false,
         false, NOT x.is_unconfirmed
-    FROM cancellations x
-    JOIN change_ids i ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
-    JOIN changes named ON named.client = i.client AND named.topic = i.topic AND named.change = i.change
-    JOIN changes c ON c.client = named.client AND c.topic = named.topic AND c.turn <= named.turn AND c.is_sub
+    FROM {{ ref('cancellations') }} x
+    JOIN {{ ref('change_ids') }} i ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
+    JOIN {{ ref('changes') }} named ON named.client = i.client AND named.topic = i.topic AND named.change = i.change
+    JOIN {{ ref('changes') }} c ON c.client = named.client AND c.topic = named.topic AND c.turn <= named.turn
+        AND c.is_sub
     WHERE x.has_custody AND NOT x.is_stale
     {% endif %}),
 ranked AS (
     SELECT *, row_number() OVER (
-        PARTITION BY client, topic, change ORDER BY e, c, NOT is_wipe, NOT is_certain, last) AS turn
+        PARTITION BY client, topic, change ORDER BY epoch, cursor, NOT is_wipe, NOT is_certain, last) AS turn
     FROM endings),
 firsts AS (
-    SELECT client, topic, change, min_by(e, turn) AS e, min_by(c, turn) AS c, min_by(is_wipe, turn) AS is_wipe,
+    SELECT client, topic, change, min_by(epoch, turn) AS epoch, min_by(cursor, turn) AS cursor,
+        min_by(is_wipe, turn) AS is_wipe,
         if(min_by(is_in_transit, turn), NULL, min(if(is_certain, turn, NULL))) AS final_turn
     FROM ranked GROUP BY client, topic, change),
 attended AS (
-    SELECT client, e, max(session) OVER (PARTITION BY client ORDER BY e) AS last_seen
+    SELECT client, epoch, max(session) OVER (PARTITION BY client ORDER BY epoch) AS last_seen
     FROM (
-        SELECT client, e, max(session) AS session
+        SELECT client, epoch, max(session) AS session
         FROM (
-            SELECT client, e, session FROM logged_sessions WHERE seen
+            SELECT client, epoch, session FROM {{ ref('logged_sessions') }} WHERE seen
             UNION ALL
-            SELECT client, e - if(c = {{ BEFORE }}, 1, 0), NULL FROM firsts) known
-        GROUP BY client, e) numbered)
-SELECT f.client, f.topic, f.change, f.e, f.c, f.is_wipe, r.e AS final_e, r.c AS final_c, r.last, a.last_seen
+            SELECT client, epoch - if(cursor = {{ BEFORE }}, 1, 0), NULL FROM firsts) known
+        GROUP BY client, epoch) numbered)
+SELECT f.client, f.topic, f.change, f.epoch, f.cursor, f.is_wipe, r.epoch AS final_epoch, r.cursor AS final_cursor,
+    r.last, a.last_seen
 FROM firsts f
 LEFT JOIN ranked r ON r.client = f.client AND r.topic = f.topic AND r.change = f.change AND r.turn = f.final_turn
-JOIN attended a ON a.client = f.client AND a.e = f.e - if(f.c = {{ BEFORE }}, 1, 0)
+JOIN attended a ON a.client = f.client AND a.epoch = f.epoch - if(f.cursor = {{ BEFORE }}, 1, 0)
 
 -- table spans if any('changes')
 -- A change is the last one passed for the positions in (`low`, `high`] of `station`, which is the session's own station
 -- or a successor. Messages up to `required` must be delivered, and those up to `allowed` may be.
 WITH passed AS (
-    SELECT s.session, s.client, s.e, o.station, o.depth, sc.topic, sc.change, c.turn, c.is_sub,
+    SELECT s.session, s.client, s.epoch, o.station, o.depth, sc.topic, sc.change, c.turn, c.is_sub,
         CASE
             WHEN sc.is_covered THEN 0
-            WHEN {{ pick('c.p', 'o.station') }} IS NOT NULL THEN {{ pick('c.p', 'o.station') }}
+            WHEN {{ pick('c.position', 'o.station') }} IS NOT NULL THEN {{ pick('c.position', 'o.station') }}
             -- A successor that joined later lacks what the session's own station had ordered before.
-            WHEN c.is_settled OR {{ pick('c.p', 's.station') }} IS NOT NULL THEN 0
+            WHEN c.is_settled OR {{ pick('c.position', 's.station') }} IS NOT NULL THEN 0
             ELSE {{ NEVER }}
         END AS low
-    FROM session_changes sc
-    JOIN changes c USING (client, topic, change)
-    JOIN logged_sessions s ON s.session = sc.session
-    JOIN succession o ON o.slot = s.station),
+    FROM {{ ref('session_changes') }} sc
+    JOIN {{ ref('changes') }} c USING (client, topic, change)
+    JOIN {{ ref('logged_sessions') }} s ON s.session = sc.session
+    JOIN {{ ref('succession') }} o ON o.slot = s.station),
 bounded AS (
     SELECT *, coalesce(min(low) OVER later, {{ NEVER }}) AS high
     FROM passed
@@ -288,18 +309,18 @@ SELECT b.session, b.client, b.station, b.depth, b.topic, b.change, b.low, b.high
 {% if any('ends') %}
     CASE
         WHEN NOT b.is_sub THEN 0
-        WHEN x.e IS NULL OR b.e < x.e THEN b.high
-        WHEN b.e = x.e AND b.depth = 0 THEN least(b.high, x.c)
+        WHEN x.epoch IS NULL OR b.epoch < x.epoch THEN b.high
+        WHEN b.epoch = x.epoch AND b.depth = 0 THEN least(b.high, x.cursor)
         ELSE 0
     END AS required,
     CASE
         WHEN NOT b.is_sub THEN 0
-        WHEN x.final_e IS NULL OR b.e < x.final_e THEN b.high
-        WHEN b.e > x.final_e THEN 0
-        WHEN b.depth > 0 AND x.final_c > {{ BEFORE }} THEN b.high
-        ELSE least(b.high, greatest(x.final_c, x.last))
+        WHEN x.final_epoch IS NULL OR b.epoch < x.final_epoch THEN b.high
+        WHEN b.epoch > x.final_epoch THEN 0
+        WHEN b.depth > 0 AND x.final_cursor > {{ BEFORE }} THEN b.high
+        ELSE least(b.high, greatest(x.final_cursor, x.last))
     END AS allowed
-FROM bounded b LEFT JOIN ends x USING (client, topic, change)
+FROM bounded b LEFT JOIN {{ ref('ends') }} x USING (client, topic, change)
 {% else %}
     if(b.is_sub, b.high, 0) AS required, if(b.is_sub, b.high, 0) AS allowed
 FROM bounded b
@@ -311,19 +332,19 @@ WHERE b.low < b.high
 -- it saw whose base does not cover the message.
 WITH reached AS (
     SELECT session, client, slot, max(final_base) OVER (PARTITION BY client, slot ORDER BY session) AS low
-    FROM bases WHERE seen),
+    FROM {{ ref('bases') }} WHERE seen),
 stretches AS (
     SELECT r.session, r.client, r.slot, r.low,
         least(lead(r.low) OVER (PARTITION BY r.client, r.slot ORDER BY r.session), t.highest) AS high
-    FROM reached r JOIN streams t ON t.slot = r.slot),
+    FROM reached r JOIN {{ ref('streams') }} t ON t.slot = r.slot),
 audiences AS (
-    SELECT client, {{ TO_TOPIC }} AS scope, topic AS target FROM changes
+    SELECT client, {{ TO_TOPIC }} AS scope, topic AS target FROM {{ ref('changes') }}
     UNION
-    SELECT client, {{ TO_SENDER }}, client FROM changes),
+    SELECT client, {{ TO_SENDER }}, client FROM {{ ref('changes') }}),
 bucketed AS (
     SELECT *, {{ buckets('low + 1', 'high') }} AS bucket FROM stretches JOIN audiences USING (client) WHERE low < high)
 SELECT {{ 'DISTINCT' if any('wildcards') }} r.client, x.message, min(r.session) AS session
-FROM bucketed r JOIN {{ with_via('entries', 'target', any('wildcards')) }} x
+FROM bucketed r JOIN {{ with_via(ref('entries'), 'target', any('wildcards')) }} x
     ON x.scope = r.scope AND x.via = r.target AND x.slot = r.slot AND {{ in_bucket('x.n', 'r.bucket') }}
 WHERE x.n > r.low AND x.n <= r.high AND NOT x.repeats_settled
 GROUP BY r.client, x.message, r.target
@@ -333,7 +354,7 @@ UNION ALL
 SELECT client, message, min(session)
 FROM (
     SELECT x.client, x.message, max(r.session) AS session
-    FROM {{ with_via('backlog', 'target', any('wildcards')) }} x
+    FROM {{ with_via(ref('backlog'), 'target', any('wildcards')) }} x
     SEMI JOIN audiences a ON a.client = x.client AND a.scope = x.scope AND a.target = x.via
     JOIN reached r ON r.client = x.client AND r.slot = x.slot AND r.low < x.n
     GROUP BY x.client, x.message, x.id)
@@ -345,17 +366,17 @@ GROUP BY client, message
 -- successor that has it. A message that was in transit to the host when its SUB ended is optional.
 WITH placed AS (
     SELECT p.client, p.message, p.session, m.scope, m.via AS topic, o.station, o.depth,
-        {{ pick('m.p', 'o.station') }} AS position
-    FROM passings p
-    JOIN {{ with_via('messages', 'addressee', any('wildcards')) }} m ON m.message = p.message
-    JOIN logged_sessions s ON s.session = p.session
-    JOIN succession o ON o.slot = s.station
+        {{ pick('m.position', 'o.station') }} AS position
+    FROM {{ ref('passings') }} p
+    JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
+    JOIN {{ ref('logged_sessions') }} s ON s.session = p.session
+    JOIN {{ ref('succession') }} o ON o.slot = s.station
     WHERE m.scope = {{ TO_TOPIC }} OR m.via = m.addressee),
 required AS (
     SELECT p.client, p.message, p.session, p.topic, min_by(v.change, p.depth) AS change,
         min(if(p.depth = 0, p.position, NULL)) AS position
     FROM placed p
-    LEFT JOIN spans v ON v.session = p.session AND v.station = p.station AND v.topic = p.topic
+    LEFT JOIN {{ ref('spans') }} v ON v.session = p.session AND v.station = p.station AND v.topic = p.topic
         AND p.position > v.low AND p.position <= v.required
     WHERE p.scope = {{ TO_TOPIC }} AND p.position > 0
     GROUP BY p.client, p.message, p.session, p.topic
@@ -365,9 +386,10 @@ required AS (
 SELECT {{ 'DISTINCT' if any('wildcards') }} w.client, w.message, w.session
 FROM required w
 {% if any('ends') %}
-LEFT JOIN ends x USING (client, topic, change)
-LEFT JOIN (SELECT session, message, max(position) AS position FROM spools GROUP BY session, message) p
+LEFT JOIN {{ ref('ends') }} x USING (client, topic, change)
+LEFT JOIN (SELECT session, message, max(position) AS position FROM {{ ref('spools') }} GROUP BY session, message) p
     ON p.session = x.last_seen AND p.message = w.message
-WHERE x.e IS NULL OR (
-    (w.session < x.last_seen OR (w.session = x.last_seen AND w.position <= x.c)) AND coalesce(p.position <= x.c, true))
+WHERE x.epoch IS NULL OR (
+    (w.session < x.last_seen OR (w.session = x.last_seen AND w.position <= x.cursor))
+    AND coalesce(p.position <= x.cursor, true))
 {% endif %}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from roamcast.analytics.ingest.bounds import TIME_MAX
+from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
 from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
@@ -21,6 +22,9 @@ from roamcast.middleware.model.rows import (
     Kind,
 )
 from roamcast.middleware.model.settings import SECOND
+
+ACCEPTED, HANDED, HEARD = 0, 1, 2
+"""The `event` of a live message in checks/live_order.py. Its `owner` is a station, or a client for the third."""
 
 CONSTANTS: dict[str, Any] = {
     # Encodings
@@ -49,7 +53,12 @@ CONSTANTS: dict[str, Any] = {
     "DELIVERED_KINDS": set(Kind) - CONTROL_KINDS,
     "PUBLISHED_KINDS": TOPIC_KINDS | PRESENCE_KINDS,
     "SUBSCRIPTION_KINDS": SUBSCRIPTION_KINDS,
-    "FACTS": FACTS,
+    "FACTS": {RENAMED.get(name, name): name for name in FACTS},
+    "LIVE_ACCEPTED": ACCEPTED,
+    "LIVE_HANDED": HANDED,
+    "LIVE_HEARD": HEARD,
+    # The longest overlap of two parts of the live messages, so that a false delta cannot make a part much larger.
+    "LIVE_OVERLAP_MAX": 600 * SECOND,
     # The scopes of audiences. The target is 0, a host's number, a topic's number or a client.
     "TO_NOBODY": 0,
     "TO_ALL": 1,

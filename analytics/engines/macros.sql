@@ -6,8 +6,8 @@
 {% macro n_of(id) %}({{ id }} & {{ N_LIMIT - 1 }}){% endmacro %}
 
 {#- A place sorts everything that one client received or sent: by session, then by position. -#}
-{% macro place(e, position) %}({{ e }} * {{ PLACE_LIMIT }} + {{ position }} + {{ PLACE_ZERO }}){% endmacro %}
-{% macro e_of(place) %}shiftright({{ place }}, {{ PLACE_SHIFT }}){% endmacro %}
+{% macro place(epoch, position) %}({{ epoch }} * {{ PLACE_LIMIT }} + {{ position }} + {{ PLACE_ZERO }}){% endmacro %}
+{% macro epoch_of(place) %}shiftright({{ place }}, {{ PLACE_SHIFT }}){% endmacro %}
 {% macro position_of(place) %}(({{ place }} & {{ PLACE_LIMIT - 1 }}) - {{ PLACE_ZERO }}){% endmacro %}
 
 {#- The wildcard that covers a member of a topic family; null for any other topic or target. -#}
@@ -77,9 +77,9 @@
     shiftright(greatest(least({{ position }}, {{ grid }}.highest) - {{ grid }}.lowest, 0), {{ grid }}.bits)
 {%- endmacro %}
 
-{#- The condition that `stride` contains `row`, which has client, e, position and its session's `stride_grids`. -#}
+{#- The condition that `stride` contains `row`, which has client, epoch, position and its session's `stride_grids`. -#}
 {% macro in_stride(row, stride) -%}
-    {{ stride }}.client = {{ row }}.client AND {{ stride }}.e = {{ row }}.e
+    {{ stride }}.client = {{ row }}.client AND {{ stride }}.epoch = {{ row }}.epoch
     AND {{ stride }}.cell = {{ cell(row ~ '.position', row) }}
     AND {{ row }}.position > {{ stride }}.low AND {{ row }}.position <= {{ stride }}.high
 {%- endmacro %}
@@ -127,14 +127,14 @@
 {% macro first_beyond(probes, keys, with_backlog=false) -%}
     (SELECT {{ keys }}, min(beyond) AS position
      FROM (
-        SELECT q.*, least({{ pick('x.p', 'q.station') }}, r.position) AS beyond
+        SELECT q.*, least({{ pick('x.position', 'q.station') }}, r.position) AS beyond
         FROM {{ probes }} q
-        LEFT JOIN entries x ON x.id = {{ id('q.slot', 'q.had + 1') }}
-        LEFT JOIN runs r ON r.station = q.station AND r.slot = q.slot AND r.n > q.had
+        LEFT JOIN {{ ref('entries') }} x ON x.id = {{ id('q.slot', 'q.had + 1') }}
+        LEFT JOIN {{ ref('runs') }} r ON r.station = q.station AND r.slot = q.slot AND r.n > q.had
         {%- if with_backlog %}
         UNION ALL
-        SELECT q.*, {{ pick('b.p', 'q.station') }}
-        FROM {{ probes }} q JOIN backlog b ON b.client = q.client AND b.slot = q.slot AND b.n > q.had
+        SELECT q.*, {{ pick('b.position', 'q.station') }}
+        FROM {{ probes }} q JOIN {{ ref('backlog') }} b ON b.client = q.client AND b.slot = q.slot AND b.n > q.had
         {%- endif %})
      GROUP BY {{ keys }})
 {%- endmacro %}

@@ -9,7 +9,8 @@ A file holds steps. Each is a Jinja template of one query, which may use macros.
     -- query NAME [if CONDITION]     fetched by the driver
     -- check KIND [if CONDITION]     each row is a finding; the next line is `-- says TEXT` (see checks/findings.py)
 
-A step whose condition is false is known to have no rows, so it is not run.
+A step whose condition is false is known to have no rows, so it is not run. A step reads another relation as
+`{{ ref('NAME') }}`. The templates' variables are in derived/phases.py.
 """
 
 from __future__ import annotations

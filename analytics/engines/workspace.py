@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from itertools import count
 from typing import Any
 
@@ -16,7 +17,21 @@ from roamcast.analytics.engines.steps import Step, all_steps, macros
 GroupTask = tuple[Callable[[pa.Table], pa.Table], pa.Schema]
 """The function of a `groups` step, and the schema of its result."""
 
-_REFERENCE = re.compile(r"\b(FROM|JOIN)\s+(\w+)")
+_REFERENCE = re.compile(r"\$\{(\w+)\}")
+
+
+def ref(name: str) -> str:
+    """Return what stands for a relation in a query. The workspace computes the relation before it runs the query."""
+    return "${" + name + "}"
+
+
+@dataclass(frozen=True)
+class Phase:
+    """The base of the objects whose fields the templates use by name."""
+
+    def variables(self) -> dict[str, Any]:
+        """Return the templates' variables."""
+        return dict(vars(self))
 
 
 class Workspace:
@@ -35,12 +50,12 @@ class Workspace:
         self._unsent: dict[str, Callable[[str], None]] = {}
         self._sizes: dict[str, int] = {}
         self._answers: dict[tuple[str, str], bool] = {}
-        self._variables: dict[str, Any] = {"any": self.any, "count": self.count, "vector": self._vector}
+        self._variables: dict[str, Any] = {"ref": ref, "any": self.any, "count": self.count, "vector": self._vector}
         self._scope: dict[str, Any] | None = None
 
-    def define(self, **variables: Any) -> None:
-        """Make variables available to the steps that have not run yet."""
-        self._variables |= variables
+    def enter(self, phase: Phase) -> None:
+        """Make a phase's variables available to the steps that have not run yet."""
+        self._variables |= phase.variables()
         self._scope = None
 
     def close(self) -> None:
@@ -98,10 +113,10 @@ class Workspace:
         """Return whether a step's condition holds."""
         return bool(step.applies(self._full_scope()))
 
-    def fetch(self, name: str) -> list[Row]:
+    def fetch(self, name: str, **parameters: int) -> list[Row]:
         """Return the rows of a `query` step."""
         step = self._steps[name]
-        return self.rows(self.render(step)) if self.applies(step) else []
+        return self.rows(self.render(step, **parameters)) if self.applies(step) else []
 
     def stream(self, name: str, schema: pa.Schema) -> Iterator[pa.RecordBatch]:
         """Stream the rows of a `query` step, whose columns correspond to those of `schema`."""
@@ -119,7 +134,7 @@ class Workspace:
         return self.engine.in_tasks(sql, lambda batches: task(_with_schema(batches, schema)))
 
     def rows(self, sql: str) -> list[Row]:
-        """Return the rows of a small query on this workspace's relations."""
+        """Return the rows of a small query, which names this workspace's relations by `ref`."""
         return self.engine.rows(self._resolved(sql))
 
     def render(self, step: Step, **variables: Any) -> str:
@@ -139,20 +154,16 @@ class Workspace:
         return {name.replace("#", str(slot)): value.replace("#", str(slot)) for slot in self._variables["slots"]}
 
     def _has_row(self, name: str, where: str) -> bool:
-        return bool(self.rows(f"SELECT 1 AS found FROM {name} WHERE {where} LIMIT 1"))
+        return bool(self.rows(f"SELECT 1 AS found FROM {ref(name)} WHERE {where} LIMIT 1"))
 
     def _resolved(self, sql: str) -> str:
         """Compute the relations that `sql` refers to, and insert their names on the engine."""
-
-        def resolve(reference: re.Match[str]) -> str:
-            keyword, name = reference.groups()
+        for name in _REFERENCE.findall(sql):
             if name in self._unsent:
                 self.create(name, self._unsent.pop(name))
-            elif name not in self._relations and name in self._steps:
+            elif name not in self._relations:
                 self._build(self._steps[name])
-            return f"{keyword} {self._relations.get(name, name)}"
-
-        return _REFERENCE.sub(resolve, sql)
+        return _REFERENCE.sub(lambda reference: self._relations[reference[1]], sql)
 
     def _build(self, step: Step) -> None:
         if step.kind == "fixpoint":

@@ -34,8 +34,16 @@ EVENT_CODES = {event: code for code, event in enumerate(EVENTS)}
 BATCH_ROWS = 65_536
 SEQ_MAX = (1 << 31) - 1
 
-RENAMED = {"at": "opening", "left": "remaining"}
-"""The SQL names of the columns whose own names are reserved words."""
+RENAMED = {
+    "e": "epoch",
+    "le": "previous_epoch",
+    "c": "cursor",
+    "taken_e": "taken_epoch",
+    "taken_c": "taken_cursor",
+    "at": "opening",
+    "left": "remaining",
+}
+"""The SQL names of the columns whose own names are abbreviations or reserved words."""
 
 
 def _layout(columns: Mapping[str, str]) -> dict[str, str]:

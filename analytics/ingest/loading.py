@@ -12,7 +12,7 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
-from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.day_ends import day_ends, journal_spans, opened_late
 from roamcast.analytics.ingest.decoding import (
     PEEK,
@@ -108,7 +108,7 @@ def _decode(
     workspace: Workspace, name: str, source: SegmentSource, files: Sequence[int], decoder: Decoder
 ) -> list[SegmentFile]:
     workspace.create(name, lambda stored: source.decode(workspace.engine, stored, files, decoder))
-    summaries = workspace.rows(f"SELECT file, text FROM {name} WHERE event = {SUMMARY}")
+    summaries = workspace.rows(f"SELECT file, text FROM {ref(name)} WHERE event = {SUMMARY}")
     return sorted((parse_summary(row["file"], row["text"]) for row in summaries), key=lambda file: file.file)
 
 
@@ -170,9 +170,9 @@ def _declare_views(
         )
     workspace.engine.expect(counts.total() + carried_counts.total())
     for event in EVENTS:
-        sql = event_view(event, "events") + (exclusion if counts[event] else " AND false")
+        sql = event_view(event, ref("events")) + (exclusion if counts[event] else " AND false")
         if carried_counts[event]:
-            sql += " UNION ALL " + event_view(event, "carried_events")
+            sql += " UNION ALL " + event_view(event, ref("carried_events"))
         workspace.declare(f"{event}_events", sql, counts[event] + carried_counts[event])
 
 

@@ -1,17 +1,18 @@
 -- The order in which hosts receive their backlog. checks/order.sql covers only the entries that are not settled.
 
 -- query overtaken if any('carried_owed')
--- The entries of a backlog that the vector timestamp of an earlier delivery covers. What a host still awaits follows all
--- that it has received. These are suspects, which overtaking.py examines.
+-- The entries of a backlog that the vector timestamp of an earlier delivery covers. What a host still awaits follows
+-- all that it has received. These are suspects, which overtaking.py examines.
 WITH awaited AS (
-    SELECT client, message, place, turn, id FROM receipts WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), floor, 0) }}
+    SELECT client, message, place, turn, id
+    FROM {{ ref('receipts') }} WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), floor, 0) }}
     {% if any('pending') %}
     UNION ALL
     SELECT client, message, {{ NEVER }}, 0, message
-    FROM pending
-    SEMI JOIN receipts USING (client)
-    {% if any('unsure_clients') %}ANTI JOIN unsure_clients USING (client){% endif %}
-    {% if any('straddlers') %}ANTI JOIN straddlers USING (client){% endif %}
+    FROM {{ ref('pending') }}
+    SEMI JOIN {{ ref('receipts') }} USING (client)
+    {% if any('unsure_clients') %}ANTI JOIN {{ ref('unsure_clients') }} USING (client){% endif %}
+    {% if any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} USING (client){% endif %}
     WHERE {{ n_of('message') }} < {{ lookup(slot_of('message'), floor, 0) }}
     {% endif %}),
 firsts AS (
@@ -20,14 +21,15 @@ firsts AS (
         SELECT * FROM awaited
         UNION ALL
         SELECT r.client, r.message, r.place, r.turn, r.id
-        FROM receipts r
+        FROM {{ ref('receipts') }} r
         JOIN (SELECT client, max(place) AS place FROM awaited GROUP BY client) w
             ON w.client = r.client AND r.place <= w.place)
     GROUP BY client, message),
 bounded AS (
-    SELECT f.*, {{ each('if(f.place = ' ~ NEVER ~ ', 0, t.t#) AS v#') }} FROM firsts f JOIN known_stamps t ON t.id = f.id)
+    SELECT f.*, {{ each('if(f.place = ' ~ NEVER ~ ', 0, t.stamp#) AS value#') }}
+    FROM firsts f JOIN {{ ref('known_stamps') }} t ON t.id = f.id)
 SELECT b.client, b.slot, b.n, b.hlc
-FROM {{ scan('bounded', 'client', 'place', ties='turn, id', max=vector('r#', 'v#'), exclusive=true) }} s
-JOIN backlog b ON b.client = s.client AND b.message = s.message
-WHERE b.n <= {{ pick('s.r', 'b.slot') }} AND NOT (b.is_resent AND b.kind = {{ Kind.REFUSED }})
+FROM {{ scan('bounded', 'client', 'place', ties='turn, id', max=vector('received#', 'value#'), exclusive=true) }} s
+JOIN {{ ref('backlog') }} b ON b.client = s.client AND b.message = s.message
+WHERE b.n <= {{ pick('s.received', 'b.slot') }} AND NOT (b.is_resent AND b.kind = {{ Kind.REFUSED }})
 ORDER BY b.hlc, b.id, b.client LIMIT {{ suspects_max }}

@@ -9,6 +9,7 @@ from datetime import date
 from typing import Any
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.derived.phases import Settling
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import OWED, Backlog, Packed, entries_schema
 from roamcast.analytics.model.days import DAY
@@ -43,9 +44,8 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
 
     workspace, clients = report.workspace, report.roster.clients
     cut = _cut(report)
-    workspace.define(cut=cut, patience=GIVE_UP_DAYS * DAY)
-    floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled")}
-    workspace.define(settled=floor)
+    floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled", cut=cut)}
+    workspace.enter(Settling(settled=floor, patience=GIVE_UP_DAYS * DAY))
 
     numbers = dict(carried.numbers)
     for row in workspace.fetch("settled_numbers"):
@@ -91,8 +91,7 @@ def _cut(report: Report) -> int:
     """Return the lowest clock that is not settled."""
     cut = report.options.until - report.options.margin
     while True:
-        report.workspace.define(cut=cut)
-        lower = report.workspace.fetch("lower_cut")[0]["hlc"]
+        lower = report.workspace.fetch("lower_cut", cut=cut)[0]["hlc"]
         if lower is None:
             return cut
         cut = int(lower)
@@ -112,7 +111,7 @@ def _acknowledged(report: Report, carried: Carried) -> dict[Client, dict[int, Ma
     marks = {client: dict(of) for client, of in carried.acknowledged.items()}
     for row in report.workspace.fetch("settled_marks"):
         of = marks.setdefault(report.roster.clients[row["client"]], {})
-        of[row["slot"]] = max(of.get(row["slot"], (0, 0)), (row["n"], row["e"]))
+        of[row["slot"]] = max(of.get(row["slot"], (0, 0)), (row["n"], row["epoch"]))
     return marks
 
 
@@ -149,7 +148,7 @@ def _settled_segments(report: Report, read_from: Mapping[Log, int]) -> dict[str,
 
 def _stamps(report: Report) -> dict[int, dict[int, int]]:
     return {
-        row["slot"]: {slot: row[f"t{slot}"] for slot in report.roster.slots if slot != row["slot"]}
+        row["slot"]: {slot: row[f"stamp{slot}"] for slot in report.roster.slots if slot != row["slot"]}
         for row in report.workspace.fetch("settled_stamps")
     }
 

@@ -2,15 +2,16 @@
 
 -- query restarted_clients if any('lifetimes', 'turn > 1 OR has_rejoined') or any('lost_events')
 -- The incarnations that replace an earlier one. A journal has that before the new one has a session.
-SELECT l.client FROM lifetimes l JOIN logged_sessions s ON s.session = l.first_session
+SELECT l.client FROM {{ ref('lifetimes') }} l JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
 WHERE (l.turn > 1 OR l.has_rejoined) AND s.wall >= {{ since }}
 {% if any('lost_events') %}
 UNION
 SELECT c.client
-FROM lost_events x JOIN files f ON f.file = x.file JOIN clients c ON c.client = f.client
-SEMI JOIN clients earlier ON earlier.host = c.host AND earlier.incarnation NOT IN (0, c.incarnation)
+FROM {{ ref('lost_events') }} x JOIN {{ ref('files') }} f ON f.file = x.file
+JOIN {{ ref('clients') }} c ON c.client = f.client
+SEMI JOIN {{ ref('clients') }} earlier ON earlier.host = c.host AND earlier.incarnation NOT IN (0, c.incarnation)
 WHERE x.wall >= {{ since }}
 {% endif %}
 
 -- query gaps_after_loss if lost and any('gap_notices')
-SELECT count(*) AS count FROM gap_notices WHERE reason = 'a station was lost' AND wall >= {{ since }}
+SELECT count(*) AS count FROM {{ ref('gap_notices') }} WHERE reason = 'a station was lost' AND wall >= {{ since }}

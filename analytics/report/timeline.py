@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 from tabulate import tabulate
 
-from roamcast.analytics.derived.vocabulary import CONSTANTS
+from roamcast.analytics.derived.phases import Timeline
 from roamcast.analytics.engines.interface import Engine, Row
-from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.engines.workspace import Workspace, ref
+from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text, topic_text
 from roamcast.analytics.report.names import Names
@@ -84,16 +85,17 @@ class Timelines:
             raise NotInTables(f"{output.shown(day)} has no report; {others}")
         self._day = day
         self._workspace = Workspace(engine)
-        self._workspace.define(**CONSTANTS, limit=LINES_MAX)
         report = self._report(output)
         for name in STORED:
             self._load(output, name)
         topics = self._topic_names(output)
         if self._report(output) != report:
             raise NotInTables(f"{output.shown(day)} was replaced while it was read; run the command again")
-        self._clients = self._workspace.rows("SELECT client, host, name FROM stored_clients")
+        self._clients = self._workspace.rows(f"SELECT client, host, name FROM {ref('stored_clients')}")
         self._hosts = {row["host"]: shown(row["name"], NAME_MAX) for row in self._clients}
-        segments = self._workspace.rows("SELECT slot, id, seq, path FROM stored_segments WHERE slot > 0 ORDER BY seq")
+        segments = self._workspace.rows(
+            f"SELECT slot, id, seq, path FROM {ref('stored_segments')} WHERE slot > 0 ORDER BY seq"
+        )
         named = [row for row in json.loads(report)["stations"] if row["id"]]
         stations = {row["station"]: row["id"] for row in named} | {row["slot"]: row["id"] for row in segments}
         self._names = Names(stations, {row["host"]: row["name"] for row in self._clients}, topics)
@@ -102,7 +104,7 @@ class Timelines:
     def of_message(self, slot: int, n: int) -> str:
         """Return where a message was sent, ordered and acknowledged, and for whom it is pending. Raises NotInTables."""
         self._workspace.discard("chosen_entries", "chosen_orders")
-        self._workspace.define(slot=slot, n=n)
+        self._workspace.enter(Timeline(LINES_MAX, slot, n))
         entries = self._workspace.fetch("message_entries")
         if not entries:
             if self._day == WHOLE:
@@ -126,7 +128,7 @@ class Timelines:
         clients = {row["client"] for row in self._clients if row["name"] == name}
         if not clients:
             raise NotInTables(f"no host is named {shown(name, NAME_MAX)!r} in the tables of {self._day}")
-        self._workspace.define(clients=clients)
+        self._workspace.enter(Timeline(LINES_MAX, clients=clients))
         sends, pending = self._workspace.fetch("host_sends"), self._workspace.fetch("host_pending")
         received = self._workspace.fetch("host_deliveries")
         events = [*self._attendance(), *map(self._sent, reversed(sends)), *map(self._received, received)]
@@ -166,10 +168,12 @@ class Timelines:
             first = next(parts)
         except FileNotFoundError:
             raise NotInTables(f"{output.shown(path)} does not exist; audit that day again") from None
-        batches = (batch for part in chain([first], parts) for batch in part.iter_batches())
+        names = [RENAMED.get(column, column) for column in first.schema_arrow.names]
+        schema = first.schema_arrow.empty_table().rename_columns(names).schema
+        batches = (batch.rename_columns(names) for part in chain([first], parts) for batch in part.iter_batches())
         self._workspace.create(
             f"stored_{name}",
-            lambda stored: self._workspace.engine.generate(stored, 1, lambda _: batches, first.schema_arrow),
+            lambda stored: self._workspace.engine.generate(stored, 1, lambda _: batches, schema),
         )
 
     def _attendance(self) -> Iterator[_Event]:
@@ -188,11 +192,11 @@ class Timelines:
                 (row["spooled"], f", with {counted(row['spooled'], 'message')} to replay"),
                 (row["gap"], ", after a gap"),
             )
-            text = f"begins session {row['e']}" + "".join(remark for applies, remark in remarks if applies)
+            text = f"begins session {row['epoch']}" + "".join(remark for applies, remark in remarks if applies)
             yield _Event(row["wall"], row["station"], text, self._source(row["station"], row["seg"], row["off"]))
             if row["acked"] is not None:
                 source = self._source(row["ack_station"], row["ack_seg"], row["ack_off"])
-                text = f"has acknowledged session {row['e']} up to position {row['acked']}"
+                text = f"has acknowledged session {row['epoch']} up to position {row['acked']}"
                 yield _Event(row["ack_wall"], row["ack_station"], text, source, rank=1)
 
     def _sent(self, entry: Row) -> _Event:
@@ -203,7 +207,7 @@ class Timelines:
 
     def _received(self, row: Row) -> _Event:
         verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
-        text = f"{verb} {row['slot']}:{row['n']} in session {row['e']}, position {row['position']}{_inferred(row)}"
+        text = f"{verb} {row['slot']}:{row['n']} in session {row['epoch']}, position {row['position']}{_inferred(row)}"
         text += "" if row["kind"] is None else f": {self._described(row)}"
         return _Event(row["wall"] or 0, row["station"], text)
 
@@ -252,7 +256,7 @@ class Timelines:
 
 def _delivered(row: Row) -> _Event:
     verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
-    text = f"{shown(row['name'], NAME_MAX)} {verb} it in session {row['e']}, position {row['position']}"
+    text = f"{shown(row['name'], NAME_MAX)} {verb} it in session {row['epoch']}, position {row['position']}"
     return _Event(row["wall"] or 0, row["station"], text + _inferred(row))
 
 

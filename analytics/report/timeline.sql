@@ -13,121 +13,129 @@ SELECT m.*, c.name AS sender,
     CASE WHEN kind = {{ Kind.BROADCAST }} THEN 0 WHEN {{ among('kind', SUBSCRIPTION_KINDS) }}
     THEN m.client ELSE addressee END
         AS target
-FROM stored_messages m LEFT JOIN stored_clients c ON c.client = m.client
+FROM {{ ref('stored_messages') }} m LEFT JOIN {{ ref('stored_clients') }} c ON c.client = m.client
 
 -- table chosen_entries
 -- The entry that was asked for, and the other entries of that message if it was resent.
 SELECT x.*
-FROM stored_entries x
-SEMI JOIN (SELECT * FROM stored_messages WHERE slot = {{ slot }} AND n = {{ n }}) asked
+FROM {{ ref('stored_entries') }} x
+SEMI JOIN (SELECT * FROM {{ ref('stored_messages') }} WHERE slot = {{ slot }} AND n = {{ n }}) asked
     ON (x.slot = asked.slot AND x.n = asked.n) OR (x.client = asked.client AND x.number = asked.number
         AND {{ among('x.kind', SENT_KINDS) }} AND {{ among('asked.kind', SENT_KINDS) }})
 
 -- table chosen_orders
 SELECT o.*, x.kind, x.scope, x.target, d.n IS NOT NULL AS is_duplicate
-FROM stored_orders o JOIN chosen_entries x USING (slot, n) LEFT JOIN stored_duplicates d USING (station, slot, n)
+FROM {{ ref('stored_orders') }} o JOIN {{ ref('chosen_entries') }} x USING (slot, n)
+LEFT JOIN {{ ref('stored_duplicates') }} d USING (station, slot, n)
 
 -- query message_entries
-SELECT * FROM chosen_entries ORDER BY wall, slot, n
+SELECT * FROM {{ ref('chosen_entries') }} ORDER BY wall, slot, n
 
 -- query message_orders
-SELECT * FROM chosen_orders ORDER BY station, position
+SELECT * FROM {{ ref('chosen_orders') }} ORDER BY station, position
 
 -- query message_deliveries
 -- `wall` is null for a delivery that no acknowledgement covers.
 WITH delivered AS (
-    SELECT DISTINCT r.client, r.e, r.station, o.position, r.acked
-    FROM {{ with_via('chosen_orders', 'target') }} o
-    JOIN stored_ranges r ON r.station = o.station AND r.scope = o.scope AND r.target = o.via
-    JOIN stored_sessions s ON s.client = r.client AND s.e = r.e AND s.station = r.station
-    ANTI JOIN chosen_entries x ON x.n <= {{ item('s.base', 'x.slot') }}
+    SELECT DISTINCT r.client, r.epoch, r.station, o.position, r.acked
+    FROM {{ with_via(ref('chosen_orders'), 'target') }} o
+    JOIN {{ ref('stored_ranges') }} r ON r.station = o.station AND r.scope = o.scope AND r.target = o.via
+    JOIN {{ ref('stored_sessions') }} s ON s.client = r.client AND s.epoch = r.epoch AND s.station = r.station
+    ANTI JOIN {{ ref('chosen_entries') }} x ON x.n <= {{ item('s.base', 'x.slot') }}
     WHERE o.position BETWEEN r.low AND r.high AND (NOT o.is_duplicate OR o.kind = {{ Kind.REFUSED }})
     UNION ALL
-    SELECT s.client, s.e, s.station, s.pair_index - shiftright(size(s.spool), 1) AS position, s.acked
-    FROM {{ pairs('stored_sessions', 'spool') }} s
-    SEMI JOIN chosen_entries x ON x.slot = s.pair_slot AND x.n = s.pair_value
+    SELECT s.client, s.epoch, s.station, s.pair_index - shiftright(size(s.spool), 1) AS position, s.acked
+    FROM {{ pairs(ref('stored_sessions'), 'spool') }} s
+    SEMI JOIN {{ ref('chosen_entries') }} x ON x.slot = s.pair_slot AND x.n = s.pair_value
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given)
-SELECT c.name, d.e, d.station, d.position, d.position <= d.acked AS is_acked, min(a.wall) AS wall
+SELECT c.name, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, min(a.wall) AS wall
 FROM delivered d
-JOIN stored_clients c ON c.client = d.client
-LEFT JOIN stored_acks a ON a.client = d.client AND a.e = d.e AND a.c >= d.position
+JOIN {{ ref('stored_clients') }} c ON c.client = d.client
+LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
 GROUP BY ALL
-ORDER BY c.name, d.e
+ORDER BY c.name, d.epoch
 
 -- query message_pending
-SELECT DISTINCT c.name FROM stored_pending p SEMI JOIN chosen_entries USING (slot, n)
-JOIN stored_clients c USING (client)
+SELECT DISTINCT c.name FROM {{ ref('stored_pending') }} p SEMI JOIN {{ ref('chosen_entries') }} USING (slot, n)
+JOIN {{ ref('stored_clients') }} c USING (client)
 ORDER BY c.name
 
 -- query message_findings
-SELECT * FROM stored_findings f
-SEMI JOIN chosen_entries x ON (x.slot = f.slot AND x.n = f.n) OR (x.slot = f.other_slot AND x.n = f.other_n)
+SELECT * FROM {{ ref('stored_findings') }} f
+SEMI JOIN {{ ref('chosen_entries') }} x ON (x.slot = f.slot AND x.n = f.n)
+    OR (x.slot = f.other_slot AND x.n = f.other_n)
 WHERE kind NOT LIKE 'mail%'
 ORDER BY kind, witness
 
 -- query host_sessions
 -- Each session with its last acknowledgement.
-SELECT s.station, s.e, s.gap, s.wall, s.seg, s.off, shiftright(size(s.spool), 1) AS spooled, r.alone, a.c AS acked,
+SELECT s.station, s.epoch, s.gap, s.wall, s.seg, s.off, shiftright(size(s.spool), 1) AS spooled, r.alone,
+    a.cursor AS acked,
     a.station AS ack_station, a.wall AS ack_wall, a.seg AS ack_seg, a.off AS ack_off
-FROM stored_sessions s
-LEFT JOIN stored_resumed r USING (client, e, station)
-LEFT JOIN (SELECT *, row_number() OVER (PARTITION BY client, e ORDER BY c DESC) AS turn
-           FROM stored_acks WHERE {{ among('client', clients) }}) a ON a.client = s.client AND a.e = s.e AND a.turn = 1
+FROM {{ ref('stored_sessions') }} s
+LEFT JOIN {{ ref('stored_resumed') }} r USING (client, epoch, station)
+LEFT JOIN (SELECT *, row_number() OVER (PARTITION BY client, epoch ORDER BY cursor DESC) AS turn
+           FROM {{ ref('stored_acks') }}
+           WHERE {{ among('client', clients) }}) a ON a.client = s.client AND a.epoch = s.epoch AND a.turn = 1
 WHERE {{ among('s.client', clients) }}
-ORDER BY s.client, s.e
+ORDER BY s.client, s.epoch
 
 -- query host_members
-SELECT station, what, wall FROM stored_members WHERE {{ among('client', clients) }} ORDER BY wall
+SELECT station, what, wall FROM {{ ref('stored_members') }} WHERE {{ among('client', clients) }} ORDER BY wall
 
 -- query host_handoffs
-SELECT * FROM stored_handoffs WHERE {{ among('client', clients) }} ORDER BY wall
+SELECT * FROM {{ ref('stored_handoffs') }} WHERE {{ among('client', clients) }} ORDER BY wall
 
 -- query host_ends
-SELECT * FROM stored_ended WHERE {{ among('client', clients) }} ORDER BY wall
+SELECT * FROM {{ ref('stored_ended') }} WHERE {{ among('client', clients) }} ORDER BY wall
 
 -- query host_sends
-SELECT *, count(*) OVER () AS total FROM stored_entries
+SELECT *, count(*) OVER () AS total FROM {{ ref('stored_entries') }}
 WHERE {{ among('client', clients) }} AND {{ among('kind', SENT_KINDS) }}
 ORDER BY wall DESC, number DESC LIMIT {{ limit }}
 
 -- query host_deliveries
 -- The last messages that the host received, by the rules of `message_deliveries`.
-WITH its_sessions AS (SELECT * FROM stored_sessions WHERE {{ among('client', clients) }}),
+WITH its_sessions AS (SELECT * FROM {{ ref('stored_sessions') }} WHERE {{ among('client', clients) }}),
 its_orders AS (
-    SELECT DISTINCT r.client, r.e, r.station, o.position, r.acked, x.slot, x.n, x.kind, x.client AS sender, x.number,
+    SELECT DISTINCT r.client, r.epoch, r.station, o.position, r.acked, x.slot, x.n, x.kind, x.client AS sender,
+        x.number,
         s.base
-    FROM stored_orders o
-    JOIN {{ with_via('stored_entries', 'target') }} x ON x.slot = o.slot AND x.n = o.n
-    JOIN stored_ranges r ON r.station = o.station AND r.scope = x.scope AND r.target = x.via
-    JOIN its_sessions s ON s.client = r.client AND s.e = r.e AND s.station = r.station
-    LEFT JOIN stored_duplicates d ON d.station = o.station AND d.slot = o.slot AND d.n = o.n
+    FROM {{ ref('stored_orders') }} o
+    JOIN {{ with_via(ref('stored_entries'), 'target') }} x ON x.slot = o.slot AND x.n = o.n
+    JOIN {{ ref('stored_ranges') }} r ON r.station = o.station AND r.scope = x.scope AND r.target = x.via
+    JOIN its_sessions s ON s.client = r.client AND s.epoch = r.epoch AND s.station = r.station
+    LEFT JOIN {{ ref('stored_duplicates') }} d ON d.station = o.station AND d.slot = o.slot AND d.n = o.n
     WHERE o.position BETWEEN r.low AND r.high AND (d.n IS NULL OR x.kind = {{ Kind.REFUSED }})
         AND x.n > coalesce({{ item('s.base', 'x.slot') }}, 0)),
 its_deliveries AS (
-    SELECT o.client, o.e, o.station, o.position, o.acked, o.slot, o.n
+    SELECT o.client, o.epoch, o.station, o.position, o.acked, o.slot, o.n
     FROM its_orders o
-    ANTI JOIN stored_messages m ON m.client = o.sender AND m.number = o.number AND {{ among('m.kind', SENT_KINDS) }}
+    ANTI JOIN {{ ref('stored_messages') }} m ON m.client = o.sender AND m.number = o.number
+        AND {{ among('m.kind', SENT_KINDS) }}
         AND {{ among('o.kind', SENT_KINDS) }} AND m.n <= {{ item('o.base', 'm.slot') }}
     UNION ALL
-    SELECT s.client, s.e, s.station, s.pair_index - shiftright(size(s.spool), 1), s.acked, s.pair_slot, s.pair_value
+    SELECT s.client, s.epoch, s.station, s.pair_index - shiftright(size(s.spool), 1), s.acked, s.pair_slot, s.pair_value
     FROM {{ pairs('its_sessions', 'spool') }} s
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given),
 its_latest AS (
     SELECT *, count(*) OVER () AS total FROM its_deliveries
-    ORDER BY client DESC, e DESC, position DESC LIMIT {{ limit }}),
+    ORDER BY client DESC, epoch DESC, position DESC LIMIT {{ limit }}),
 its_timed AS (
-    SELECT d.client, d.e, d.station, d.position, d.position <= d.acked AS is_acked, d.slot, d.n, d.total,
+    SELECT d.client, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, d.slot, d.n, d.total,
         min(a.wall) AS wall
-    FROM its_latest d LEFT JOIN stored_acks a ON a.client = d.client AND a.e = d.e AND a.c >= d.position
+    FROM its_latest d
+    LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
     GROUP BY ALL)
 SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender
-FROM its_timed t LEFT JOIN stored_entries x ON x.slot = t.slot AND x.n = t.n
-ORDER BY t.client, t.e, t.position
+FROM its_timed t LEFT JOIN {{ ref('stored_entries') }} x ON x.slot = t.slot AND x.n = t.n
+ORDER BY t.client, t.epoch, t.position
 
 -- query host_pending
-SELECT x.*, count(*) OVER () AS total FROM stored_pending p JOIN stored_entries x USING (slot, n)
+SELECT x.*, count(*) OVER () AS total
+FROM {{ ref('stored_pending') }} p JOIN {{ ref('stored_entries') }} x USING (slot, n)
 WHERE {{ among('p.client', clients) }}
 ORDER BY x.wall, slot, n LIMIT {{ limit }}
 
 -- query host_findings
-SELECT * FROM stored_findings WHERE {{ among('client', clients) }} ORDER BY kind, witness
+SELECT * FROM {{ ref('stored_findings') }} WHERE {{ among('client', clients) }} ORDER BY kind, witness

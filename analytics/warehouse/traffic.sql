@@ -19,18 +19,18 @@ SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS
     END AS topic,
     x.size, if(x.scope = {{ TO_HOST }}, coalesce(host_label.name, concat('#', x.addressee)), NULL) AS recipient,
     x.sent_at
-FROM all_entries x
-LEFT JOIN clients sender_client ON sender_client.client = x.client
-LEFT JOIN labels origin_label ON origin_label.id = -x.slot
-LEFT JOIN labels topic_label ON topic_label.id = coalesce({{ wildcard_of('x.addressee') }}, x.addressee)
-LEFT JOIN labels host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
+FROM {{ ref('all_entries') }} x
+LEFT JOIN {{ ref('clients') }} sender_client ON sender_client.client = x.client
+LEFT JOIN {{ ref('labels') }} origin_label ON origin_label.id = -x.slot
+LEFT JOIN {{ ref('labels') }} topic_label ON topic_label.id = coalesce({{ wildcard_of('x.addressee') }}, x.addressee)
+LEFT JOIN {{ ref('labels') }} host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
 
 -- query warehouse_messages if any('order_events')
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at,
     {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at
-FROM labelled_entries x
-{% if any('deadlines') %}LEFT JOIN deadlines y ON y.id = x.id{% endif %}
-SEMI JOIN messages m ON m.message = x.id
+FROM {{ ref('labelled_entries') }} x
+{% if any('deadlines') %}LEFT JOIN {{ ref('deadlines') }} y ON y.id = x.id{% endif %}
+SEMI JOIN {{ ref('messages') }} m ON m.message = x.id
     AND {{ among('m.kind', DELIVERED_KINDS) }} AND m.first_wall >= {{ since }} AND m.first_wall < {{ NEVER }}
 
 -- query warehouse_deliveries if any('session_events')
@@ -38,7 +38,7 @@ SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name 
     coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at,
     if(d.is_expired, NULL, d.wall) AS delivered_at, if(d.is_expired, NULL, d.wall - d.sent_at) AS latency_us,
     d.is_expired AS expired
-FROM counted_claims d
-JOIN labelled_entries x ON x.id = d.id
-JOIN clients c ON c.client = d.client
-LEFT JOIN labels station_label ON station_label.id = -d.station
+FROM {{ ref('counted_claims') }} d
+JOIN {{ ref('labelled_entries') }} x ON x.id = d.id
+JOIN {{ ref('clients') }} c ON c.client = d.client
+LEFT JOIN {{ ref('labels') }} station_label ON station_label.id = -d.station

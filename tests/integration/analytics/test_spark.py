@@ -24,7 +24,7 @@ from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines.interface import Engine, EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.engines.spark.tuning import CONSTRAINTS, SMALL_ROWS
-from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import READ, Decoder
 from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.ingest.loading import load
@@ -116,7 +116,7 @@ def read(on: Engine, url: str) -> tuple[list[dict[str, Any]], list[str], int]:
     """Return the segments, the findings about other files, and the number of `order` events."""
     workspace = Workspace(on)
     loaded = load(workspace, LogFolder(on, url), Decoder(lambda header: READ))
-    [orders] = workspace.rows("SELECT count(*) AS count FROM order_events")
+    [orders] = workspace.rows(f"SELECT count(*) AS count FROM {ref('order_events')}")
     return loaded.table().to_pylist(), [row["witness"] for row in loaded.findings], orders["count"]
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.engines.local import LocalEngine
+from roamcast.analytics.engines.workspace import ref
 from roamcast.analytics.ingest.folders import LogFolder, Segments
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Options, Sizes
@@ -59,4 +60,4 @@ def run_night(logs: Iterable[Segment] | Path, day: str, carried: Carried, **more
 
 def deliveries(report: Report) -> int:
     """Return the number of deliveries that the stations' logs imply."""
-    return int(report.workspace.rows("SELECT count(*) AS count FROM claims")[0]["count"])
+    return int(report.workspace.rows(f"SELECT count(*) AS count FROM {ref('claims')}")[0]["count"])

@@ -7,6 +7,7 @@ import random
 import numpy as np
 import pytest
 
+from roamcast.analytics.engines.workspace import ref
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from tests.tiers import sample_size
 from tests.unit.analytics import simulated
@@ -41,9 +42,10 @@ def test_what_a_base_claims_too_much_is_found() -> None:
         segments = simulated.logs(simulation)
         report = audit(segments)
         before = {row["kind"] for row in report.findings.to_pylist()}
-        good = report.workspace.rows("""
-            SELECT s.host, c.incarnation, s.e FROM logged_sessions s JOIN clients c USING (client)
-            WHERE s.seen AND s.session > (SELECT min(session) FROM logged_sessions WHERE client = s.client)
+        good = report.workspace.rows(f"""
+            SELECT s.host, c.incarnation, s.epoch AS e
+            FROM {ref("logged_sessions")} s JOIN {ref("clients")} c USING (client)
+            WHERE s.seen AND s.session > (SELECT min(session) FROM {ref("logged_sessions")} WHERE client = s.client)
             ORDER BY s.session""")
         if not good or "missing" in before:
             continue

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.engines.workspace import ref
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.carried import STATE, Carried
 from roamcast.analytics.nightly.nights import Night
@@ -349,4 +350,4 @@ def test_a_session_is_paired_with_few_of_a_busy_hosts_subscription_changes() -> 
     assert [(row["kind"], row["host"], row["slot"], row["n"]) for row in report.findings.to_pylist()] == [
         ("missing", "ann", *skipped[0])
     ]
-    assert report.workspace.rows("SELECT count(*) AS count FROM session_changes")[0]["count"] <= 3 * rounds
+    assert report.workspace.rows(f"SELECT count(*) AS count FROM {ref('session_changes')}")[0]["count"] <= 3 * rounds

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import re
 from collections import Counter
+from dataclasses import dataclass
 from itertools import accumulate
 
 import pyarrow as pa
@@ -13,13 +14,20 @@ import pytest
 from roamcast.analytics.engines.interface import apply_to_groups
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.steps import all_steps, parse
-from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.model.options import Sizes
 from roamcast.analytics.nightly.nights import audit_whole
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import audit, engine, source
 
 POINTS = pa.schema([(name, pa.int64()) for name in ("owner", "position", "value")])
+
+
+@dataclass(frozen=True)
+class Bits(Phase):
+    block_bits: int = 0
+    bucket_bits: int = 0
+    bucket_count: int = 0
 
 
 def query(workspace: Workspace, sql: str) -> list[dict[str, int]]:
@@ -45,12 +53,12 @@ def test_a_scan_is_a_running_maximum_whatever_the_blocks(block_bits: int, backwa
     positions = sorted(rng.sample(range(-50, 200), 60), reverse=backward)
     rows = [{"owner": owner, "position": at, "value": rng.randrange(1000)} for owner in (1, 2) for at in positions]
     workspace = Workspace(engine())
-    workspace.define(block_bits=block_bits)
+    workspace.enter(Bits(block_bits))
     workspace.put("points", rows, POINTS)
     found = query(
         workspace,
         f"""SELECT highest
-        FROM {{{{ scan('points', 'owner', 'position', max={{'highest': 'value'}}, backward={backward}) }}}}
+        FROM {{{{ scan(ref('points'), 'owner', 'position', max={{'highest': 'value'}}, backward={backward}) }}}}
         ORDER BY owner, position {"DESC" if backward else ""}""",
     )
     expected = [top for owner in (1, 2) for top in accumulate((r["value"] for r in rows if r["owner"] == owner), max)]
@@ -59,11 +67,12 @@ def test_a_scan_is_a_running_maximum_whatever_the_blocks(block_bits: int, backwa
 
 def test_an_absurd_range_has_few_buckets_and_matches_each_point_once() -> None:
     workspace = Workspace(engine())
-    workspace.define(bucket_bits=2, bucket_count=5)
+    workspace.enter(Bits(bucket_bits=2, bucket_count=5))
     workspace.put("points", [{"position": at} for at in (1, 7, 30, 1 << 38)], POINTS)
     ranges = "(SELECT {{ buckets(1, 2**39) }} AS bucket)"
     assert len(query(workspace, f"SELECT * FROM {ranges}")) == 5
-    joined = f"SELECT position FROM points JOIN {ranges} ON {{{{ in_bucket('position', 'bucket') }}}} ORDER BY 1"
+    joined = f"""select position from {{{{ ref('points') }}}}
+        join {ranges} on {{{{ in_bucket('position', 'bucket') }}}} order by 1"""
     assert [row["position"] for row in query(workspace, joined)] == [1, 7, 30, 1 << 38]
 
 

@@ -1,0 +1,88 @@
+"""The variables of the SQL templates, by the phase of a run from which they are known. Times are microseconds."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from roamcast.analytics.derived.vocabulary import CONSTANTS
+from roamcast.analytics.engines.workspace import Phase
+from roamcast.analytics.model.options import Sizes
+
+
+@dataclass(frozen=True)
+class Period(Phase):
+    """What is known once the segments are decoded. `Options` describes the fields of the same names."""
+
+    since: int
+    until: int
+    margin: int
+    grace: int
+    floor: Mapping[int, int]
+    has_subscriptions: bool
+    sizes: Sizes
+    edge: int
+    """The time from which disagreements between logs are left to the next night."""
+    bucket_count: int
+    """The number at which the buckets of range joins wrap around."""
+    hash_function: str
+    salt: int
+    """Random, so that no log can be written to make two sums of hashes equal."""
+
+    def variables(self) -> dict[str, Any]:
+        """Return the fields, those of `sizes`, and the constants."""
+        return CONSTANTS | asdict(self.sizes) | super().variables()
+
+
+@dataclass(frozen=True)
+class Stations(Phase):
+    """The stations that the events mention."""
+
+    slots: Sequence[int]
+    """Each has a column in every vector."""
+    backlog_slots: Sequence[int]
+    """The slots that have columns in the carried backlog."""
+    cuts: Mapping[int, int]
+    """The last entry of each station that has ended."""
+    lost: Collection[int]
+    """The stations that ended without a successor."""
+
+
+@dataclass(frozen=True)
+class Evidence(Phase):
+    """How complete the stations' logs are."""
+
+    incomplete: Collection[int]
+    lost_send_severity: str
+    """A SQL literal."""
+    mail_unsure: Collection[int]
+    ended: Collection[int]
+    """The stations that were retired or lost."""
+    reach: Mapping[int, int]
+    """The time up to which each station's log extends."""
+
+
+@dataclass(frozen=True)
+class Settling(Phase):
+    """What the night has settled."""
+
+    settled: Mapping[int, int]
+    """The first unsettled entry of each origin."""
+    patience: int
+    """For how long a session is carried that no pending message needs."""
+
+
+@dataclass(frozen=True)
+class Timeline(Phase):
+    """The subject of a timeline: the message (`slot`, `n`), or the `clients` of one host."""
+
+    limit: int
+    """The number of rows in each list."""
+    slot: int = 0
+    n: int = 0
+    clients: Collection[int] = ()
+
+    def variables(self) -> dict[str, Any]:
+        """Return the fields and the constants."""
+        return CONSTANTS | super().variables()
