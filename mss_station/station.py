@@ -50,6 +50,7 @@ from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.reconciler import Reconciler
+from roamcast.mss_station.services.restater import Restater
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
@@ -468,6 +469,7 @@ class Station:
         engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
         if uploader is not None:
             loop.every_second(lambda: uploader.poll(log.head and log.head[0]))
+        Restater(engine=engine, log=log, restate_mail=lambda: mail.log.restate(mail.core.sent_number))
 
         membership = MembershipService(own=own, registry=registry, engine=engine, metrics=metrics)
         clusters = ClusterMonitor(registry=registry, engine=engine, metrics=metrics)

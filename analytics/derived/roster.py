@@ -10,6 +10,7 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.derived.phases import Stations
+from roamcast.analytics.derived.restatements import Restatement, complete_restatements
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
@@ -47,6 +48,8 @@ class Roster:
     """The `closed` events."""
     broken_journals: set[int]
     """The clients whose journals lack segments, or have damaged or duplicate ones."""
+    restatements: list[Restatement]
+    """The complete ones, in the order of each log."""
 
     @property
     def cuts(self) -> dict[int, int]:
@@ -72,7 +75,8 @@ def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
 
     numbers = {(name, client[1]): number for number, (name, client) in enumerate(zip(names, clients, strict=True))}
     owners = {file.file: numbers[_author(file)] for file in journals if _author(file) in numbers}
-    roster = Roster(slots, clients, names, workspace.fetch("logged_closures"), _broken(journals, owners))
+    restatements = list(complete_restatements(loaded.segments))
+    roster = Roster(slots, clients, names, workspace.fetch("logged_closures"), _broken(journals, owners), restatements)
 
     # A vector needs at least one column, and no station has slot 0.
     workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))

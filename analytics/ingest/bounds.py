@@ -39,7 +39,7 @@ BOUNDS = {
     "stamp": (0, STAMP_MAX), "horizon": (0, STAMP_MAX), "reading": (0, STAMP_MAX), "delta": _time, "deadline": _time,
     "hosts": (0, (1 << 31) - 1), "cause": _small, "count": _n, "taken": _n, "handed": _n, "left": (-TIME_MAX, TIME_MAX),
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
-    "alone": _small,
+    "alone": _small, "life": _n, "wiped": _e, "ended": _small, "confirmed": _small, "tokens": _small, "written": _n,
 }  # fmt: skip
 """The lowest and the highest valid value of each column."""
 
@@ -50,12 +50,16 @@ BY_EVENT = {
     ("posted", "addressee"): _slot,
     ("posted", "number"): _n,
     ("arrived", "number"): _n,
+    ("restated_mail", "number"): _n,
     ("heard", "after"): _time,
 }
 """The bounds that replace `BOUNDS` for a column of one event."""
 
-PAIRS = {"stamp": N_MAX, "spool": N_MAX, "vector": N_MAX, "floor": N_MAX, "past": STAMP_MAX}
-"""The columns that are flat lists of (slot, n) pairs, with the highest valid n. Other lists hold one n per slot."""
+TUPLES: Mapping[str, tuple[int, ...]] = dict.fromkeys(("stamp", "spool", "vector", "floor"), (SLOT_MAX, N_MAX)) | {
+    "past": (SLOT_MAX, STAMP_MAX),
+    "closed": (SLOT_MAX, SLOT_MAX, N_MAX),
+}
+"""The columns that are flat lists of tuples, with the highest valid tuple. Other lists hold one n per slot."""
 
 
 def only_possible(segment: Segment) -> Segment:
@@ -99,16 +103,13 @@ def _possible(event: str, columns: Columns) -> Flags:
 
 
 def _possible_lists(name: str, values: Any, lengths: Any) -> Flags:
-    good: Flags = lengths <= (2 * N_MAX if name == "spool" else 2 * (SLOT_MAX + 1))
-    odd = np.zeros(len(values), bool)
-    if name in PAIRS:
-        good &= lengths % 2 == 0
+    most: Any = N_MAX
+    width = len(TUPLES.get(name, (N_MAX,)))
+    good: Flags = (lengths <= width * (N_MAX if name == "spool" else SLOT_MAX + 1)) & (lengths % width == 0)
+    if name in TUPLES:
         place = np.arange(len(values)) - np.repeat(np.cumsum(lengths) - lengths, lengths)
-        odd = place % 2 == 1
-        bad = (values < 0) | (values > np.where(odd, PAIRS[name], SLOT_MAX))
-    else:
-        good &= lengths <= SLOT_MAX + 1
-        bad = (values < 0) | (values > N_MAX)
+        most = np.array(TUPLES[name])[place % width]
+    bad = (values < 0) | (values > most)
     if bad.any():
         good[np.repeat(np.arange(len(lengths)), lengths)[bad]] = False
     return good

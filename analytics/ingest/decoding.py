@@ -19,7 +19,7 @@ from roamcast.analytics.ingest.bounds import chosen, only_possible
 from roamcast.analytics.ingest.day_ends import Journal, journal_of
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, LIVE_EVENTS, TEXT
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, LIVE_EVENTS, RESTATED, RESTATED_MAIL, RESTATING, TEXT
 from roamcast.transport.segment.format import MAGIC
 
 SKIP, READ, PEEK, VERIFY = range(4)
@@ -32,6 +32,7 @@ SUFFIX = ".rclog"
 SUMMARY = -1
 EVENT_CODES = {event: code for code, event in enumerate(EVENTS)}
 BATCH_ROWS = 65_536
+MARKS_MAX = 16
 SEQ_MAX = (1 << 31) - 1
 
 RENAMED = {
@@ -232,10 +233,22 @@ def _summary(segment: Segment) -> str:
         "closed": segment.closed,
         "count": segment.count,
         "used": {event: rows(columns) for event, columns in segment.events.items()},
+        "marks": sorted(_marks(segment), key=lambda mark: mark["row"]),
         "wall_first": min((int(np.min(wall)) for wall in walls), default=0),
         "wall_last": max((int(np.max(wall)) for wall in walls), default=0),
     }
     return json.dumps(fields, default=bytes.hex)
+
+
+def _marks(segment: Segment) -> Iterator[dict[str, Any]]:
+    """Yield `SegmentFile.marks`. Of an excess of restatements, only the last are used."""
+    for event in {RESTATING, RESTATED_MAIL, RESTATED} & segment.events.keys():
+        columns = segment.events[event]
+        last = chosen(columns, np.arange(rows(columns)) >= rows(columns) - MARKS_MAX)
+        names = {"row": "off", "wall": "wall", **LAYOUTS[event]}
+        for batch in event_batches(0, replace(segment, events={event: last}), 0):
+            for row in batch.to_pylist():
+                yield {"event": event, **{name: row[column] for name, column in names.items()}}
 
 
 def parse_summary(file: int, text: str) -> SegmentFile:

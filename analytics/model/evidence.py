@@ -5,7 +5,7 @@ See docs/reference/delivery-log.md. A reader makes one `Segment` per file; inges
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -68,6 +68,8 @@ class SegmentFile(Segment):
     """Event -> the number of rows that this run uses."""
     wall_first: int = 0
     wall_last: int = 0
+    marks: Sequence[Mapping[str, Any]] = ()
+    """The events that occur once per restatement, in order: their columns, with `event`, `row` and `wall`."""
 
 
 def rows(columns: Columns) -> int:

@@ -68,6 +68,18 @@ MISSED = "missed"
 """The number of live messages that were refused or dropped for one cause."""
 UNTOLD = "untold"
 """The number of `LIVE` and `HANDED` events that exceeded the rate limit and were not logged individually."""
+RESTATING = "restating"
+"""A restatement begins (`state.restatement`). An earlier one that has not ended never will."""
+RESTATED_HOST = "restated_host"
+"""A host's replicated state when the station's order had reached `position`."""
+RESTATED_SUB = "restated_sub"
+"""A subscription of that host: one in force, or one that has `ended` without the host having confirmed it."""
+RESTATED_SESSION = "restated_session"
+"""A session that is open at this station, or from which its host may yet continue."""
+RESTATED_MAIL = "restated_mail"
+"""The last number and the last inbox position of station mail."""
+RESTATED = "restated"
+"""The restatement is complete."""
 
 LIVE_EVENTS = frozenset({LIVE, HANDED, MISSED})
 """The events that a core emits for live messages. They are not committed to the store, so a crash can lose them."""
@@ -154,6 +166,39 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     DUPLICATE: {"position": INT, "slot": INT, "n": INT},
     TOKEN: {"host": INT, "incarnation": WORD, "e": INT, "given": INTS},
     EXPIRY: {"slot": INT, "n": INT, "expires": INT},
+    RESTATING: {"position": INT, "delivered": INTS},
+    RESTATED_HOST: {
+        "host": INT,
+        "incarnation": WORD,
+        "position": INT,
+        "what": INT,
+        "life": INT,
+        "e": INT,
+        "wiped": INT,
+        "number": INT,
+        "passed": INTS,
+    },
+    RESTATED_SUB: {
+        "host": INT,
+        "incarnation": WORD,
+        "position": INT,
+        "topic": INT,
+        "slot": INT,
+        "n": INT,
+        "ended": INT,
+    },
+    RESTATED_SESSION: {
+        "host": INT,
+        "incarnation": WORD,
+        "e": INT,
+        "c": INT,
+        "confirmed": INT,
+        "tokens": INT,
+        "base": INTS,
+        "acked": INTS,
+    },
+    RESTATED_MAIL: {"number": INT, "position": INT},
+    RESTATED: {"position": INT, "written": INT, "delivered": INTS, "closed": INTS},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

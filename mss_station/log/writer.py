@@ -18,7 +18,17 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
-from roamcast.middleware.model.delivery_log import ACK, HANDOFF, HOST, LIVE_EVENTS, MEMBER, ORDER, SESSION, Logged
+from roamcast.middleware.model.delivery_log import (
+    ACK,
+    HANDOFF,
+    HOST,
+    LIVE_EVENTS,
+    MEMBER,
+    ORDER,
+    RESTATED_HOST,
+    SESSION,
+    Logged,
+)
 from roamcast.middleware.model.effects import Effect, Notice
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.mss_station.config.schema import LogHead
@@ -46,7 +56,7 @@ RETRY: Final = 5 * SECOND
 PRUNE_INTERVAL: Final = 3_600 * SECOND
 KEEP: Final = 30 * DAY
 
-HOST_COLUMN: Final = {ORDER: 4, SESSION: 0, ACK: 0, MEMBER: 0, HANDOFF: 0}
+HOST_COLUMN: Final = {ORDER: 4, SESSION: 0, ACK: 0, MEMBER: 0, HANDOFF: 0, RESTATED_HOST: 0}
 """By event type: the index of the value that is a host number."""
 
 
@@ -192,6 +202,18 @@ class DeliveryLog:
         return self._encoder.events if self._encoder is not None else 0
 
     # ---- blocks ----
+
+    @property
+    def is_writing_today(self) -> bool:
+        """Whether a block can be written now, and would enter a segment that belongs to this UTC day alone."""
+        began = self._closed_at if self._encoder is None else self._encoder.header.opened
+        return self.problem is None and not self._renumbered and began // DAY == self._wall() // DAY
+
+    def write(self, events: Sequence[Logged], name_of: NameOf) -> None:
+        """Append events between two ticks, and write them at once, so that they need not pass through the store."""
+        self.stage(events, False, name_of)
+        self.end_tick(True, False)
+        self._try(self._write)
 
     @property
     def _has_waiting(self) -> bool:

@@ -94,6 +94,12 @@ CODES_OF_EVENTS: Final = (
     log.TOKEN,
     log.EXPIRY,
     log.SKIPPED,
+    log.RESTATING,
+    log.RESTATED_HOST,
+    log.RESTATED_SUB,
+    log.RESTATED_SESSION,
+    log.RESTATED_MAIL,
+    log.RESTATED,
 )
 """An event's index here is its code in stored log tails: append only."""
 

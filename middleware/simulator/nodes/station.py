@@ -42,11 +42,14 @@ from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.station_faults import Crash, DiskFull, Halted, StationFaults
 from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log
+from roamcast.middleware.state.restatement import Restatement
 from roamcast.middleware.station.core import StationCore
 
 WALL_ZERO = 1_800_000_000_000_000
 """UTC microseconds at virtual time 0."""
 STOP_POLLS = 20
+RESTATE_PAUSE = 3_000
+"""The microseconds between two hosts of a restatement, in which others attach, move and subscribe."""
 
 
 def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
@@ -100,6 +103,7 @@ class StationNode:
         self.log: list[tuple[int, Logged]] = []
         """The durable part of the delivery log: (wall clock, event)."""
         self._unlogged: list[tuple[int, Logged]] = []
+        self._restatement: Restatement | None = None
         self.known: dict[int, str] = {}
         """The hosts in the station's registry: number -> name."""
         self.placement: Placement | None = None
@@ -143,6 +147,8 @@ class StationNode:
         self._trace.note("start", self.slot, self.boot)
         self._build()
         self._seek_links(self.boot)
+        if self._restatement is not None:
+            self.restate()
 
     def _build(self) -> None:
         self.core = StationCore(
@@ -246,6 +252,25 @@ class StationNode:
         """Resume a frozen process, as with SIGCONT."""
         self.frozen_until = 0
         self._wake(self._world.now)
+
+    # ---- restatements ----
+
+    def restate(self) -> None:
+        """Begin a restatement, as at midnight. From now on, each start begins one too."""
+        self._restatement = Restatement()
+        self._world.after(0, self._continue_restating, self._restatement)
+
+    def _continue_restating(self, restatement: Restatement) -> None:
+        if restatement is not self._restatement or self.core is None:
+            return
+        if self.log and self.frozen_until <= self._world.now:
+            self.disk.sync()
+            for event in restatement.step(self.core.station, 1):
+                self._perform(event)
+            self.log += self._unlogged
+            self._unlogged = []
+        if self.log and not restatement.is_complete:
+            self._world.after(RESTATE_PAUSE, self._continue_restating, restatement)
 
     # ---- input ----
 

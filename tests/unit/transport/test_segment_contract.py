@@ -162,11 +162,11 @@ def test_columns_of_the_contract_are_those_of_the_events(event: str) -> None:
     expected = {"seq": "i64s", "wall": "i64s"}
     for name, kind in EVENTS[event].items():
         expected |= {f"{name}_len": "u32s", name: "i64s"} if kind == INTS else {name: names[kind]}
-    assert list(entries(RULES[event]).items()) == list(expected.items())
+    assert list(entries(RULES[event.replace("_", "-")]).items()) == list(expected.items())
 
 
 def test_a_data_block_may_hold_every_event() -> None:
-    assert entries(RULES["data"]) == {event: event for event in EVENTS}
+    assert entries(RULES["data"]) == {event: event.replace("_", "-") for event in EVENTS}
 
 
 def test_fields_of_the_contract_are_those_of_header_and_trailer() -> None:

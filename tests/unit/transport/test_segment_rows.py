@@ -129,6 +129,12 @@ def test_event_codes_are_stable() -> None:
         "token",
         "expiry",
         "skipped",
+        "restating",
+        "restated_host",
+        "restated_sub",
+        "restated_session",
+        "restated_mail",
+        "restated",
     ]
     assert codes == {event: code for code, event in enumerate(events)}
     assert list(LAYOUTS) == sorted(EVENTS, key=lambda event: (len(event), event)), "the order of keys in a data block"
