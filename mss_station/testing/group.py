@@ -174,13 +174,15 @@ class LocalGroup:
     def sync(self) -> None:
         """Wait until the running stations are linked and have the same hosts, topics and settings.
 
-        Stations whose link is cut are not compared. This does not wait for messages.
+        Stations whose link is cut are not compared. This waits neither for messages nor for changes that
+        others make meanwhile.
 
         Raises:
             GroupError: That did not happen within a minute.
         """
         wait_for(self._are_linked, "the stations to link")
-        wait_for(self._agree, "the configuration to replicate")
+        if self._wait_replicated():
+            self._wait_replicated()  # for the entries that stations write in response
 
     def _members(self) -> Sequence[LocalStation]:
         return self.stations
@@ -198,10 +200,22 @@ class LocalGroup:
         peers = {station: station.linked_peers() for station in dict(pairs)}
         return all(other.id in peers[one] for one, other in pairs)
 
-    def _agree(self) -> bool:
+    def _wait_replicated(self) -> bool:
+        """Wait until each entry that differs now has been equal once. Return whether any differed."""
+        if not (awaited := self._differing()):
+            return False
+
+        def have_arrived() -> bool:
+            awaited.intersection_update(self._differing())
+            return not awaited
+
+        wait_for(have_arrived, "the configuration to replicate")
+        return True
+
+    def _differing(self) -> set[str]:
         pairs = self._connected_pairs()
-        versions = {station: _configuration(station) for station in dict(pairs)}
-        return all(versions[one] == versions[other] for one, other in pairs)
+        versions = {station: _configuration(station).items() for station in dict(pairs)}
+        return {key for one, other in pairs for key, _ in versions[one] ^ versions[other]}
 
     # ---- hosts ----
 

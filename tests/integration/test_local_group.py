@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import select
 import signal
@@ -19,6 +20,7 @@ from roamcast.mh_agent import Agent, AsyncAgent, KeyFileError, add_secret_key, g
 from roamcast.mss_station import UsageError
 from roamcast.mss_station.system import ports
 from roamcast.mss_station.testing import GroupError, LocalGroup, wait_for
+from roamcast.mss_station.testing import group as group_module
 from tests.support.waiting import TIMEOUT_S
 
 
@@ -45,6 +47,20 @@ def test_topics_settings_and_later_changes_reach_every_station(group):
     for station in group.stations:
         assert [topic.name for topic in station.admin.topics.list()] == ["jobs", "news"]
         assert station.admin.settings.get("presence").value == "on"
+
+
+def test_sync_does_not_wait_for_changes_that_others_make_meanwhile(group, monkeypatch):
+    read, numbers = group_module._configuration, itertools.count()
+
+    def read_after_a_sign_up(station):
+        station.admin.hosts.enrol(f"user-{next(numbers)}")
+        return read(station)
+
+    group.admin.hosts.enrol("awaited")
+    with monkeypatch.context() as patch:
+        patch.setattr(group_module, "_configuration", read_after_a_sign_up)
+        group.sync()
+    assert [station.admin.hosts.get("awaited").name for station in group.stations] == ["awaited"] * 3
 
 
 @pytest.mark.parametrize("silent", [False, True])
