@@ -6,7 +6,7 @@ import mmap
 import struct
 import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,8 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.testing.fork_server import Forked
 from roamcast.mss_station.testing.local_station import fork_command
+
+Program = Callable[[list[str]], int]
 
 OFFSET = struct.Struct("q")
 DAY_S = 86_400
@@ -39,7 +41,14 @@ def midnight_in(seconds: float, home: Path) -> Iterator[None]:
     midnight = (int(time.time()) // DAY_S - 4) * DAY_S
     days = (time.strftime("%Y-%m-%d\n", time.gmtime(moment)) for moment in (midnight - 1, midnight))
     (home / DAYS_FILE).write_text("".join(days))
-    shift = round((midnight - seconds) * 1e9) - time.time_ns()
+    with shifted_to(midnight - seconds):
+        yield
+
+
+@contextmanager
+def shifted_to(moment: float) -> Iterator[None]:
+    """Set this process and those that it launches to a time in seconds since 1970."""
+    shift = round(moment * 1e9) - time.time_ns()
     with patch.dict("os.environ", {SHIFT: str(shift)}), _shifted(shift):
         yield
 
@@ -52,11 +61,13 @@ def set_offset(directory: Path, seconds: float) -> None:
         shared.write(OFFSET.pack(round(seconds * 1e6)))
 
 
-def launch(arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str]) -> Forked:
+def launch(
+    arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str], program: Program = main
+) -> Forked:
     """Start `mss-station`. Its clock follows `midnight_in`, and with the command `run` also `set_offset`."""
     if arguments[0] == "run" and not _offset_file(directory := Path(arguments[1])).exists():
         set_offset(directory, 0)
-    return fork_command(arguments, output, environment, partial(_run, int(environment.get(SHIFT, 0))))
+    return fork_command(arguments, output, environment, partial(_run, program, int(environment.get(SHIFT, 0))))
 
 
 def launch_script(command: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
@@ -76,11 +87,11 @@ def _shifted(shift_ns: int) -> Iterator[None]:
         yield
 
 
-def _run(shift_ns: int, arguments: list[str]) -> int:
+def _run(program: Program, shift_ns: int, arguments: list[str]) -> int:
     if arguments[0] == "run":
         with _offset_file(Path(arguments[1])).open("rb") as file:
             shared = mmap.mmap(file.fileno(), OFFSET.size, access=mmap.ACCESS_READ)
         true_wall = Clock.wall
         Clock.wall = lambda clock: true_wall(clock) + OFFSET.unpack_from(shared)[0]
     with _shifted(shift_ns):
-        return main(arguments)
+        return program(arguments)

@@ -1,0 +1,1 @@
+"""Real stations over many shifted days, and the nightly audit compared with what the applications received."""
