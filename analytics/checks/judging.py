@@ -9,6 +9,7 @@ from typing import Any
 from roamcast.analytics.checks import completeness, live_order
 from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_check
 from roamcast.analytics.checks.report import Report, sorted_findings
+from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
 from roamcast.analytics.derived.roster import Roster, enlist
 from roamcast.analytics.derived.vocabulary import CONSTANTS
@@ -37,6 +38,7 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     """
     workspace.group_tasks["live_inversions"] = (live_order.inversions, live_order.SCHEMA)
     workspace.enter(_period(workspace, options))
+    begin_counting(workspace, options)
     roster = enlist(workspace, loaded, options)
     checks = [step for step in all_steps() if step.kind == "check"]
 

@@ -121,6 +121,6 @@ FROM {{ ref('gaps') }} ORDER BY client, epoch, station
 SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.epoch,
     d.position,
     d.wall, d.acked
-FROM {{ ref('claims') }} d JOIN {{ ref('clients') }} c ON c.client = d.client
-WHERE d.wall >= {{ since }} OR d.wall = 0
+FROM {{ ref('new_claims') }} d JOIN {{ ref('clients') }} c ON c.client = d.client
+WHERE d.message IS NOT NULL OR d.wall >= {{ since }} OR d.wall = 0
 ORDER BY d.client, d.place, d.station

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from roamcast.analytics.model.evidence import FORGED, SegmentFile
+from roamcast.analytics.model.evidence import FORGED, OK, SegmentFile
 from roamcast.analytics.model.options import MARGIN
 
 Journal = tuple[str, str, int]
@@ -18,14 +18,17 @@ Journal = tuple[str, str, int]
 
 
 def day_ends(files: Iterable[SegmentFile], until: int) -> dict[tuple[int, int], int]:
-    """Return the number of the day's last segment, for each log in which a segment of the day follows a later one.
+    """Return the number of the day's last segment, for each log in which a segment of the day follows later events.
 
     Such a clock passes midnight several times. A step overshoots, so the pass that lands closest to midnight counts.
     """
     logs: dict[tuple[int, int], dict[int, int]] = defaultdict(dict)
+    clipped: dict[tuple[int, int], list[int]] = defaultdict(list)
     for file in files:
         if file.station and file.status != FORGED:
             logs[file.log][file.header["seq"]] = file.header["opened"]
+            if file.status == OK and sum(file.used.values()) < file.count:
+                clipped[file.log].append(file.header["seq"])
     ends = {}
     for log, opened in logs.items():
         last = max((seq for seq, time in opened.items() if time < until), default=0)
@@ -34,6 +37,8 @@ def day_ends(files: Iterable[SegmentFile], until: int) -> dict[tuple[int, int], 
             passes = [(time, seq - 1) for seq, time in later.items() if opened.get(seq - 1, until) < until]
             time, seq = min(passes, default=(until, last))
             ends[log] = seq if time < until + MARGIN else last
+        elif min(clipped[log], default=last) < last:
+            ends[log] = last
     return ends
 
 

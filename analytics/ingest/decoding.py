@@ -154,21 +154,26 @@ class Decoder:
         header = segment.header
         if not self.until or 0 < header.get("seq", 0) < self._day_end(header) or self.is_spanned(header):
             return segment
-        events = {}
-        end = _first_from(segment, self.until) if 0 < header.get("seq", 0) == self._day_end(header) else None
-        for event, columns in segment.events.items():
-            is_early = np.asarray(columns["wall"]) < self.until
-            if end is not None and event not in LIVE_EVENTS:  # the clock may have stepped back after that event
-                is_early &= _numbers(columns, "seq") < end
-            events[event] = columns if is_early.all() else chosen(columns, is_early)
-        return replace(segment, events=events)
+        early = {event: np.asarray(columns["wall"]) < self.until for event, columns in segment.events.items()}
+        if all(flags.all() for flags in early.values()):
+            return segment
+        if segment.is_station:
+            early |= _as_prefix(segment, early, is_shortest=0 < header.get("seq", 0) == self._day_end(header))
+        return replace(segment, events={event: chosen(segment.events[event], flags) for event, flags in early.items()})
 
 
-def _first_from(segment: Segment, time: int) -> int | None:
-    """Return the number of the segment's first event that is not dated before `time`, if there is one."""
-    numbered = (columns for columns in segment.events.values() if columns.get("seq") is not None)
-    late = (_numbers(columns, "seq")[np.asarray(columns["wall"]) >= time] for columns in numbered)
-    return min((int(numbers.min()) for numbers in late if len(numbers)), default=None)
+def _as_prefix(segment: Segment, early: Mapping[str, Any], *, is_shortest: bool) -> dict[str, Any]:
+    """Choose the durable events up to the last `early` one, or before the first other one. A clock can step back."""
+    numbers = {
+        event: _numbers(columns, "seq")
+        for event, columns in segment.events.items()
+        if event not in LIVE_EVENTS and columns.get("seq") is not None
+    }
+    if is_shortest:
+        end = min((seq[~early[event]].min(initial=SEQ_MAX) for event, seq in numbers.items()), default=0)
+    else:
+        end = max((seq[early[event]].max(initial=-1) + 1 for event, seq in numbers.items()), default=0)
+    return {event: seq < end for event, seq in numbers.items()}
 
 
 def unreadable(path: str, error: OSError) -> EngineError:

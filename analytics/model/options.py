@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from roamcast.analytics.model.backlog import Backlog
+from roamcast.analytics.model.counted import Counted
 from roamcast.analytics.model.days import DAY
 
 MARGIN = 600_000_000
@@ -58,7 +59,7 @@ class Options:
     """The period that a run covers and what earlier nights have settled. Times are microseconds."""
 
     since: int = 0
-    """Earlier nights have counted the latencies and handoffs before this time."""
+    """Earlier nights have counted the handoffs and live messages before this time."""
     until: int = 0
     """The end of the period, or 0 for none."""
     margin: int = MARGIN
@@ -80,4 +81,6 @@ class Options:
     """The stations for whose logs earlier nights have stopped waiting."""
     has_subscriptions: bool = True
     """Whether the carried state includes subscriptions."""
+    counted: Counted = field(default_factory=Counted)
+    """What earlier nights have counted."""
     sizes: Sizes = field(default_factory=Sizes)

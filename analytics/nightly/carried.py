@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from roamcast.analytics.model.backlog import Backlog, Packed
+from roamcast.analytics.model.counted import Counted
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Before, Mark
 from roamcast.analytics.storage.interface import Output
@@ -27,6 +28,7 @@ STATE = "state.json"
 """The file of a day's state. It lies beside the report, so that both are published together."""
 
 BACKLOG_FILES = ("state-entries.parquet", "state-owed.parquet")
+COUNTED_FILE = "state-counted.parquet"
 
 Log = tuple[int, int]
 """(slot, generation) of a station's log."""
@@ -75,6 +77,8 @@ class Carried:
     """The settled entries that hosts still await, if there are any."""
     acknowledged: dict[tuple[int, int], dict[int, Mark]] = field(default_factory=dict)
     """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
+    counted: Counted = field(default_factory=Counted)
+    """How far the night has counted. Unlike the cut, this advances also on a provisional day."""
 
     def before(self) -> Before:
         """Return the starting point of the completeness check."""
@@ -92,7 +96,8 @@ class Carried:
 
     def files(self) -> dict[str, bytes]:
         """Return the content of the state's files by name, in the order in which they are written."""
-        return {name: table.data for name, table in self._tables().items()} | {STATE: self.text().encode()}
+        tables = self._tables() | ({COUNTED_FILE: self.counted.sessions} if self.counted.sessions else {})
+        return {name: table.data for name, table in tables.items()} | {STATE: self.text().encode()}
 
     def _tables(self) -> dict[str, Packed]:
         return dict(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.owed), strict=True)) if self.backlog else {}
@@ -114,6 +119,7 @@ class Carried:
             "reported": sorted(self.reported), "mail_unsure": sorted(self.mail_unsure),
             "backlog": {name: table.digest for name, table in self._tables().items()},
             "acknowledged": [[*client, sorted(marks.items())] for client, marks in sorted(self.acknowledged.items())],
+            "counted": self.counted.plain() | {"sessions": self.counted.sessions and self.counted.sessions.digest},
         }  # fmt: skip
         return json.dumps(plain, separators=(",", ":")) + "\n"
 
@@ -128,6 +134,7 @@ class Carried:
             provisional=plain["provisional"],
             held_since=plain["held_since"],
             cut=plain["cut"],
+            counted=_counted(read, plain),
             heads={(slot, generation): (seq, end) for slot, generation, seq, end in plain["heads"]},
             read_from={(slot, generation): seq for slot, generation, seq in plain["read_from"]},
             settled_segments={folder: int(seq) for folder, seq in plain.get("settled_segments", {}).items()},
@@ -151,6 +158,13 @@ class Carried:
                 for host, incarnation, marks in plain.get("acknowledged", ())
             },
         )
+
+
+def _counted(read: Callable[[str], bytes], plain: dict[str, Any]) -> Counted:
+    if "counted" not in plain:
+        return Counted.before({(slot, generation): seq for slot, generation, seq in plain["read_from"]})
+    digest = plain["counted"]["sessions"]
+    return Counted.parsed(plain["counted"], _table(read, COUNTED_FILE, digest) if digest else None)
 
 
 def _table(read: Callable[[str], bytes], name: str, digest: str) -> Packed:

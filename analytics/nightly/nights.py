@@ -1,7 +1,7 @@
 """The audit of one day from the previous day's state, and the audit of all logs at once.
 
-An event belongs to the UTC day of its own clock. A run sees no event of a later day, so its result does not depend on
-when it is made. The one exception is that a later segment proves that its log is complete up to midnight.
+A day ends in each log where its writer's clock passes midnight. A run sees no later event, so its result is the same
+whenever it is made. The one exception is that a later segment proves that its log is complete up to midnight.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import pyarrow as pa
 from roamcast.analytics.checks.findings import FINGERPRINT
 from roamcast.analytics.checks.judging import judge
 from roamcast.analytics.checks.report import Report, sorted_findings
+from roamcast.analytics.derived.counting import counted_after
 from roamcast.analytics.engines.interface import Engine, Say, silent
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.decoding import PEEK, READ, SKIP, Decoder
@@ -122,7 +123,8 @@ def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MAR
     ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
     state = replace(settled(report, carried, day), reported=frozenset(keys).union(*folded.values()))
-    return Night(_with_listed_names(report, source), state)
+    counted = counted_after(report.workspace, report.options, report.loaded.segments, is_settled=not state.provisional)
+    return Night(_with_listed_names(report, source), replace(state, counted=counted))
 
 
 def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: int) -> Report:
@@ -144,6 +146,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
         backlog=carried.backlog,
         mail_unsure=carried.mail_unsure,
         has_subscriptions=carried.has_subscriptions,
+        counted=carried.counted,
         sizes=source.sizes,
     )
     return judge(workspace, loaded, options, source.doubts)

@@ -1,10 +1,8 @@
 -- The aggregates behind the report's figures. Their size depends on hosts and stations, not on messages.
 
 -- query message_counts
--- The messages that some station ordered during the day, and none before.
 SELECT kind, CAST(floor(first_wall / {{ HOUR }}) AS BIGINT) % 24 AS hour, count(*) AS count
-FROM {{ ref('messages') }}
-WHERE {{ among('kind', DELIVERED_KINDS) }} AND first_wall >= {{ since }} AND first_wall < {{ NEVER }}
+FROM {{ ref('counted_messages') }}
 GROUP BY ALL
 
 -- query expired_count if any('deadlines')

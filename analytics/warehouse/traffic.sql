@@ -30,8 +30,7 @@ SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recip
     {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at
 FROM {{ ref('labelled_entries') }} x
 {% if any('deadlines') %}LEFT JOIN {{ ref('deadlines') }} y ON y.id = x.id{% endif %}
-SEMI JOIN {{ ref('messages') }} m ON m.message = x.id
-    AND {{ among('m.kind', DELIVERED_KINDS) }} AND m.first_wall >= {{ since }} AND m.first_wall < {{ NEVER }}
+SEMI JOIN {{ ref('counted_messages') }} m ON m.message = x.id
 
 -- query warehouse_deliveries if any('session_events')
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name AS recipient,

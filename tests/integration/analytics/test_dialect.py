@@ -125,6 +125,6 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     night.report.workspace.fetch("active_clients")
     night.report.workspace.any("early_bases")  # a condition asks for it only if there are no journals
     define_labels(night.report, Names.of(night.report))
-    for name in ("warehouse_messages", "warehouse_deliveries"):
+    for name in ("all_positions", "warehouse_messages", "warehouse_deliveries"):
         night.report.workspace.fetch(name)
     assert [step.name for step in all_steps() if step not in rendered and step.file != "timeline"] == []

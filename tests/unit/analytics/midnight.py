@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from itertools import groupby
 from typing import Any
 
 from roamcast.analytics.model.days import DAY, span
@@ -20,14 +19,22 @@ Clock = Callable[[int], int]
 """Takes the true time relative to midnight, and returns the clock's lead, both in microseconds."""
 
 
-def redated(rows: Iterable[Sequence[Any]], midnight: int, clock: Clock, **header: Any) -> list[Segment]:
-    """Return one writer's rows, moved so that `midnight` is `MIDNIGHT`, with a new segment at each change of date."""
+def redated(rows: Iterable[Sequence[Any]], midnight: int, clock: Clock, lag: int = 0, **header: Any) -> list[Segment]:
+    """Return one writer's rows, moved so that `midnight` is `MIDNIGHT`, with a new segment at each change of date.
+
+    A segment is closed once per `lag` + 1 rows at most, if the date then differs from that of its first row.
+    """
     moved = []
     for wall, event, values in rows:
         if event == "order":
             values = (*values[:7], values[7] - midnight + MIDNIGHT, *values[8:])
         moved.append((wall - midnight + MIDNIGHT + clock(wall - midnight), event, tuple(values)))
-    parts = [list(part) for _, part in groupby(moved, key=lambda row: row[0] // DAY)]
+    parts: list[list[Any]] = []
+    for index, row in enumerate(moved):
+        may_close = index % (lag + 1) == 0
+        if not parts or (may_close and {row[0] // DAY, parts[-1][-1][0] // DAY} != {parts[-1][0][0] // DAY}):
+            parts.append([])
+        parts[-1].append(row)
     made: list[Segment] = []
     for seq, part in enumerate([*parts, []] if "slot" in header else parts, header.pop("seq", 1)):
         opened = part[0][0] if part else MIDNIGHT + 3 * DAY
