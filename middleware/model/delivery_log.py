@@ -174,6 +174,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
         "what": INT,
         "life": INT,
         "e": INT,
+        "home": INT,
         "wiped": INT,
         "number": INT,
         "passed": INTS,

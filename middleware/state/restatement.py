@@ -54,7 +54,8 @@ def _membership(station: StationState, state: HostState) -> Iterator[Logged]:
     key = (*host_id, station.table.last_position)
     what = LEFT if station.has_left(host) else EXPIRED if state.has_expired else ENROLLED
     number = station.registry.delivered.get(host_id, 0)
-    yield Logged(RESTATED_HOST, (*key, what, state.life, state.epoch, state.all_ended_in, number, state.floor))
+    session = (state.epoch, state.home, state.all_ended_in)
+    yield Logged(RESTATED_HOST, (*key, what, state.life, *session, number, state.floor))
     for topic, sub in applied(dict(state.subs), state.changes).items():
         yield Logged(RESTATED_SUB, (*key, topic, sub.slot, sub.n, False))
     for end in state.ended.values():
