@@ -92,6 +92,7 @@ def parser() -> argparse.ArgumentParser:
         help="leave the day's partition of OUT/warehouse/deliveries empty; the checks and figures are the same",
     )
     add("--deliveries", action="store_true", help="also export every delivery by log position to OUT/deliveries")
+    add("--explain", action="store_true", help="print the SQL, the rows and the seconds of each step to stderr")
     add = result.add_mutually_exclusive_group().add_argument
     add("--message", type=_message_id, metavar="SLOT:N", help="print the timeline of a message from an audited day")
     add("--host", metavar="NAME", help="print the timeline of a host from an audited day")
@@ -183,6 +184,7 @@ def _audit(options: argparse.Namespace) -> int:
     if options.engine == "local":  # whether Hadoop serves the logs is known only once Spark has started
         Location(options.logs).open()
     with closing(Progress()) as progress, output.locked(), _engine(options, progress) as engine:
+        engine.explain = progress.write if options.explain else None
 
         def on_reopened(day: str, verdict: str) -> None:
             progress.close()
@@ -215,18 +217,22 @@ def _engine(options: argparse.Namespace, say: Say) -> AbstractContextManager[Eng
 
         return LocalEngine(scratch)
     from roamcast.analytics.engines.spark.engine import SparkEngine
+    from roamcast.analytics.nightly.workload import events_ahead
 
     say("starting Spark")
-    return SparkEngine.started(scratch, master=options.master, staging=options.staging)
+    events = events_ahead(options.logs, options.out, options.days[0])
+    return SparkEngine.started(scratch, master=options.master, staging=options.staging, events=events)
 
 
 def _show_timeline(options: argparse.Namespace) -> int:
     from roamcast.analytics.engines.local import LocalEngine
+    from roamcast.analytics.progress import Progress
     from roamcast.analytics.report.timeline import NotInTables, Timelines
     from roamcast.analytics.storage.outputs import open_output
 
     try:
         with LocalEngine() as engine:
+            engine.explain = Progress().write if options.explain else None
             timelines = Timelines(engine, open_output(options.out), options.days[0])
             _print(timelines.of_message(*options.message) if options.message else timelines.of_host(options.host))
     except NotInTables as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import threading
 import time
 from typing import NoReturn, TextIO
 
@@ -19,9 +20,19 @@ class Progress:
         self._stream = stream or sys.stderr
         self._line: tqdm[NoReturn] | None = None
         self._logged_at = time.monotonic()
+        self._lock = threading.RLock()
 
     def __call__(self, text: str) -> None:
-        """Show `text` as the current step."""
+        """Show `text` as the current step. Any thread may call this."""
+        with self._lock:
+            self._show(text)
+
+    def write(self, text: str) -> None:
+        """Write lines that stay."""
+        with self._lock:
+            tqdm.write(text, self._stream)
+
+    def _show(self, text: str) -> None:
         if self._line is not None:
             self._line.set_description_str(text)
         elif self._stream.isatty():

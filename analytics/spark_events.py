@@ -33,13 +33,12 @@ def event_frames(
         return READ if group is None or header.get("group", group) == group else SKIP
 
     name = f"events_{secrets.token_hex(4)}"
-    with SparkEngine(spark) as engine:
+    with SparkEngine(spark, shares_frames=True) as engine, engine.labelled("events"):
         folder = LogFolder(engine, logs)
         folder.decode(engine, name, range(len(folder)), Decoder(wanted, keys.load(folder, pinned)[0]))
         rows = engine.frame(name)
-
-    with failing("reading failed"):
-        summaries = rows.where(f"event = {SUMMARY}").select("file", "text").collect()
+        with failing("reading failed"):
+            summaries = rows.where(f"event = {SUMMARY}").select("file", "text").collect()
     files = without_copies(file for row in summaries if (file := parse_summary(*row)).status != FOREIGN)
     if len(groups := sorted({file.header["group"] for file in files if file.used and file.is_station})) > 1:
         raise ValueError(f"found logs of the groups {' and '.join(map(ascii, groups))}: choose one with `group`")

@@ -8,7 +8,8 @@ or journal, and `at` a place of the receiver.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from string import Formatter
 from typing import Any
 
@@ -40,6 +41,12 @@ _PRIME = (1 << 31) - 1
 _FACTORS = (48_271, 69_621, 16_807, 39_373, 40_692, 40_014)
 
 
+def run_checks(workspace: Workspace, checks: Iterable[Step], names: Sequence[str], since: int = 0) -> list[Finding]:
+    """Return the findings of several checks, which the engine may run at once. See `run_check`."""
+    results = workspace.engine.together([partial(run_check, workspace, check, names, since) for check in checks])
+    return [finding for findings in results for finding in findings]
+
+
 def run_check(workspace: Workspace, check: Step, names: Sequence[str], since: int = 0) -> list[Finding]:
     """Return the findings of one check.
 
@@ -53,22 +60,23 @@ def run_check(workspace: Workspace, check: Step, names: Sequence[str], since: in
         return []
     sql = workspace.render(check)
     workspace.say(f"checking {check.name}")
-    rows = workspace.rows(f"SELECT * FROM ({sql}) LIMIT {ROWS_MAX + 1}")
+    ask = partial(workspace.rows, title=f"check {check.name}")
+    rows = ask(f"SELECT * FROM ({sql}) LIMIT {ROWS_MAX + 1}")
     if len(rows) <= ROWS_MAX:
         return [_finding(check, row, names) for row in rows]
     columns = list(rows[0])
-    receiver, limit = _quota(workspace, sql, columns)
+    receiver, limit = _quota(ask, sql, columns)
     return [
         _finding(check, row | {"count": row["folded"]}, names)
         | ({FINGERPRINT: f"{row['found']}:{row['checksum']}"} if row["found"] > limit else {})
-        for row in workspace.rows(_folded(sql, columns, receiver, limit, since))
+        for row in ask(_folded(sql, columns, receiver, limit, since))
     ]
 
 
-def _quota(workspace: Workspace, sql: str, columns: Sequence[str]) -> tuple[str, int]:
+def _quota(ask: Callable[[str], list[Row]], sql: str, columns: Sequence[str]) -> tuple[str, int]:
     """Return the columns that identify a receiver, and the number of findings to list for each."""
     receiver = [name for name in _RECEIVER if name in columns]
-    [row] = workspace.rows(f"SELECT count(*) AS receivers FROM (SELECT DISTINCT {', '.join(receiver)} FROM ({sql}))")
+    [row] = ask(f"SELECT count(*) AS receivers FROM (SELECT DISTINCT {', '.join(receiver)} FROM ({sql}))")
     if row["receivers"] > LISTED_MAX and "client" in receiver:
         receiver = [name for name in receiver if name != "station"]
     return ", ".join(receiver), max(1, min(PER_RECEIVER_MAX, LISTED_MAX // row["receivers"]))

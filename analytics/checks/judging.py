@@ -7,7 +7,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
-from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_check
+from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_checks
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
@@ -43,12 +43,12 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     checks = [step for step in all_steps() if step.kind == "check"]
 
     gaps = _check_files(workspace, loaded, roster, options)
-    gaps += (row for step in checks if step.file == EVIDENCE_FILE for row in run_check(workspace, step, roster.names))
+    gaps += run_checks(workspace, (step for step in checks if step.file == EVIDENCE_FILE), roster.names)
     incomplete = frozenset(finding["station"] for finding in gaps)
     workspace.enter(_evidence(loaded, roster, options, incomplete))
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
-    found = [row for step in guarantees for row in run_check(workspace, step, roster.names, options.since)]
+    found = run_checks(workspace, guarantees, roster.names, options.since)
     found = list(_weighed(found, {row["client"] for row in workspace.fetch("unsure_hosts")}))
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
     findings = tables.violations([*doubts, *loaded.findings, *gaps, *journals, *found])

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Protocol, runtime_checkable
+from contextlib import AbstractContextManager
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import pyarrow as pa
 
+T = TypeVar("T")
+
 Row = dict[str, Any]
+
+IndexTask = Callable[[int], Iterable[pa.RecordBatch]]
 
 PartitionTask = Callable[[Iterable[pa.RecordBatch]], str | None]
 
@@ -29,6 +34,9 @@ class Engine(Protocol):
     Every method raises `EngineError` if the engine fails.
     """
 
+    explain: Say | None
+    """If set, it receives the SQL, the rows and the seconds of each step."""
+
     @property
     def description(self) -> str:
         """The engine's name and version, for the report."""
@@ -40,16 +48,29 @@ class Engine(Protocol):
     def expect(self, events: int) -> None:
         """Prepare for a run with so many events."""
 
+    def labelled(self, step: str) -> AbstractContextManager[None]:
+        """Name the work that this thread gives the engine."""
+
+    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+        """Return the results of calls that may run at once. If one fails, all have ended before this raises."""
+
     def keep(self, name: str, sql: str) -> None:
         """Compute a query and store its result as the relation `name`."""
+
+    def put(self, name: str, table: pa.Table) -> None:
+        """Store rows that the driver has."""
+
+    def size(self, name: str) -> int | None:
+        """Return the number of rows that were stored as a relation, without a query. A view has None."""
 
     def view(self, name: str, sql: str) -> None:
         """Name a query without computing it."""
 
-    def generate(
-        self, name: str, count: int, task: Callable[[int], Iterable[pa.RecordBatch]], schema: pa.Schema
-    ) -> None:
-        """Store what `task` yields for 0 to `count` - 1. A column `event` becomes the storage partition."""
+    def generate(self, name: str, count: int, task: IndexTask, schema: pa.Schema, sizes: Sequence[int] = ()) -> None:
+        """Store what `task` yields for 0 to `count` - 1. A column `event` becomes the storage partition.
+
+        `sizes` has the bytes that each call reads, if they are known.
+        """
 
     def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
         """Store what `task` returns for each group of the query's rows with the same first column."""
@@ -68,16 +89,20 @@ class Engine(Protocol):
 class Cluster(Protocol):
     """An engine whose tasks may run on other machines."""
 
-    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
-        """Call `task` with each partition of a query. Return the results other than None, in the query's order."""
+    def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
+        """Call `task` with each partition of a query.
+
+        Returns:
+            The results other than None, in the query's order, and the number of the query's rows.
+        """
 
 
 @runtime_checkable
 class FileReader(Protocol):
     """An engine with file systems of its own, such as Hadoop's."""
 
-    def list_files(self, root: str) -> list[str] | None:
-        """Return the relative paths of all files below a URL, or None if the engine lacks that file system."""
+    def list_files(self, root: str) -> dict[str, int] | None:
+        """Return the size of each file below a URL by relative path, or None if the engine lacks that file system."""
 
     def read_files(self, root: str, paths: Sequence[str], bytes_max: int) -> list[tuple[str, bytes]]:
         """Return the path and the first bytes of a few files."""

@@ -6,15 +6,15 @@ import glob
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from itertools import chain
 from pathlib import Path
 
 import duckdb
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import EngineError, Row, apply_to_groups
+from roamcast.analytics.engines.interface import EngineError, IndexTask, Row, Say, T, apply_to_groups
 from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
 
@@ -26,6 +26,14 @@ THREADS_MAX = 2
 
 FEW_EVENTS = 10_000
 """Below this number, handing work to a second thread takes longer than doing it."""
+
+TINY_EVENTS = 1_000
+"""Below this number, only `BASIC_OPTIMIZERS` save more time than they take."""
+
+BASIC_OPTIMIZERS = {"expression_rewriter", "filter_pushdown", "empty_result_pullup", "unused_columns", "cte_inlining"}
+
+COSTLY_OPTIMIZER = "compressed_materialization"
+"""It costs more than it saves on these columns."""
 
 BATCH_ROWS = 65_536
 
@@ -52,16 +60,18 @@ class LocalEngine:
 
     description = "local"
     hash_function = "hash"
+    explain: Say | None = None
 
     def __init__(self, staging: str | None = None) -> None:
         self._staging = Staging(staging or tempfile.gettempdir())
         self._kinds: dict[str, str] = {}
+        self._sizes: dict[str, int] = {}
         self._threads = min(THREADS_MAX, os.cpu_count() or 1)
         self._database = duckdb.connect(
             config={
                 "memory_limit": MEMORY_LIMITS[0],
                 "threads": self._threads,
-                "disabled_optimizers": "compressed_materialization",  # it costs more than it saves on these columns
+                "disabled_optimizers": COSTLY_OPTIMIZER,
                 "temp_directory": str(self._staging.path),
                 "preserve_insertion_order": False,
                 "autoinstall_known_extensions": False,
@@ -69,6 +79,7 @@ class LocalEngine:
             }
         )
         self._database.execute("SET enable_progress_bar = false;" + SPARK_FUNCTIONS)
+        self._optimizers = {row[0] for row in self._database.execute("FROM duckdb_optimizers()").fetchall()}
 
     def close(self) -> None:
         """Release the database and remove its files."""
@@ -83,20 +94,36 @@ class LocalEngine:
 
     def expect(self, events: int) -> None:
         """See `Engine`."""
+        disabled = self._optimizers - BASIC_OPTIMIZERS if events < TINY_EVENTS else {COSTLY_OPTIMIZER}
         with _failing():
             self._database.execute(f"SET threads = {1 if events < FEW_EVENTS else self._threads}")
+            self._database.execute(f"SET disabled_optimizers = '{','.join(disabled)}'")
+
+    def labelled(self, step: str) -> AbstractContextManager[None]:
+        """See `Engine`. DuckDB has no place to show the name."""
+        return nullcontext()
+
+    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+        """See `Engine`. The calls run in turn, because each query may need all the memory."""
+        return [call() for call in calls]
 
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
-        self._create("TABLE", name, sql)
+        self._sizes[name] = self._create("TABLE", name, sql)[0]["Count"]
+
+    def put(self, name: str, table: pa.Table) -> None:
+        """See `Engine`."""
+        self._store(name, iter(table.to_batches()), table.schema)
+
+    def size(self, name: str) -> int | None:
+        """See `Engine`."""
+        return self._sizes.get(name)
 
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""
         self._create("VIEW", name, sql)
 
-    def generate(
-        self, name: str, count: int, task: Callable[[int], Iterable[pa.RecordBatch]], schema: pa.Schema
-    ) -> None:
+    def generate(self, name: str, count: int, task: IndexTask, schema: pa.Schema, sizes: Sequence[int] = ()) -> None:
         """See `Engine`."""
         self._store(name, (batch for index in range(count) for batch in task(index)), schema)
 
@@ -116,14 +143,17 @@ class LocalEngine:
 
     def drop(self, name: str) -> None:
         """See `Engine`."""
+        kind, size = self._kinds.pop(name), self._sizes.pop(name, None)
         with _failing():
-            self._database.execute(f"DROP {self._kinds.pop(name)} {name}")
-        shutil.rmtree(self._staging.path / name, ignore_errors=True)
+            self._database.execute(f"DROP {kind} {name}")
+        if kind == "VIEW" and size is not None:
+            shutil.rmtree(self._staging.path / name, ignore_errors=True)
 
-    def _create(self, kind: str, name: str, sql: str) -> None:
+    def _create(self, kind: str, name: str, sql: str) -> list[Row]:
         with _failing():
-            self._execute(f"CREATE {kind} {name} AS {sql}", MEMORY_LIMITS)
+            result = self._execute(f"CREATE {kind} {name} AS {sql}", MEMORY_LIMITS)
         self._kinds[name] = kind
+        return result
 
     def _execute(self, sql: str, limits: Sequence[str]) -> list[Row]:
         """Run a statement under the first limit, which is in force, or under a later one if it needs more memory."""
@@ -153,7 +183,7 @@ class LocalEngine:
             return
         folder = self._staging.path / name
         with _failing():
-            write_part(folder, 0, chain(first, batches))
+            self._sizes[name] = write_part(folder, 0, chain(first, batches))
         parts = [_selection(path) for path in folder.rglob("*.parquet")]
         self.view(name, " UNION ALL ".join(parts))
 

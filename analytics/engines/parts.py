@@ -18,12 +18,13 @@ PARTITION = "event"
 ROW_GROUP = 65_536
 
 
-def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> None:
-    """Write batches as one part of the relation in `folder`. A repeated task replaces the files of its part."""
+def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> int:
+    """Write batches as one part of the relation in `folder`, and count the rows. A repeated task replaces its part."""
     hidden = f".{part}-{secrets.token_hex(4)}"
     writers: dict[Path, pq.ParquetWriter] = {}
     waiting: dict[Path, list[pa.RecordBatch]] = defaultdict(list)
     rows: Counter[Path] = Counter()
+    total = 0
 
     with ExitStack() as files:
 
@@ -43,6 +44,7 @@ def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> No
                 batch = batch.drop_columns(PARTITION)
             waiting[partition].append(batch)
             rows[partition] += len(batch)
+            total += len(batch)
             if rows[partition] >= ROW_GROUP:
                 flush(partition)
         for partition in list(waiting):
@@ -50,3 +52,4 @@ def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> No
 
     for partition in writers:
         os.replace(partition / hidden, partition / f"part-{part}.parquet")
+    return total

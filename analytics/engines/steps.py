@@ -53,7 +53,12 @@ class Step:
     @cached_property
     def applies(self) -> TemplateExpression:
         """The condition."""
-        return _TEMPLATES.compile_expression(self.condition, undefined_to_none=False)
+        return _compiled(self.condition)
+
+
+@cache
+def _compiled(condition: str) -> TemplateExpression:
+    return _TEMPLATES.compile_expression(condition, undefined_to_none=False)
 
 
 @cache

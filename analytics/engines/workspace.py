@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import re
 import secrets
+import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from typing import Any
 
 import pyarrow as pa
 
+from roamcast.analytics.engines.explain import StepRun
 from roamcast.analytics.engines.interface import Cluster, Engine, PartitionTask, Row, Say, silent
 from roamcast.analytics.engines.steps import Step, all_steps, macros
 
@@ -38,6 +42,7 @@ class Workspace:
     """Runs the steps of the SQL files (see steps.py).
 
     Relations have a unique prefix on the engine, so a run disturbs neither another run nor a caller's own views.
+    The calls of `Engine.together` may ask for results at once. Inputs and phases change only between such calls.
     """
 
     def __init__(self, engine: Engine, say: Say = silent) -> None:
@@ -50,6 +55,7 @@ class Workspace:
         self._unsent: dict[str, Callable[[str], None]] = {}
         self._sizes: dict[str, int] = {}
         self._answers: dict[tuple[str, str], bool] = {}
+        self._locks: dict[object, threading.RLock] = {}
         self._variables: dict[str, Any] = {"ref": ref, "any": self.any, "count": self.count, "vector": self._vector}
         self._scope: dict[str, Any] | None = None
 
@@ -73,15 +79,12 @@ class Workspace:
 
     def create(self, name: str, store: Callable[[str], None]) -> None:
         """Create the relation `name` by calling `store` with its name on the engine."""
-        store(self._prefix + name)
-        self._relations[name] = self._prefix + name
+        self._relations[name] = self._stored(name, f"input {name}", "", lambda stored, _: store(stored))
 
     def put(self, name: str, rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> None:
         """Define or replace a small relation with the driver's rows."""
         table = pa.Table.from_pylist(list(rows), schema)
-        self.offer(
-            name, len(table), lambda stored: self.engine.generate(stored, 1, lambda _: table.to_batches(), schema)
-        )
+        self.offer(name, len(table), lambda stored: self.engine.put(stored, table))
 
     def offer(self, name: str, size: int, store: Callable[[str], None]) -> None:
         """Like `create`, for a relation of `size` rows that is stored only if a query refers to it."""
@@ -101,8 +104,10 @@ class Workspace:
         if name in self._sizes and not (where and self._sizes[name]):
             return self._sizes[name] > 0
         if (name, where) not in self._answers:
-            may_have_rows = name not in self._steps or self.applies(self._steps[name])
-            self._answers[name, where] = may_have_rows and self._has_row(name, where or "true")
+            with self._lock((name, where)):
+                if (name, where) not in self._answers:
+                    may_have_rows = name not in self._steps or self.applies(self._steps[name])
+                    self._answers[name, where] = may_have_rows and self._has_row(name, where or "true")
         return self._answers[name, where]
 
     def count(self, name: str) -> int:
@@ -111,18 +116,22 @@ class Workspace:
 
     def applies(self, step: Step) -> bool:
         """Return whether a step's condition holds."""
-        return bool(step.applies(self._full_scope()))
+        return step.condition == "true" or bool(step.applies(self._full_scope()))
 
     def fetch(self, name: str, **parameters: int) -> list[Row]:
         """Return the rows of a `query` step."""
         step = self._steps[name]
-        return self.rows(self.render(step, **parameters)) if self.applies(step) else []
+        return self.rows(self.render(step, **parameters), f"query {name}") if self.applies(step) else []
 
     def stream(self, name: str, schema: pa.Schema) -> Iterator[pa.RecordBatch]:
         """Stream the rows of a `query` step, whose columns correspond to those of `schema`."""
         step = self._steps[name]
         if self.applies(step):
-            yield from _with_schema(self.engine.batches(self._resolved(self.render(step))), schema)
+            with self._running(f"query {name}", self.render(step)) as (sql, run):
+                run.rows = 0
+                for batch in _with_schema(self.engine.batches(sql), schema):
+                    run.rows += len(batch)
+                    yield batch
 
     def in_tasks(self, name: str, schema: pa.Schema, task: PartitionTask) -> list[str]:
         """Like `stream`, but the rows go to the tasks of a `Cluster`."""
@@ -130,12 +139,16 @@ class Workspace:
         assert isinstance(self.engine, Cluster)
         if not self.applies(step):
             return []
-        sql = self._resolved(self.render(step))
-        return self.engine.in_tasks(sql, lambda batches: task(_with_schema(batches, schema)))
+        with self._running(f"query {name}", self.render(step)) as (sql, run):
+            results, run.rows = self.engine.in_tasks(sql, lambda batches: task(_with_schema(batches, schema)))
+        return results
 
-    def rows(self, sql: str) -> list[Row]:
+    def rows(self, sql: str, title: str = "query") -> list[Row]:
         """Return the rows of a small query, which names this workspace's relations by `ref`."""
-        return self.engine.rows(self._resolved(sql))
+        with self._running(title, sql) as (resolved, run):
+            rows = self.engine.rows(resolved)
+            run.rows = len(rows)
+        return rows
 
     def render(self, step: Step, **variables: Any) -> str:
         """Return the SQL of a step."""
@@ -153,45 +166,79 @@ class Workspace:
         """Return {name: value} for each slot, with the slot in place of `#`."""
         return {name.replace("#", str(slot)): value.replace("#", str(slot)) for slot in self._variables["slots"]}
 
+    def _lock(self, key: object) -> threading.RLock:
+        return self._locks.setdefault(key, threading.RLock())
+
     def _has_row(self, name: str, where: str) -> bool:
-        return bool(self.rows(f"SELECT 1 AS found FROM {ref(name)} WHERE {where} LIMIT 1"))
+        self._require(name)
+        return self._probe(self._relations[name], where)
+
+    def _probe(self, stored: str, where: str) -> bool:
+        size = self.engine.size(stored)
+        if size == 0 or (size and where == "true"):
+            return size > 0
+        title = f"probe {stored.removeprefix(self._prefix)}"
+        return bool(self.rows(f"SELECT 1 AS found FROM {stored} WHERE {where} LIMIT 1", title))
+
+    @contextmanager
+    def _running(self, title: str, sql: str) -> Iterator[tuple[str, StepRun]]:
+        """Yield a statement as the engine can run it, and the record of its run."""
+        sql = self._resolved(sql)
+        run = StepRun(title, sql.replace(self._prefix, ""))
+        with self.engine.labelled(title):
+            yield sql, run
+        if self.engine.explain is not None:
+            self.engine.explain(run.text())
 
     def _resolved(self, sql: str) -> str:
         """Compute the relations that `sql` refers to, and insert their names on the engine."""
-        for name in _REFERENCE.findall(sql):
-            if name in self._unsent:
-                self.create(name, self._unsent.pop(name))
-            elif name not in self._relations:
-                self._build(self._steps[name])
+        missing = (name for name in dict.fromkeys(_REFERENCE.findall(sql)) if name not in self._relations)
+        self.engine.together([partial(self._require, name) for name in missing])
         return _REFERENCE.sub(lambda reference: self._relations[reference[1]], sql)
 
-    def _build(self, step: Step) -> None:
-        if step.kind == "fixpoint":
-            self._iterate(step)
-            return
-        sql = self._resolved(self.render(step))
-        if not self.applies(step):
-            sql = f"SELECT * FROM ({sql}) WHERE false"
-        if step.kind == "view":
-            self.create(step.name, lambda stored: self.engine.view(stored, sql))
-            return
-        self.say(f"computing {step.name}")
-        if step.kind == "groups":
-            self.create(step.name, lambda stored: self.engine.map_groups(stored, sql, *self.group_tasks[step.name]))
-        else:
-            self.create(step.name, lambda stored: self.engine.keep(stored, sql))
+    def _require(self, name: str) -> None:
+        with self._lock(name):
+            if name in self._unsent:
+                self.create(name, self._unsent[name])
+                del self._unsent[name]
+            elif name not in self._relations:
+                step = self._steps[name]
+                self._relations[name] = self._iterated(step) if step.kind == "fixpoint" else self._built(step)
 
-    def _iterate(self, step: Step) -> None:
-        for number in count():
-            sql = self._resolved(self.render(step, round=number))
-            self.say(f"computing {step.name}, round {number}")
-            previous = self._relations.get(step.name)
-            self.engine.keep(f"{self._prefix}{step.name}_{number}", sql)
-            self._relations[step.name] = f"{self._prefix}{step.name}_{number}"
-            if previous is not None:
-                self.engine.drop(previous)
-            if not self._has_row(step.name, "has_changed"):
+    def _stored(self, name: str, title: str, sql: str, store: Callable[[str, str], None]) -> str:
+        """Call `store` with a relation's name on the engine and its query, and return that name."""
+        stored = self._prefix + name
+        with self._running(title, sql) as (resolved, run):
+            store(stored, resolved)
+            run.rows = self.engine.size(stored)
+        return stored
+
+    def _built(self, step: Step) -> str:
+        def store(stored: str, sql: str) -> None:
+            if step.kind == "view":
+                self.engine.view(stored, sql)
                 return
+            self.say(f"computing {step.name}")
+            if step.kind == "groups":
+                self.engine.map_groups(stored, sql, *self.group_tasks[step.name])
+            else:
+                self.engine.keep(stored, sql)
+
+        sql = self.render(step) if self.applies(step) else f"SELECT * FROM ({self.render(step)}) WHERE false"
+        return self._stored(step.name, f"{step.kind} {step.name}", sql, store)
+
+    def _iterated(self, step: Step) -> str:
+        stored = ""
+        for number in count():
+            previous, title = stored, f"{step.name}, round {number}"
+            sql = self._resolved(self.render(step, round=number).replace(ref(step.name), previous))
+            self.say(f"computing {title}")
+            stored = self._stored(f"{step.name}_{number}", f"fixpoint {title}", sql, self.engine.keep)
+            if previous:
+                self.engine.drop(previous)
+            if not self._probe(stored, "has_changed"):
+                break
+        return stored
 
 
 def _with_schema(batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Iterator[pa.RecordBatch]:

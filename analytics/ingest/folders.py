@@ -8,7 +8,9 @@ from __future__ import annotations
 import io
 import os
 import re
+import stat
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path, PurePosixPath
@@ -18,7 +20,7 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
 from roamcast.analytics.ingest.decoding import SCHEMA, Decoder, unreadable
-from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.evidence import Segment, rows
 from roamcast.analytics.storage.locations import Location
 from roamcast.analytics.storage.remote import open_remote
 from roamcast.transport.segment.keys import KEYS_NAME
@@ -26,12 +28,18 @@ from roamcast.transport.url_secrets import shown
 
 _UPLOADED = re.compile(r"(?:^|/)([^/]+)/([0-9]{8,18})\.rclog$")
 
+EVENT_BYTES = 25
+"""About the size of an event in a segment."""
+
 
 class SegmentSource(Protocol):
     """Segments that are numbered from 0."""
 
     def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
         """Return the segments whose names do not show that they are settled. See `Carried.settled_segments`."""
+
+    def events_in(self, files: Sequence[int]) -> int:
+        """Estimate the number of events in some segments, without reading them."""
 
     def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
         """Store the rows of some segments as the relation `name`."""
@@ -47,9 +55,16 @@ class Segments:
         """See `SegmentSource`. These segments have no names."""
         return range(len(self.segments))
 
+    def events_in(self, files: Sequence[int]) -> int:
+        """See `SegmentSource`."""
+        return sum(rows(columns) for file in files for columns in self.segments[file].events.values())
+
     def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
         """See `SegmentSource`."""
-        engine.generate(name, len(files), lambda i: decoder.of_segment(files[i], self.segments[files[i]]), SCHEMA)
+        sizes = [self.events_in([file]) * EVENT_BYTES for file in files]
+        engine.generate(
+            name, len(files), lambda i: decoder.of_segment(files[i], self.segments[files[i]]), SCHEMA, sizes
+        )
 
 
 class LogFolder:
@@ -60,23 +75,24 @@ class LogFolder:
         UnsupportedLocation: Neither the engine nor fsspec serves its scheme.
     """
 
-    def __init__(self, engine: Engine, url: str) -> None:
+    def __init__(self, engine: Engine | None, url: str) -> None:
         location = Location(url)
         self._reader: FileReader | None = None
         if location.local_path is not None:
             self._root = os.path.abspath(location.local_path)
             self.shown = os.path.join(Path(location.local_path), "").removeprefix("./")
-            names = _local_files(location.local_path)
+            sizes = _local_files(location.local_path)
         else:
             self._root = url.rstrip("/")
             self.shown = shown(self._root) + "/"
-            if isinstance(engine, FileReader) and (names_of_engine := engine.list_files(url)) is not None:
-                self._reader, names = engine, names_of_engine
+            if isinstance(engine, FileReader) and (listed := engine.list_files(url)) is not None:
+                self._reader, sizes = engine, listed
             else:
-                names = _remote_files(location)
-        visible = sorted(name for name in names if not any(map(_is_hidden, PurePosixPath(name).parts)))
+                sizes = _remote_files(location)
+        visible = sorted(name for name in sizes if not any(map(_is_hidden, PurePosixPath(name).parts)))
         self._key_files = [name for name in visible if PurePosixPath(name).name == KEYS_NAME]
         self._names = [name for name in visible if PurePosixPath(name).name != KEYS_NAME]
+        self._sizes = [sizes[name] for name in self._names]
 
     def __len__(self) -> int:
         return len(self._names)
@@ -85,6 +101,10 @@ class LogFolder:
         """See `SegmentSource`."""
         matches = enumerate(map(_UPLOADED.search, self._names))
         return [file for file, match in matches if not (match and 0 < int(match[2]) <= settled.get(match[1], 0))]
+
+    def events_in(self, files: Sequence[int]) -> int:
+        """See `SegmentSource`."""
+        return sum(self._sizes[file] for file in files) // EVENT_BYTES
 
     def key_files(self, bytes_max: int) -> Iterator[tuple[str, bytes]]:
         """Yield the relative path of each keys.json, with its first bytes. Raises EngineError."""
@@ -116,7 +136,7 @@ class LogFolder:
         if self._reader is not None and paths:
             self._reader.generate_from_files(name, root, paths, from_content, SCHEMA)
         else:
-            engine.generate(name, len(paths), from_path, SCHEMA)
+            engine.generate(name, len(paths), from_path, SCHEMA, [self._sizes[file] for file in files])
 
 
 def printable(path: str) -> str:
@@ -136,8 +156,8 @@ def _open(root: str, name: str) -> BinaryIO:
     return open_remote(system, f"{path}/{name}", f"{root}/{name}", EngineError, cache_type="none")
 
 
-def _local_files(root: str) -> list[str]:
-    """Return the relative paths of the files in visible folders. Links are followed, but a folder is listed once."""
+def _local_files(root: str) -> dict[str, int]:
+    """Return the size of each file in visible folders by relative path. Links are followed, to each folder once."""
     if not os.path.isdir(root):
         raise EngineError(f"{root}: no such directory")
 
@@ -145,7 +165,7 @@ def _local_files(root: str) -> list[str]:
         if not isinstance(error, FileNotFoundError) and os.path.basename(error.filename) != "lost+found":
             raise unreadable(printable(error.filename), error)
 
-    names: list[str] = []
+    sizes: dict[str, int] = {}
     listed = set()
     for folder, subfolders, files in os.walk(root, onerror=fail, followlinks=True):
         if (real := os.path.realpath(folder)) in listed:
@@ -154,19 +174,21 @@ def _local_files(root: str) -> list[str]:
         listed.add(real)
         subfolders[:] = [name for name in subfolders if not _is_hidden(name)]
         subfolders.sort(key=lambda name: (os.path.islink(os.path.join(folder, name)), name))
-        paths = (os.path.join(folder, file) for file in files)
-        names += (os.path.relpath(path, root) for path in paths if os.path.isfile(path))
-    return names
+        for path in (os.path.join(folder, file) for file in files):
+            with suppress(OSError):  # a broken link, or a file that was just removed
+                if stat.S_ISREG((status := os.stat(path)).st_mode):
+                    sizes[os.path.relpath(path, root)] = status.st_size
+    return sizes
 
 
-def _remote_files(location: Location) -> list[str]:
+def _remote_files(location: Location) -> dict[str, int]:
     system, root = location.open()
     try:
         system.invalidate_cache()
-        paths = system.find(root)
+        paths = system.find(root, detail=True)
         exists = bool(paths) or system.isdir(root)
     except Exception as error:  # each file system has exceptions of its own
         raise EngineError(f"{shown(location.url)}: cannot be listed ({error})") from None
     if not exists:
         raise EngineError(f"{shown(location.url)}: no such directory")
-    return [path.removeprefix(root + "/") for path in paths if not path.endswith("/")]
+    return {path.removeprefix(root + "/"): paths[path].get("size") or 0 for path in paths if not path.endswith("/")}

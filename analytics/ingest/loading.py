@@ -79,6 +79,7 @@ def load(
     """
     unsettled = source.unsettled(settled or {})
     workspace.say(f"reading {len(unsettled)} files")
+    workspace.engine.expect(source.events_in(unsettled))
     files = _decode(workspace, "events", source, unsettled, decoder)
     later: list[SegmentFile] = []
     if decoder.until:
@@ -108,7 +109,7 @@ def _decode(
     workspace: Workspace, name: str, source: SegmentSource, files: Sequence[int], decoder: Decoder
 ) -> list[SegmentFile]:
     workspace.create(name, lambda stored: source.decode(workspace.engine, stored, files, decoder))
-    summaries = workspace.rows(f"SELECT file, text FROM {ref(name)} WHERE event = {SUMMARY}")
+    summaries = workspace.rows(f"SELECT file, text FROM {ref(name)} WHERE event = {SUMMARY}", "query file_summaries")
     return sorted((parse_summary(row["file"], row["text"]) for row in summaries), key=lambda file: file.file)
 
 
@@ -161,13 +162,9 @@ def _declare_views(
     carried_counts: Counter[str] = Counter()
     for segment in carried:
         carried_counts.update({event: rows(columns) for event, columns in segment.events.items()})
-    if carried:
-        workspace.create(
-            "carried_events",
-            lambda stored: workspace.engine.generate(
-                stored, len(carried), lambda index: event_batches(-1 - index, carried[index], 0), SCHEMA
-            ),
-        )
+    batches = [batch for index, segment in enumerate(carried) for batch in event_batches(-1 - index, segment, 0)]
+    table = pa.Table.from_batches(batches, SCHEMA)
+    workspace.offer("carried_events", len(table), lambda stored: workspace.engine.put(stored, table))
     workspace.engine.expect(counts.total() + carried_counts.total())
     for event in EVENTS:
         sql = event_view(event, ref("events")) + (exclusion if counts[event] else " AND false")

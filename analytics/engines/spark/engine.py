@@ -1,18 +1,22 @@
-"""The engine that runs the audit's SQL on Spark. It uses only the DataFrame API, so Spark Connect works too."""
+"""The engine that runs the audit's SQL on Spark. It needs only the DataFrame API, so Spark Connect works too."""
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import EngineError, PartitionTask, Row, apply_to_groups
+from roamcast.analytics.engines.interface import EngineError, IndexTask, PartitionTask, Row, Say, T, apply_to_groups
 from roamcast.analytics.engines.spark import tuning
+from roamcast.analytics.engines.spark.jobs import Jobs
 from roamcast.analytics.engines.spark.session import failing, reason, start
-from roamcast.analytics.engines.spark.stores import ArrowTask, Store, in_driver, open_store
+from roamcast.analytics.engines.spark.settings import Settings, configured, private_copy
+from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, Stored, in_driver
+from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import shown
 
 if TYPE_CHECKING:
@@ -21,13 +25,14 @@ if TYPE_CHECKING:
 FILE_BYTES_MAX = 128 << 20
 """The largest file that is read through the JVM. Stations end a segment at half of that."""
 
-FILES_PER_TASK = 16
-TASKS_MIN = 8
-"""Unless there are fewer files."""
-
+FILE_OPTIONS = {
+    "recursiveFileLookup": "true",
+    "__globPaths__": "false",
+    "ignoredPathSegmentRegex": r"^\.",  # by default, names with _ are hidden too
+    "ignoreCorruptFiles": "false",  # a file that cannot be read is not missing
+    "ignoreMissingFiles": "true",
+}
 READING = {
-    "spark.sql.files.ignoreCorruptFiles": "false",  # a file that cannot be read is not missing
-    "spark.sql.files.ignoreMissingFiles": "true",
     "spark.sql.files.openCostInBytes": str(128 << 10),
     "spark.sql.execution.arrow.maxRecordsPerBatch": "1",
 }
@@ -44,24 +49,48 @@ class SparkEngine:
         session: The session. Its settings and views are left as they were.
         staging: A directory for intermediate tables, which all executors reach under this path or Hadoop URL. With
             None they stay on the executors' own disks, and the loss of an executor fails the run.
+        shares_frames: Whether the caller will use the result of `frame`. The engine then works in `session` itself,
+            and leaves it to Spark to free the tables.
+        scratch: The default for `staging` if the tasks run on this machine.
 
     Raises:
         EngineError: The staging directory cannot be created.
     """
 
     hash_function = "xxhash64"
+    explain: Say | None = None
 
-    def __init__(self, session: SparkSession, staging: str | None = None) -> None:
+    def __init__(
+        self,
+        session: SparkSession,
+        staging: str | None = None,
+        *,
+        shares_frames: bool = False,
+        scratch: str | None = None,
+    ) -> None:
         self.session = session
-        self._resources = ExitStack()
-        self._store: Store = open_store(session, staging)
+        copy = private_copy(session)
+        self._is_private = copy is not None and not shares_frames
+        self._session = copy if copy and self._is_private else session
+        self._context = session.sparkContext if copy else None
+        self._is_local = bool(self._context and re.fullmatch(r"local(\[.*)?", self._context.master))
         self._frames: dict[str, DataFrame] = {}
-        self._tunable: set[str] = set()
-        self._is_small = False
-        self._resources.callback(self._store.close)
-        self._resources.callback(self._drop_all)
-        with failing("Spark failed"):
-            self._resources.enter_context(self._configured({tuning.CONSTRAINTS: "false"}))
+        self._sizes: dict[str, int] = {}
+        self._in_driver: set[str] = set()
+        self._events = tuning.MANY_EVENTS
+        self._settings = Settings(self._session)
+        self._executors = ExecutorStore(self._is_private)
+        self._staging: ParquetStore | None = None
+        with ExitStack() as resources:
+            if staging := staging or (scratch if self._is_local else None):
+                self._staging = ParquetStore(self._session, Location(staging))
+                resources.callback(self._staging.close)
+            self._jobs = Jobs(self._session, has_jvm=copy is not None)
+            for close in (self._settings.restore, self._drop_all, self._jobs.close):
+                resources.callback(close)
+            self._settings.suggest(tuning.EVERYWHERE)
+            self._settings.override({tuning.CONSTRAINTS: "false"})
+            self._resources = resources.pop_all()
 
     @classmethod
     def started(
@@ -71,6 +100,7 @@ class SparkEngine:
         master: str | None = None,
         staging: str | None = None,
         conf: Mapping[str, str] | None = None,
+        events: int | None = None,
     ) -> SparkEngine:
         """Start a session that ends with the engine, or use the active one.
 
@@ -79,16 +109,15 @@ class SparkEngine:
             master: None for the one from spark-submit, the environment or Spark's settings, else a local one.
             staging: See the class.
             conf: Settings of Spark.
+            events: About how many events there are to audit, which decides the options of a local JVM.
 
         Raises:
             EngineError: Java or pyspark is missing, or Spark does not start.
         """
         with ExitStack() as resources:
-            session, is_local, is_borrowed = resources.enter_context(start(master, conf or {}, scratch))
-            engine = cls(session, staging or (scratch if is_local else None))
+            session = resources.enter_context(start(master, conf or {}, scratch, events))
+            engine = cls(session, staging, scratch=scratch)
             resources.callback(engine._resources.close)
-            if is_local and not is_borrowed:
-                engine._tunable = {name for name in tuning.for_size(0, 1) if session.conf.get(name, None) is None}
             engine._resources = resources.pop_all()
         return engine
 
@@ -102,7 +131,7 @@ class SparkEngine:
         self._resources.close()
 
     def frame(self, name: str) -> DataFrame:
-        """Return a relation. Without a staging directory, it stays readable after `close`."""
+        """Return a relation. With `shares_frames` and without a staging directory, it stays readable after `close`."""
         return self._frames[name]
 
     def __enter__(self) -> SparkEngine:
@@ -114,98 +143,130 @@ class SparkEngine:
     # ---- Engine ----
 
     def expect(self, events: int) -> None:
-        """See `Engine`. Only a local session from `started` is adjusted, and not in what its user has set."""
-        if not self._tunable:
-            return
-        self._is_small = events < tuning.SMALL_ROWS
+        """See `Engine`. What the session's owner has set stays as it is."""
+        self._events = events
         with failing("Spark failed"):
-            settings = tuning.for_size(events, self.session.sparkContext.defaultParallelism)
-            for name in self._tunable:
-                self.session.conf.set(name, settings[name])
+            self._settings.suggest((tuning.for_size if self._is_private else tuning.partitions)(events, self._cores()))
+
+    def labelled(self, step: str) -> AbstractContextManager[None]:
+        """See `Engine`."""
+        return self._jobs.labelled(step)
+
+    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+        """See `Engine`."""
+        return self._jobs.together(calls)
 
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            frame = self.session.sql(sql)
-            kept = in_driver(frame, tuning.SMALL_ROWS) if self._is_small else None
-            self._register(name, self._store.save(name, frame) if kept is None else kept)
+            frame = self._session.sql(sql)
+            if not (self._is_small(sql) and self._keep_in_driver(name, frame)):
+                self._keep_stored(name, self._store().save(name, frame))
+
+    def put(self, name: str, table: pa.Table) -> None:
+        """See `Engine`."""
+        with failing("Spark failed"):
+            if len(table) > tuning.SMALL_ROWS or self._session.version.startswith("3."):  # it takes no Arrow table
+                self.generate(name, 1, lambda _: table.to_batches(), table.schema)
+            else:
+                self._register(name, self._session.createDataFrame(table.combine_chunks()), len(table), is_small=True)
+
+    def size(self, name: str) -> int | None:
+        """See `Engine`."""
+        return self._sizes.get(name)
 
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            self._register(name, self.session.sql(sql))
+            self._register(name, self._session.sql(sql), None, self._is_small(sql))
 
-    def generate(
-        self, name: str, count: int, task: Callable[[int], Iterable[pa.RecordBatch]], schema: pa.Schema
-    ) -> None:
+    def generate(self, name: str, count: int, task: IndexTask, schema: pa.Schema, sizes: Sequence[int] = ()) -> None:
         """See `Engine`."""
 
         def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             for batch in batches:
-                for index in batch.column(0).to_pylist():
-                    yield from task(index)
+                for share in batch.column(0).to_pylist():
+                    for index in shares[share]:
+                        yield from task(index)
 
-        tasks = max(1, min(count, TASKS_MIN), count // FILES_PER_TASK)
         with failing("reading failed"):
-            self._keep_mapped(name, self.session.range(0, count, 1, tasks), run, schema)
+            shares = tuning.shares(sizes or [tuning.TASK_BYTES[0]] * count, self._cores())
+            self._keep_mapped(name, self._session.range(0, len(shares), 1, len(shares)), run, schema)
 
     def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            frame = self.session.sql(sql)
+            frame = self._session.sql(sql)
             grouped = frame.repartition(frame.columns[0]).sortWithinPartitions(frame.columns[0])
             self._keep_mapped(name, grouped, lambda batches: apply_to_groups(batches, task), schema)
 
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
         with failing("Spark failed"):
-            return [row.asDict() for row in self.session.sql(sql).collect()]
+            return [row.asDict() for row in self._session.sql(sql).collect()]
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
-        """See `Engine`. The driver holds one compressed partition at a time."""
+        """See `Engine`. The driver holds two compressed partitions at a time."""
         with failing("Spark failed"):
-            for row in self.session.sql(sql).mapInArrow(_packed, "batch binary").toLocalIterator():
+            frame = self._session.sql(sql)
+            if self._is_small(sql) and (few := _collected(frame)) is not None:
+                yield from few
+                return
+            for row in frame.mapInArrow(_packed, "batch binary").toLocalIterator(prefetchPartitions=self._is_private):
                 yield from pa.ipc.open_stream(pa.py_buffer(row[0]))
 
     def drop(self, name: str) -> None:
         """See `Engine`."""
         self._frames.pop(name, None)
+        self._sizes.pop(name, None)
+        self._in_driver.discard(name)
         with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
-            self.session.catalog.dropTempView(name)
-            self._store.remove(name)
+            self._session.catalog.dropTempView(name)
+        self._free(name)
 
     # ---- Cluster ----
 
-    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
-        """See `Cluster`."""
+    def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
+        """See `Cluster`. A few rows that the driver has are one partition, for which it makes the call itself."""
 
         def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-            result = task(batches)
-            deque(batches, maxlen=0)  # Spark cannot reuse a worker that leaves rows unread
-            if result is not None:
-                yield pa.record_batch({"result": [result]})
+            sizes = []
+
+            def count(batch: pa.RecordBatch) -> pa.RecordBatch:
+                sizes.append(len(batch))
+                return batch
+
+            result = task(counted := map(count, batches))
+            deque(counted, maxlen=0)  # Spark cannot reuse a worker that leaves rows unread
+            yield pa.record_batch({"result": pa.array([result], pa.string()), "rows": [sum(sizes)]})
 
         with failing("Spark failed"):
-            return [row[0] for row in self.session.sql(sql).mapInArrow(run, "result string").collect()]
+            frame = self._session.sql(sql)
+            few = _collected(frame) if self._is_small(sql) else None
+            done = frame.mapInArrow(run, "result string, rows long").collect() if few is None else []
+        if few is not None:
+            done = next(run(few)).to_pylist()
+        return [row["result"] for row in done if row["result"] is not None], sum(row["rows"] for row in done)
 
     # ---- FileReader ----
 
-    def list_files(self, root: str) -> list[str] | None:
+    def list_files(self, root: str) -> dict[str, int] | None:
         """See `FileReader`."""
         try:
-            urls = [row[0] for row in self._files(root).select("path").collect()]
+            with self.labelled("listing the logs"):
+                files = self._files(root).select("path", "length").collect()
         except Exception as error:
             if any(text in str(error) for text in NO_FILE_SYSTEM):
                 return None
             problem = "no such directory" if "PATH_NOT_FOUND" in str(error) else f"cannot be listed ({reason(error)})"
             raise EngineError(f"{shown(root)}: {problem}") from None
-        return [_relative(url, root) for url in urls]
+        return {_relative(url, root): length for url, length in files}
 
     def read_files(self, root: str, paths: Sequence[str], bytes_max: int) -> list[tuple[str, bytes]]:
         """See `FileReader`."""
         if not paths:
             return []
-        with failing("reading failed"), self._configured(READING):
+        with failing("reading failed"), self.labelled("reading the keys"):
             files = self._files([f"{root}/{path}" for path in paths])
             rows = files.selectExpr("path", f"substring(content, 1, {bytes_max})").collect()
         return [(_relative(url, root), bytes(content)) for url, content in rows]
@@ -225,41 +286,61 @@ class SparkEngine:
                 for url, content in zip(*(column.to_pylist() for column in batch.columns), strict=True):
                     yield from task(_relative(url, root), content)
 
-        with failing("reading failed"), self._configured(READING):
+        with failing("reading failed"), configured(self._session, READING):
             files = self._files([f"{root}/{path}" for path in paths]).where(f"length <= {FILE_BYTES_MAX}")
             self._keep_mapped(name, files.select("path", "content"), run, schema)
 
     def _files(self, urls: str | list[str]) -> DataFrame:
-        reader = self.session.read.format("binaryFile").options(recursiveFileLookup="true", __globPaths__="false")
-        return reader.option("ignoredPathSegmentRegex", r"^\.").load(urls)  # by default, names with _ are hidden too
+        return self._session.read.format("binaryFile").options(**FILE_OPTIONS).load(urls)
+
+    # ---- where tables are kept ----
+
+    def _cores(self) -> int:
+        cores = self._context.defaultParallelism if self._context else 0
+        return cores if self._is_local else max(cores, tuning.CLUSTER_CORES_MIN)
+
+    def _is_small(self, sql: str) -> bool:
+        """Return whether a query reads only tables that the driver has, so that its result is probably small too."""
+        return self._is_private and all(
+            word in self._in_driver for word in re.findall(r"\w+", sql) if word in self._frames
+        )
+
+    def _store(self, files_from: int = tuning.MANY_EVENTS) -> Store:
+        """Return the place for a table. One machine cannot lose an executor, so it uses files only to save memory."""
+        is_cheaper = self._is_local and self._events < files_from
+        return self._executors if self._staging is None or is_cheaper else self._staging
 
     def _keep_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: pa.Schema) -> None:
-        self._register(name, self._store.save_mapped(name, frame, task, ddl(schema)))
+        self._keep_stored(name, self._store(tuning.FEW_EVENTS).save_mapped(name, frame, task, ddl(schema)))
 
-    def _register(self, name: str, frame: DataFrame) -> None:
-        frame.createOrReplaceTempView(name)
+    def _keep_stored(self, name: str, stored: Stored) -> None:
+        frame = stored.frame if stored.rows else stored.frame.limit(0)
+        if self._is_private and stored.rows <= tuning.SMALL_ROWS and self._keep_in_driver(name, frame):
+            self._free(name)
+        else:
+            self._register(name, frame, stored.rows, is_small=False)
+
+    def _keep_in_driver(self, name: str, frame: DataFrame) -> bool:
+        if kept := in_driver(frame, tuning.SMALL_ROWS):
+            self._register(name, *kept, is_small=True)
+        return kept is not None
+
+    def _register(self, name: str, frame: DataFrame, rows: int | None, is_small: bool) -> None:
         self._frames[name] = frame
+        frame.createOrReplaceTempView(name)
+        if rows is not None:
+            self._sizes[name] = rows
+        if is_small:
+            self._in_driver.add(name)
+
+    def _free(self, name: str) -> None:
+        self._executors.remove(name)
+        if self._staging is not None:
+            self._staging.remove(name)
 
     def _drop_all(self) -> None:
         for name in list(self._frames):
             self.drop(name)
-
-    @contextmanager
-    def _configured(self, settings: Mapping[str, str]) -> Iterator[None]:
-        """Change settings of the session for a while. One that was not set is unset afterwards."""
-        conf = self.session.conf
-        before = {name: conf.get(name, None) for name in settings}
-        try:
-            for name, value in settings.items():
-                conf.set(name, value)
-            yield
-        finally:
-            with suppress(Exception):  # the JVM may have died
-                for name, old in before.items():
-                    if old is None:
-                        conf.unset(name)
-                    else:
-                        conf.set(name, old)
 
 
 def ddl(schema: pa.Schema) -> str:
@@ -272,6 +353,19 @@ def _relative(url: str, root: str) -> str:
     folder = "/" + root.partition("://")[2].partition("/")[2].strip("/")
     path = "/" + url.partition("://")[2].partition("/")[2] if "://" in url else url.partition(":")[2]
     return path.removeprefix(folder).lstrip("/")
+
+
+def _collected(frame: DataFrame) -> list[pa.RecordBatch] | None:
+    """Return the rows of a frame without starting a Python task, or None if they are many."""
+    from pyspark.sql.pandas.types import to_arrow_type
+
+    rows = frame.take(tuning.SMALL_ROWS + 1)
+    if not 0 < len(rows) <= tuning.SMALL_ROWS:
+        return None if rows else []
+    columns = zip(zip(*rows, strict=True), frame.schema, strict=True)
+    return [
+        pa.record_batch([pa.array(values, to_arrow_type(each.dataType)) for values, each in columns], frame.columns)
+    ]
 
 
 def _packed(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

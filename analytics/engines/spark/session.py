@@ -15,7 +15,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark import tuning
@@ -33,24 +33,15 @@ LOCAL = "local[*,4]"
 """All cores. A task may fail three times, as on a cluster, so the run survives the death of a worker process."""
 
 
-class Started(NamedTuple):
-    """A session that is ready."""
-
-    session: SparkSession
-    is_local: bool
-    """Whether its tasks run on this machine."""
-    is_borrowed: bool
-    """Whether it was active before."""
-
-
 @contextmanager
-def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator[Started]:
+def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int | None) -> Iterator[SparkSession]:
     """Yield a session. An active session is used and left running.
 
     Args:
         master: A master or an `sc://` URL of Spark Connect. With None, the surroundings decide.
         conf: Settings of Spark, which take precedence over the audit's.
         scratch: A local directory for Spark's own files and the JVM's output.
+        events: About how many events the session will audit, if that is known.
 
     Raises:
         EngineError: Java or pyspark is missing, or Spark does not start.
@@ -60,7 +51,7 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator
     except ImportError as error:
         raise EngineError(f"a dependency of the Spark engine is missing ({error}); {how_to_install('audit')}") from None
     if (active := SparkSession.getActiveSession()) is not None:
-        yield Started(active, _is_local(active), is_borrowed=True)
+        yield active
         return
     remote = master if master and master.startswith(CONNECT) else None if master else os.environ.get("SPARK_REMOTE")
     with closing(Staging(scratch)) as folder:
@@ -68,23 +59,19 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str) -> Iterator
             with failing(f"cannot connect to {shown(remote.partition(';')[0])}"):
                 session = SparkSession.builder.remote(remote).getOrCreate()
         else:
-            session = _classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log")
+            session = _classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log", events)
         try:
-            yield Started(session, not remote and _is_local(session), is_borrowed=False)
+            yield session
         finally:
             with suppress(Exception):  # the JVM may have died
                 session.stop()
 
 
-def _is_local(session: SparkSession) -> bool:
-    return str(session.conf.get("spark.master", "")).startswith("local")
-
-
-def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Path) -> SparkSession:
+def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Path, events: int | None) -> SparkSession:
     from pyspark import SparkConf
     from pyspark.sql import SparkSession
 
-    settings, variables = _settings(master or conf.get("spark.master"), conf, scratch)
+    settings, variables = _settings(master or conf.get("spark.master"), conf, scratch, events)
     settings |= conf
     made = SparkConf(loadDefaults=False).setAll(list(settings.items()))
     with tempfile.TemporaryDirectory(prefix="roamcast-java-") as folder, log.open("ab") as output:
@@ -98,9 +85,11 @@ def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Pat
     return session
 
 
-def _settings(master: str | None, conf: Mapping[str, str], scratch: str) -> tuple[dict[str, str], dict[str, str]]:
+def _settings(
+    master: str | None, conf: Mapping[str, str], scratch: str, events: int | None
+) -> tuple[dict[str, str], dict[str, str]]:
     """Return the audit's settings of Spark and its environment variables."""
-    settings = {"spark.app.name": "roamcast-audit", "spark.ui.showConsoleProgress": "false", **tuning.EVERYWHERE}
+    settings = {"spark.app.name": "roamcast-audit", "spark.ui.showConsoleProgress": "false", **tuning.AT_START}
     if master is None and not has_master(os.environ):
         master = LOCAL
     if master is not None:
@@ -109,10 +98,9 @@ def _settings(master: str | None, conf: Mapping[str, str], scratch: str) -> tupl
         return settings, {}
     configured = f"{dict(conf)} {dict(os.environ)} {_defaults(os.environ)}"
     memory_mib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") >> 20
-    settings |= tuning.on_one_machine(configured, os.cpu_count() or 1, memory_mib) | {
+    settings |= tuning.on_one_machine(configured, os.cpu_count() or 1, memory_mib, events) | {
         "spark.driver.host": "127.0.0.1",
         "spark.driver.bindAddress": "127.0.0.1",
-        "spark.ui.enabled": "false",
         "spark.local.dir": scratch,
         "spark.sql.warehouse.dir": scratch,
     }
@@ -200,6 +188,8 @@ def reason(error: Exception, log: Path | None = None) -> str:
     text = str(error)
     with suppress(Exception):  # it is no Java exception, or the JVM has died
         text = error.java_exception.getMessage() or text  # type: ignore[attr-defined]
+    if re.search(r"Checkpoint block \S+ not found", text):
+        return "an executor was lost with intermediate tables; use --staging with a directory that all executors reach"
     if log is not None and ("JAVA_GATEWAY_EXITED" in text or "stopped SparkContext" in text):
         text = _of_log(_lines(log.read_text(errors="replace"))) or text
     lines = _lines(text)

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Protocol
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 
+from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging, run_folder_name
 from roamcast.analytics.storage.locations import Location
@@ -20,44 +24,47 @@ if TYPE_CHECKING:
 ArrowTask = Callable[[Iterable[pa.RecordBatch]], Iterator[pa.RecordBatch]]
 
 WRITING = {"parquet.block.size": 16 << 20, "parquet.enable.dictionary": False}
+READING = {"__globPaths__": False, "ignoreMissingFiles": False, "ignoreCorruptFiles": False}
+
+
+class Stored(NamedTuple):
+    """A computed table."""
+
+    frame: DataFrame
+    rows: int
 
 
 class Store(Protocol):
     """Named tables that last for one run."""
 
-    def save(self, name: str, frame: DataFrame) -> DataFrame:
-        """Compute `frame`, and return a frame that reads the result."""
+    def save(self, name: str, frame: DataFrame) -> Stored:
+        """Compute and store `frame`."""
 
-    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> DataFrame:
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> Stored:
         """Like `save`, with what `task` makes of each partition."""
 
     def remove(self, name: str) -> None:
         """Free the space of a table, if there is one of that name."""
 
-    def close(self) -> None:
-        """Free the space of all tables."""
-
-
-def open_store(session: SparkSession, staging: str | None) -> Store:
-    """Return a store in the directory `staging`, or on the executors. Raises EngineError."""
-    return ExecutorStore() if staging is None else ParquetStore(session, Location(staging))
-
 
 class ParquetStore:
-    """A `Store` of Parquet files in a directory that all executors reach."""
+    """A `Store` of Parquet files in a directory that all executors reach. Raises EngineError."""
 
     def __init__(self, session: SparkSession, parent: Location) -> None:
         self._session = session
         self._local = None if parent.local_path is None else Staging(parent.local_path)
         self._url = f"file:{self._local.path}" if self._local else f"{parent.url.rstrip('/')}/{run_folder_name()}"
 
-    def save(self, name: str, frame: DataFrame) -> DataFrame:
+    def save(self, name: str, frame: DataFrame) -> Stored:
         """See `Store`."""
-        writer = frame.write.options(**WRITING)
-        (writer.partitionBy(PARTITION) if frame.columns[-1] == PARTITION else writer).parquet(f"{self._url}/{name}")
-        return self._read(name, frame.schema)
+        from pyspark.sql import Observation, functions
 
-    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> DataFrame:
+        written = Observation()
+        writer = frame.observe(written, functions.expr("count(*) AS rows")).write.options(**WRITING).mode("overwrite")
+        (writer.partitionBy(PARTITION) if frame.columns[-1] == PARTITION else writer).parquet(f"{self._url}/{name}")
+        return self._read(name, frame.schema, written.get["rows"])
+
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> Stored:
         """See `Store`. In a local directory the tasks write the files, so no row passes through the JVM."""
         if self._local is None:
             return self.save(name, frame.mapInArrow(task, schema))
@@ -69,14 +76,19 @@ class ParquetStore:
 
             context = TaskContext.get()
             assert context is not None
-            write_part(folder, context.partitionId(), task(batches))
-            yield from ()
+            if not os.access(folder, os.W_OK):
+                raise _not_shared(folder)
+            yield pa.record_batch({"rows": [write_part(folder, context.partitionId(), task(batches))]})
 
-        frame.mapInArrow(write, "nothing int").collect()
-        return self._read(name, schema)
+        return self._read(name, schema, sum(row[0] for row in frame.mapInArrow(write, "rows long").collect()))
 
-    def _read(self, name: str, schema: StructType | str) -> DataFrame:
-        return self._session.read.schema(schema).option("__globPaths__", "false").parquet(f"{self._url}/{name}")
+    def _read(self, name: str, schema: StructType | str, rows: int) -> Stored:
+        if self._local:  # Spark does not notice that an executor has written to a disk of its own
+            folder = self._local.path / name
+            files = (*folder.glob("part-*"), *folder.glob(f"{PARTITION}=*/part-*"))
+            if sum(pq.read_metadata(path).num_rows for path in files) != rows:
+                raise _not_shared(folder)
+        return Stored(self._session.read.schema(schema).options(**READING).parquet(f"{self._url}/{name}"), rows)
 
     def remove(self, name: str) -> None:
         """See `Store`. Remote tables stay until `close`."""
@@ -84,7 +96,7 @@ class ParquetStore:
             shutil.rmtree(self._local.path / name, ignore_errors=True)
 
     def close(self) -> None:
-        """See `Store`. Spark cannot delete a remote folder, but it can replace it with an empty one."""
+        """Remove all tables. Spark cannot delete a remote folder, but it can replace it with an empty one."""
         if self._local:
             self._local.close()
             return
@@ -92,7 +104,14 @@ class ParquetStore:
             self._session.range(0).write.parquet(self._url, "overwrite")
 
 
-def in_driver(frame: DataFrame, rows_max: int) -> DataFrame | None:
+def _not_shared(table: Path) -> EngineError:
+    return EngineError(
+        f"{table.parents[1]}: not every executor can write to this staging directory; "
+        "give --staging a Hadoop URL, or a path that all machines mount and use as the same user"
+    )
+
+
+def in_driver(frame: DataFrame, rows_max: int) -> Stored | None:
     """Compute a frame into the driver's JVM, or return None if it has more rows. Spark Connect cannot do that.
 
     Spark filters such a table while it plans a query, and drops the parts of a plan that read an empty one. Most probes
@@ -100,27 +119,42 @@ def in_driver(frame: DataFrame, rows_max: int) -> DataFrame | None:
     """
     from pyspark.sql import DataFrame
 
-    rows = frame.limit(rows_max + 1)._jdf.collectAsList()
-    if rows.size() > rows_max:
+    rows = frame._jdf.takeAsList(rows_max + 1)
+    if (count := rows.size()) > rows_max:
         return None
     session = frame.sparkSession
-    return DataFrame(session._jsparkSession.createDataFrame(rows, frame._jdf.schema()), session)
+    return Stored(DataFrame(session._jsparkSession.createDataFrame(rows, frame._jdf.schema()), session), count)
 
 
 class ExecutorStore:
-    """A `Store` on the executors' own disks, which needs no shared storage. Spark frees what is unreferenced."""
+    """A `Store` in the executors' own memory and disks, which needs no shared storage.
 
-    def save(self, name: str, frame: DataFrame) -> DataFrame:
+    Without `has_jvm`, Spark frees a table once its frame is unreferenced.
+    """
+
+    def __init__(self, has_jvm: bool) -> None:
+        self._has_jvm = has_jvm
+        self._blocks: dict[str, Any] = {}
+
+    def save(self, name: str, frame: DataFrame) -> Stored:
         """See `Store`."""
         # Renaming gives the columns new identities. Spark 3.5 confuses them with those of the source tables otherwise.
-        return frame.toDF(*frame.columns).localCheckpoint()
+        kept = frame.toDF(*frame.columns).localCheckpoint(eager=not self._has_jvm)
+        if not self._has_jvm:
+            return Stored(kept, kept.count())
+        self._blocks[name] = kept._jdf.queryExecution().logical().rdd()
+        try:
+            return Stored(kept, self._blocks[name].count())
+        except BaseException:
+            self.remove(name)
+            raise
 
-    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> DataFrame:
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> Stored:
         """See `Store`."""
         return self.save(name, frame.mapInArrow(task, schema))
 
     def remove(self, name: str) -> None:
         """See `Store`."""
-
-    def close(self) -> None:
-        """See `Store`."""
+        if (blocks := self._blocks.pop(name, None)) is not None:
+            with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
+                blocks.context().unpersistRDD(blocks.id(), False)  # `unpersist` would log a warning for each table

@@ -1,12 +1,17 @@
-"""The settings that make the audit cheaper on a Spark session that it starts itself."""
+"""The settings that make the audit cheaper on Spark. None of them affects its result."""
 
 from __future__ import annotations
 
+import heapq
 import re
+from collections.abc import Sequence
 
 CONSTRAINTS = "spark.sql.constraintPropagation.enabled"
-"""Off in every session while the audit runs. Its planning time grows steeply with the columns per station, and it makes
-Spark's optimiser fail on one step."""
+"""Off while the audit runs, because its planning time grows steeply with the columns per station."""
+
+AT_START = {
+    "spark.sql.artifact.isolation.enabled": "false",  # with it, the driver and the tasks each compile the same code
+}
 
 EVERYWHERE = {
     "spark.sql.maxConcurrentOutputFileWriters": "32",  # events are split by kind without a sort
@@ -16,11 +21,26 @@ EVERYWHERE = {
     "spark.sql.windowExec.buffer.in.memory.threshold": str(1 << 17),  # one block of the macro `scan`
 }
 
-COMPILER_OPTIONS = (
-    "-XX:+IgnoreUnrecognizedVMOptions -XX:MaxInlineLevel=4 -XX:FreqInlineSize=100 -XX:Tier4InvocationThreshold=200000 "
+WITHOUT_UI = {
+    "spark.ui.enabled": "false",
+    "spark.sql.ui.explainMode": "simple",
+    "spark.sql.maxPlanStringLength": "1024",
+    "spark.sql.ui.retainedExecutions": "20",
+}
+
+JAVA_OPTIONS = "-XX:+IgnoreUnrecognizedVMOptions -XX:ReservedCodeCacheSize=256m -XX:NewSize=300m -XX:MetaspaceSize=400m"
+"""With the default sizes, Java discards compiled code, and often collects the whole heap while it loads classes."""
+
+QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
+
+OPTIMISING_COMPILER = (
+    "-XX:MaxInlineLevel=4 -XX:FreqInlineSize=100 -XX:Tier4InvocationThreshold=200000 "
     "-XX:Tier4MinInvocationThreshold=20000 -XX:Tier4CompileThreshold=200000 -XX:Tier4BackEdgeThreshold=200000"
 )
 """Each step generates new code, on which Java's optimising compiler spends a third of the CPU time by default."""
+
+MANY_EVENTS = 3_000_000
+"""From this number on, the optimising compiler pays, and one machine stores its tables as Parquet, not in the heap."""
 
 SERIAL_CORES_MAX = 4
 """With so few cores, a parallel garbage collector costs more CPU time than it saves."""
@@ -35,15 +55,29 @@ FEW_EVENTS = 100_000
 """Below this number, planning and generating code take longer than running it."""
 
 SMALL_ROWS = 10_000
-"""A run with fewer events keeps its tables in the driver, unless they have more rows."""
+"""A table with at most so many rows is kept in the driver."""
+
+TASK_BYTES = (1 << 20, 32 << 20)
+"""The least and the most that a task decodes, where the files allow."""
+
+OPEN_BYTES = 4 << 10
+"""Opening a file costs as much as decoding so many bytes."""
+
+CLUSTER_CORES_MIN = 16
+"""The number of cores to plan for if executors may still be starting, or the platform does not tell."""
 
 
-def on_one_machine(configured: str, cores: int, memory_mib: int) -> dict[str, str]:
+def on_one_machine(configured: str, cores: int, memory_mib: int, events: int | None = None) -> dict[str, str]:
     """Return the settings for a local master, except those that `configured`, the user's configuration, mentions."""
+    is_short = events is not None and events < MANY_EVENTS
     settings = {
-        "spark.driver.defaultJavaOptions": COMPILER_OPTIONS,
+        "spark.driver.defaultJavaOptions": f"{JAVA_OPTIONS} {QUICK_COMPILER if is_short else OPTIMISING_COMPILER}",
         "spark.sql.adaptive.advisoryPartitionSizeInBytes": PARTITION_BYTES,
     }
+    if is_short and "spark.buffer.pageSize" not in configured:
+        settings["spark.buffer.pageSize"] = "1m"  # every sort and aggregation begins by clearing a page
+    if "spark.ui.enabled" not in configured:
+        settings |= WITHOUT_UI
     if not re.search(r"-XX:\+Use\w+GC", configured):  # Java refuses a second collector
         collector = "Serial" if cores <= SERIAL_CORES_MAX else "Parallel"
         settings["spark.driver.defaultJavaOptions"] += f" -XX:+Use{collector}GC"
@@ -53,14 +87,33 @@ def on_one_machine(configured: str, cores: int, memory_mib: int) -> dict[str, st
     return settings
 
 
+def partitions(events: int, cores: int) -> dict[str, str]:
+    """Return the only setting for a run with so many events that is harmless to other users of a session."""
+    count = max(cores, -(-events // EVENTS_PER_PARTITION)) if events >= FEW_EVENTS else 1
+    return {"spark.sql.shuffle.partitions": str(count)}
+
+
 def for_size(events: int, cores: int) -> dict[str, str]:
-    """Return the settings of a local master for a run with so many events."""
-    is_large = str(events >= FEW_EVENTS).lower()
-    partitions = max(cores, -(-events // EVENTS_PER_PARTITION)) if events >= FEW_EVENTS else 1
-    return {
-        "spark.sql.shuffle.partitions": str(partitions),
+    """Return the settings of a private session for a run with so many events."""
+    is_large, is_small = str(events >= FEW_EVENTS).lower(), events < SMALL_ROWS
+    return partitions(events, cores) | {
         "spark.sql.adaptive.enabled": is_large,
         "spark.sql.codegen.wholeStage": is_large,
-        "spark.sql.autoBroadcastJoinThreshold": "-1" if events < SMALL_ROWS else "10m",  # each broadcast is a job
-        "spark.sql.leafNodeDefaultParallelism": "1" if events < SMALL_ROWS else str(cores),
+        "spark.sql.codegen.factoryMode": "NO_CODEGEN" if is_small else "FALLBACK",  # it breaks `catalog.listTables`
+        "spark.sql.autoBroadcastJoinThreshold": "-1" if is_small else "10m",  # each broadcast is a job
+        "spark.sql.leafNodeDefaultParallelism": "1",  # of the tables in the driver
     }
+
+
+def shares(sizes: Sequence[int], cores: int) -> list[list[int]]:
+    """Divide files among tasks with about equal bytes, and return the indices of each task's files."""
+    least, most = TASK_BYTES
+    total = sum(sizes) + OPEN_BYTES * len(sizes)
+    rounds = -(-total // (most * cores))
+    tasks: list[list[int]] = [[] for _ in range(max(1, min(len(sizes), total // least, rounds * cores)))]
+    loads = [(0, task) for task in range(len(tasks))]
+    for index in sorted(range(len(sizes)), key=lambda index: -sizes[index]):
+        load, task = loads[0]
+        tasks[task].append(index)
+        heapq.heapreplace(loads, (load + sizes[index] + OPEN_BYTES, task))
+    return [sorted(files) for files in tasks]

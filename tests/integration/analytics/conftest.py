@@ -12,7 +12,6 @@ import fsspec
 import pytest
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
 
 
@@ -25,9 +24,7 @@ def end_jvm(gateway) -> None:
 @pytest.fixture(scope="session")
 def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkEngine]:
     staging = tmp_path_factory.mktemp("staging")
-    with SparkEngine.started(
-        str(staging), master="local[2,4]", conf={"spark.driver.extraJavaOptions": FAST_JAVA}
-    ) as engine:
+    with SparkEngine.started(str(staging), master="local[2,4]", events=0) as engine:
         atexit.register(end_jvm, engine.session.sparkContext._gateway)
         yield engine
     assert list(staging.iterdir()) == []

@@ -49,9 +49,16 @@ class Mirrored(LocalEngine):
         self._declare(name, self._analysed(sql))
         super().view(name, sql)
 
-    def generate(self, name: str, count: int, task: Callable[..., Any], schema: pa.Schema) -> None:
+    def generate(self, name: str, count: int, task: Callable[..., Any], schema: pa.Schema, sizes: Any = ()) -> None:
         self._declare(name, ddl(schema))
         super().generate(name, count, task, schema)
+
+    def put(self, name: str, table: pa.Table) -> None:
+        self._declare(name, ddl(table.schema))
+        super().put(name, table)
+
+    def size(self, name: str) -> None:
+        """Pretend not to know, so that the probes of empty tables are analysed too."""
 
     def map_groups(self, name: str, sql: str, task: Callable[..., Any], schema: pa.Schema) -> None:
         self._declare(name, ddl(schema))

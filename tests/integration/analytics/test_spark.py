@@ -22,7 +22,9 @@ import pytest
 from roamcast.analytics import spark as api
 from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines.interface import Engine, EngineError
+from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.engines.spark.settings import configured
 from roamcast.analytics.engines.spark.tuning import CONSTRAINTS, SMALL_ROWS
 from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import READ, Decoder
@@ -71,7 +73,8 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
     # The scheme local:// makes a directory an object store, so tasks write the table.
     monkeypatch.setitem(fsspec.config.conf, "local", {"auto_mkdir": True})
     in_parts = {"spark.sql.shuffle.partitions": "3", "spark.sql.adaptive.enabled": "false"}
-    with spark._configured(in_parts), open_output(f"local://{tmp_path}").replacing("day", "run") as create:
+    monkeypatch.setattr(tuning, "SMALL_ROWS", 0)
+    with configured(spark._session, in_parts), open_output(f"local://{tmp_path}").replacing("day", "run") as create:
         names = partial(file_or_parts, "orders.parquet")
         assert written_by_tasks(create, one.report.workspace, "published_orders", SCHEMAS["orders"], names)
     folder, orders = tmp_path / "day" / "orders.parquet", other.report.table("orders")
@@ -106,7 +109,7 @@ def test_a_small_night_stores_a_table_that_is_too_large_for_the_driver(spark: Sp
     for name, count in (("few", SMALL_ROWS), ("many", SMALL_ROWS + 1)):
         spark.keep(name, f"SELECT id FROM range({count})")
         assert spark.rows(f"SELECT count(*) AS count FROM {name}") == [{"count": count}]
-        assert bool(spark.frame(name).inputFiles()) == (name == "many")
+        assert (spark.size(name), spark.frame(name).isLocal()) == (count, name == "few")
 
 
 # ---- reading ----

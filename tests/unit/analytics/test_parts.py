@@ -28,24 +28,24 @@ DAY = DAYS[0]
 class Tasks(LocalEngine):
     """A `Cluster` that runs every task twice, as Spark may, and has an empty partition."""
 
-    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
+    def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
         rows = [batch.slice(at, 1) for batch in self.batches(sql) for at in range(len(batch))]
         partitions = [rows[at : at + 4] for at in range(0, len(rows), 4)]
         results = [(task(partition), task(partition))[1] for partition in [[], *partitions]]
-        return [result for result in results if result is not None]
+        return [result for result in results if result is not None], len(rows)
 
 
 class Barred(Tasks):
     """Its tasks lack the package for the output's scheme."""
 
-    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
+    def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
         with pytest.MonkeyPatch.context() as patch:
             patch.delattr(Location, "open")
             return super().in_tasks(sql, task)
 
 
 class Failing(Tasks):
-    def in_tasks(self, sql: str, task: PartitionTask) -> list[str]:
+    def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
         super().in_tasks(sql, task)
         raise EngineError("Spark failed")
 
