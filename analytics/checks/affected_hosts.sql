@@ -1,26 +1,8 @@
--- The hosts about which nothing is certain, because a station may know more about them than its log shows.
-
--- table exposed_clients if incomplete
-SELECT client, min_by(reason, rank) AS reason
-FROM (
-    SELECT client, -session AS rank, concat('it had a session at station ', station) AS reason
-    FROM {{ ref('logged_sessions') }} WHERE {{ among('station', incomplete) }}
-    UNION ALL
-    SELECT client, epoch * {{ SLOT_LIMIT }} + successor, concat('it was handed off to station ', successor)
-    FROM {{ ref('handoffs') }} WHERE {{ among('successor', incomplete) }}
-    UNION ALL
-    SELECT client, {{ NEVER }}, concat('it was enrolled at station ', shiftright(host, 32))
-    FROM {{ ref('clients') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client)
-    WHERE {{ among('shiftright(host, 32)', incomplete) }})
-GROUP BY client
-
--- check evidence if any('exposed_clients')
--- says host {host}: {reason}, whose log is incomplete
-SELECT 'undecided' AS severity, client, reason FROM {{ ref('exposed_clients') }}
+-- The hosts whose history goes beyond what the logs show. doubts.sql draws the conclusions.
 
 -- table clients_ahead if any('journal_rows')
 -- The clients whose journals have a session or a position that the logs do not reach. Sessions before a client's first
--- logged one may have been settled.
+-- logged one may have been settled, and an earlier day's gap explains what happened during it.
 SELECT g.client, min(g.place) AS place, min_by(g.wall, g.log) AS wall
 FROM {{ ref('journal_rows') }} g
 LEFT JOIN {{ ref('logged_sessions') }} s ON s.client = g.client AND s.epoch = g.epoch
@@ -28,6 +10,7 @@ LEFT JOIN {{ ref('order_ends') }} x ON x.station = s.station
 LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client) oldest
     ON oldest.client = g.client
 WHERE if(s.epoch IS NULL, g.epoch > coalesce(oldest.epoch, 0), g.cursor > coalesce(x.highest, 0))
+    AND (g.wall >= {{ since }} OR {{ weighed('g.wall', *gap_ends) }} <> 'earlier')
 GROUP BY g.client
 
 -- check journal_ahead if any('clients_ahead')
@@ -43,7 +26,7 @@ WITH departures AS (SELECT client, station, max(epoch) AS epoch FROM {{ ref('han
 late_sessions
     AS (SELECT DISTINCT b.session
         FROM {{ ref('bases') }} b JOIN {{ ref('streams') }} t ON t.slot = b.slot WHERE b.base >= t.first_late)
-SELECT s.client, p.station AS former, s.wall >= {{ edge }} OR z.session IS NOT NULL AS is_late
+SELECT s.session, s.client, p.station AS former, s.wall >= {{ edge }} OR z.session IS NOT NULL AS is_late
 FROM {{ ref('logged_sessions') }} s
 LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch
 LEFT JOIN departures d ON d.client = p.client AND d.station = p.station
@@ -55,18 +38,3 @@ WHERE if(s.previous_epoch = 0, l.turn > 1 OR l.join_rank <> 0, p.epoch IS NULL
 -- view straddlers if until and any('orphaned_sessions', 'is_late')
 -- Each log ends at its own midnight, so it may lack what these clients did before they moved. The next night has that.
 SELECT DISTINCT client FROM {{ ref('orphaned_sessions') }} WHERE is_late
-
--- table unsure_clients if incomplete or any('disowned') or any('clients_ahead')
--- An absence proves nothing about these clients. A station's log may end early although its segments are complete: it
--- was lost before it closed the last one, or its clock is far ahead.
-SELECT client FROM {{ ref('exposed_clients') }}
-{% if any('clients_ahead') %}UNION SELECT client FROM {{ ref('clients_ahead') }}{% endif %}
-{% if incomplete or any('disowned', "severity <> 'violation'") %}
-UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL
-UNION SELECT client
-FROM {{ ref('logged_sessions') }}
-WHERE station IN (SELECT station FROM {{ ref('disowned') }} WHERE severity <> 'violation')
-{% endif %}
-
--- query unsure_hosts if any('unsure_clients')
-SELECT client FROM {{ ref('unsure_clients') }}

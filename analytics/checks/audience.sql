@@ -28,7 +28,8 @@ WHERE d.position < 0 OR d.station = 0
 -- says host {host} received {message} by station {station}, but no station has logged that message
 -- The only copy may be in a log that is missing or was lost. Just before midnight, it may be in the next day's.
 SELECT client, station, id AS message, place, wall,
-    if({{ among(slot_of('id'), incomplete | list + lost | list) }}, 'undecided', 'violation') AS severity
+    if({{ among(slot_of('id'), gaps_of_day | list + lost | list) }}
+        OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), last_unknown, 0) }}, 'undecided', 'violation') AS severity
 FROM {{ ref('listed') }}
 WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ edge }}
 

@@ -9,11 +9,29 @@ SELECT slot FROM {{ ref('streams') }}
 UNION SELECT slot FROM {{ ref('claimed_streams') }} WHERE claimed > 0
 UNION SELECT slot FROM {{ ref('handoff_events') }}
 
+-- view unknown_entries
+-- The highest unsettled entry of each origin that is in no log, although a later one is or a base covers it.
+SELECT u.slot, max(u.n) AS n
+FROM (SELECT slot, n - 1 AS n FROM {{ ref('runs') }} UNION SELECT slot, claimed FROM {{ ref('claimed_streams') }}) u
+ANTI JOIN {{ ref('entries') }} x ON x.id = {{ id('u.slot', 'u.n') }}
+WHERE u.n >= {{ lookup('u.slot', floor, 1) }}
+GROUP BY u.slot
+
+-- query gap_extents
+-- `last_unplaced` is the time of the last entry that a station's log lacks, by the clocks of the others.
+SELECT k.slot AS station, coalesce(u.n, 0) AS last_unknown, coalesce({{ pick('x.wall', 'k.slot') }}, 0) AS last_unplaced
+FROM {{ all_slots('k') }}
+CROSS JOIN (
+    SELECT {{ each('max(if(position# IS NULL, sent_at, NULL)) AS wall#') }}
+    FROM {{ ref('entries') }} WHERE wall < {{ edge }} AND is_within_cut) x
+LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = k.slot
+
 -- check positions_missing if any('position_gaps')
 -- says the order of station {station} has no {positions} in its log
 -- A log begins with the entries that its station has at that moment. Positions may be missing among and after those.
 WITH beginnings AS (SELECT station, min_by(wall, position) AS wall FROM {{ ref('orders') }} GROUP BY station)
-SELECT 'undecided' AS severity, g.station, g.low + 1 AS place, g.high - 1 AS other_place, high.wall,
+SELECT {{ weighed('low.wall', 'g.station', otherwise='undecided') }} AS severity,
+    g.station, g.low + 1 AS place, g.high - 1 AS other_place, high.wall,
     g.high - g.low - 1 AS count,
     if(g.high = g.low + 2, concat('position ', g.low + 1), concat('positions ', g.low + 1, ' to ', g.high - 1))
     AS positions
@@ -25,7 +43,8 @@ WHERE low.seg <> 1 OR low.wall <> b.wall
 
 -- check order_short if not floor
 -- says hosts of station {station} have acknowledged its order up to position {place}, but its log ends at {logged}
-SELECT 'undecided' AS severity, s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
+SELECT {{ weighed('min(s.wall)', 's.station', otherwise='undecided') }} AS severity,
+    s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM {{ ref('logged_sessions') }} s LEFT JOIN {{ ref('order_extents') }} x ON x.station = s.station
 {% if until and any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} z ON z.client = s.client{% endif %}
 GROUP BY s.station

@@ -145,13 +145,26 @@ LEFT JOIN (
 SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE fate = 'pending' AND NOT by_journal
 
 -- table skipped if any('undelivered', "fate IN ('missing', 'unverified')")
--- The messages that a client went past, with the first session whose base covers each.
-WITH covering AS (
-    SELECT u.client, u.message, u.fate, u.by_journal, u.wall, min(b.session) AS session
+-- The messages that a client went past, with the first session whose base covers each. If a gap accounts for all its
+-- unknown sessions, then a message that this gap cannot have held is missing.
+WITH passed AS (
+{% if any('doubts') %}
+    SELECT u.client, u.message, u.by_journal, u.wall,
+        if(d.client IS NOT NULL OR (u.fate = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing') AS fate
     FROM {{ ref('undelivered') }} u
+    LEFT JOIN {{ ref('doubtful_messages') }} d ON d.client = u.client AND d.message = u.message
+    LEFT JOIN (
+        SELECT DISTINCT o.client FROM {{ ref('orphaned_sessions') }} o ANTI JOIN {{ ref('broken_chains') }} b ON b.session = o.session
+        WHERE o.former IS NULL) k ON k.client = u.client
+    WHERE u.fate IN ('missing', 'unverified') AND coalesce(d.affects_day, true)
+{% else %}
+    SELECT * FROM {{ ref('undelivered') }} WHERE fate IN ('missing', 'unverified')
+{% endif %}),
+covering AS (
+    SELECT u.client, u.message, u.fate, u.by_journal, u.wall, min(b.session) AS session
+    FROM passed u
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
     LEFT JOIN {{ ref('bases') }} b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
-    WHERE u.fate IN ('missing', 'unverified')
     GROUP BY u.client, u.message, u.fate, u.by_journal, u.wall)
 SELECT c.client, c.message, c.fate, c.by_journal, s.station, s.epoch AS place, s.previous_epoch,
     coalesce(s.wall, c.wall) AS wall,
@@ -165,9 +178,13 @@ FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.sessio
 SELECT client, message, station, place, wall, reason FROM {{ ref('skipped') }} WHERE fate = 'missing' AND NOT by_journal
 
 -- check unverified if any('skipped')
--- says no log shows that host {host} acknowledged {message}, although {reason}; the log of its earlier session {previous_epoch} is missing
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason, previous_epoch
-FROM {{ ref('skipped') }} WHERE fate = 'unverified' AND NOT by_journal
+-- says no log shows that host {host} acknowledged {message}, although {reason}; {lack}
+SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place, k.wall, k.reason,
+    if(k.previous_epoch > 0 AND k.previous_epoch < {{ E_LIMIT // 2 }} AND p.client IS NULL,
+        concat('the log of its earlier session ', k.previous_epoch, ' is missing'),
+        'the log of the session that had to deliver it is incomplete') AS lack
+FROM {{ ref('skipped') }} k LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = k.client AND p.epoch = k.previous_epoch
+WHERE k.fate = 'unverified' AND NOT k.by_journal
 
 -- check given_unclaimed if any('journals') and any('skipped')
 -- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that

@@ -3,35 +3,34 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
+from roamcast.analytics.checks.doubts import unchecked_hosts, weighed, with_hosts
 from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_checks
+from roamcast.analytics.checks.log_gaps import find_gaps, measured
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
 from roamcast.analytics.derived.roster import Roster, enlist
-from roamcast.analytics.derived.vocabulary import CONSTANTS
 from roamcast.analytics.engines.steps import all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
 from roamcast.analytics.model import tables
+from roamcast.analytics.model.doubts import EARLIER, Doubt
 from roamcast.analytics.model.evidence import FORGED
+from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
-from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 
 EVIDENCE_FILE = "evidence"
 """The SQL file whose checks decide which logs are incomplete. They run before all others."""
 
-RESTS_ON_ABSENCE = frozenset(
-    {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
-)
-"""The findings that rest on an absence from a log. They are undecided for a host with incomplete evidence."""
 
-
-def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequence[Mapping[str, Any]] = ()) -> Report:
-    """Run all checks on the loaded segments. `doubts` are the findings about the keys.
+def judge(
+    workspace: Workspace, loaded: Loaded, options: Options, about_keys: Sequence[Mapping[str, Any]] = ()
+) -> Report:
+    """Run all checks on the loaded segments. `about_keys` are the findings about the keys.
 
     Raises:
         EngineError: The engine failed.
@@ -42,18 +41,16 @@ def judge(workspace: Workspace, loaded: Loaded, options: Options, doubts: Sequen
     roster = enlist(workspace, loaded, options)
     checks = [step for step in all_steps() if step.kind == "check"]
 
-    gaps = _check_files(workspace, loaded, roster, options)
-    gaps += run_checks(workspace, (step for step in checks if step.file == EVIDENCE_FILE), roster.names)
-    incomplete = frozenset(finding["station"] for finding in gaps)
-    workspace.enter(_evidence(loaded, roster, options, incomplete))
+    about_logs, gaps = _check_logs(workspace, loaded, roster, options)
+    doubts = with_hosts(workspace, gaps, roster, options)
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
-    found = list(_weighed(found, {row["client"] for row in workspace.fetch("unsure_hosts")}))
+    found = [*weighed(found, doubts, roster, options), *unchecked_hosts(doubts, roster)]
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
-    findings = tables.violations([*doubts, *loaded.findings, *gaps, *journals, *found])
+    findings = tables.violations([*about_keys, *loaded.findings, *about_logs, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]
-    return Report(sorted_findings(findings), workspace, loaded, roster, options, incomplete, folded)
+    return Report(sorted_findings(findings), workspace, loaded, roster, options, doubts, folded)
 
 
 def _period(workspace: Workspace, options: Options) -> Period:
@@ -64,12 +61,30 @@ def _period(workspace: Workspace, options: Options) -> Period:
         salt=secrets.randbits(62),
         since=options.since,
         until=options.until,
-        edge=options.until - options.margin if options.until else CONSTANTS["NEVER"],
+        edge=options.until - options.margin if options.until else NEVER,
         margin=options.margin,
         grace=options.grace,
         floor=options.floor,
         has_subscriptions=options.has_subscriptions,
     )
+
+
+def _check_logs(
+    workspace: Workspace, loaded: Loaded, roster: Roster, options: Options
+) -> tuple[list[Finding], list[Doubt]]:
+    """Return the day's findings about the stations' logs and all their gaps, and enter the phase `Evidence`."""
+    about_files = _check_files(workspace, loaded, roster, options)
+    gaps = find_gaps(about_files, loaded, roster, options)
+    workspace.enter(evidence := _evidence(loaded, roster, options, gaps.rows))
+
+    checks = (step for step in all_steps() if step.kind == "check" and step.file == EVIDENCE_FILE)
+    found = [row for row in run_checks(workspace, checks, roster.names) if row["severity"] != EARLIER]
+    consequences = [row for row in found if row["station"] in evidence.gaps_of_day]
+    if causes := [row for row in found if row["station"] not in evidence.gaps_of_day]:
+        gaps = find_gaps(about_files + causes, loaded, roster, options)
+    rows = measured(workspace, gaps.rows, options)
+    workspace.enter(_evidence(loaded, roster, options, rows))
+    return gaps.findings + consequences, rows
 
 
 def _check_files(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> list[Finding]:
@@ -81,24 +96,18 @@ def _check_files(workspace: Workspace, loaded: Loaded, roster: Roster, options: 
     return gaps + completeness.stations(files, mentioned, before, loaded.first_later_day)
 
 
-def _evidence(loaded: Loaded, roster: Roster, options: Options, incomplete: frozenset[int]) -> Evidence:
+def _evidence(loaded: Loaded, roster: Roster, options: Options, gaps: Sequence[Doubt]) -> Evidence:
     reach: dict[int, int] = {}
     for file in loaded.segments:
         if file.station and file.status != FORGED:
             end = max(file.closed, file.wall_last)
             reach[file.station] = max(reach.get(file.station, 0), min(end, options.until or end))
-    # A lost station takes its last entries with it.
-    lost_send_severity = UNDECIDED if incomplete else INFO if roster.lost else VIOLATION
+    gaps = sorted(gaps, key=lambda gap: gap.until)
+    of_day = {gap.station: NEVER for gap in gaps if gap.affects_day}
     return Evidence(
-        incomplete=incomplete,
-        lost_send_severity=f"'{lost_send_severity}'",
-        mail_unsure=incomplete | options.mail_unsure,
+        gaps_of_day=set(of_day),
+        gap_ends={gap.station: gap.until + options.margin for gap in gaps if gap.until <= options.since} | of_day,
+        last_unknown={gap.station: gap.last_unknown for gap in gaps if gap.last_unknown},
         ended=options.before.ended | set(roster.cuts),
         reach=reach,
     )
-
-
-def _weighed(findings: Sequence[Finding], unsure: Container[int]) -> Iterable[Finding]:
-    for finding in findings:
-        is_uncertain = finding["kind"] in RESTS_ON_ABSENCE and finding.get("client") in unsure
-        yield finding | {"severity": UNDECIDED} if is_uncertain else finding

@@ -56,10 +56,11 @@ WHERE turn > 1
 WITH probes AS (
     SELECT station, log, pair_slot AS slot, least(pair_value, {{ lookup('pair_slot', cuts, NEVER) }}) - 1 AS had
     FROM {{ pairs('(SELECT station, log, floor FROM ' ~ ref('handed') ~ ')', 'floor') }})
-SELECT if({{ among('h.station', incomplete) }}, 'undecided', 'violation') AS severity, h.station, h.slot, h.stamp AS n,
+SELECT {{ weighed('coalesce(x.sent_at, h.wall)', 'h.station') }} AS severity, h.station, h.slot, h.stamp AS n,
     h.position AS place, h.wall, {{ id('b.slot', 'b.had + 1') }} AS other
 FROM {{ first_beyond('probes', 'station, log, slot, had') }} b
 JOIN {{ ref('handed') }} h ON h.log = b.log
+LEFT JOIN {{ ref('entries') }} x ON x.id = {{ id('b.slot', 'b.had + 1') }} AND {{ pick('x.position', 'b.station') }} IS NULL
 JOIN (SELECT station, slot, min(n) AS lowest FROM {{ ref('runs') }} GROUP BY station, slot) r ON r.station = b.station
     AND r.slot = b.slot
 WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest

@@ -18,19 +18,21 @@ GROUP BY x.client, x.number, x.id
 
 -- check send_lost if any('sends', 'number > previous + 1')
 -- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between
--- A loss explains nothing that was sent later by a host whose sessions were all at other stations.
+-- A lost station takes its last entries with it. That explains nothing that was sent later by a host whose sessions were
+-- all at other stations.
 SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s.number - s.previous - 1 AS count,
-{% if lost and not incomplete %}
-    if(v.client IS NULL AND y.wall > (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0), 'violation',
-        'info')
-{% else %}
-    {{ lost_send_severity }}
-{% endif %} AS severity
+    CASE
+        WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
+        {% if lost %}
+        WHEN v.client IS NOT NULL OR y.wall <= (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
+        {% endif %}
+        ELSE {{ weighed('y.wall', *last_unknown) }}
+    END AS severity
 FROM {{ ref('sends') }} s JOIN {{ ref('sends') }} b ON b.client = s.client AND b.number = s.previous
 JOIN {{ ref('entries') }} x ON x.id = s.id
-JOIN {{ ref('clients') }} c ON c.client = s.client
-{% if lost and not incomplete %}
 JOIN {{ ref('entries') }} y ON y.id = b.id
+JOIN {{ ref('clients') }} c ON c.client = s.client
+{% if lost %}
 LEFT JOIN (
     SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
     UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL) v ON v.client = s.client
@@ -39,7 +41,10 @@ WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
 -- check send_lost if floor
 -- says host {host}: nothing is known of sequence numbers {low} to {high}
-SELECT {{ lost_send_severity }} AS severity, s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
+-- The state does not say when the settled number was sent, so any gap after a log's beginning may have the others.
+{% set is_in_doubt = gaps_of_day or any('doubts', 'last_unknown > 0 AND first_segment <> 1') %}
+SELECT '{{ 'undecided' if is_in_doubt else 'info' if lost else 'violation' }}' AS severity,
+    s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
     s.number - 1 AS high, s.number - c.settled_number - 1 AS count
 FROM {{ ref('sends') }} s JOIN {{ ref('clients') }} c ON c.client = s.client JOIN {{ ref('entries') }} x ON x.id = s.id
 WHERE s.previous IS NULL AND s.number > c.settled_number + 1

@@ -110,9 +110,7 @@ FROM (
     {% if any('pending') %}
     UNION ALL
     SELECT client, message, {{ NEVER }}, 0, message
-    FROM {{ ref('pending') }} SEMI JOIN {{ ref('unproved_clients') }} USING (client)
-    {% if any('unsure_clients') %}ANTI JOIN {{ ref('unsure_clients') }} USING (client){% endif %}
-    {% if any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} USING (client){% endif %}
+    FROM {{ ref('surely_pending') }} SEMI JOIN {{ ref('unproved_clients') }} USING (client)
     {% endif %}) delivered
 {% if any('aliases') %}
 -- Each entry of a resent message that was refused is a message of its own, and they have no order.

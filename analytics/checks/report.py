@@ -13,6 +13,7 @@ from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
 from roamcast.analytics.model import tables, verdict
+from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.options import Options
 
 SCHEMAS = {
@@ -50,8 +51,8 @@ class Report:
     loaded: Loaded
     roster: Roster
     options: Options
-    incomplete: frozenset[int]
-    """The stations whose logs are incomplete."""
+    doubts: Sequence[Doubt]
+    """The missing evidence, including that of earlier days."""
     folded: Sequence[Finding] = ()
     """The findings of the receivers that also have unlisted ones, each with its `FINGERPRINT`."""
     listed_names: Mapping[int, str] = field(default_factory=dict)

@@ -32,12 +32,13 @@ WHERE a.seg = 0 OR a.position > coalesce(c.position, -1)
 -- table mail_origins
 -- Every station that mail mentions: its numbers in the logs, the last one that is settled, and how far its log reaches.
 SELECT slot, coalesce(min(n), 0) AS lowest, coalesce(max(n), 0) AS highest,
-    coalesce(max(if(is_carried, n, NULL)), 0) AS settled, {{ lookup('slot', reach, 0) }} AS reach
+    coalesce(max(if(is_carried, n, NULL)), 0) AS settled,
+    coalesce(max(if(is_carried, wall, NULL)), 0) AS settled_at, {{ lookup('slot', reach, 0) }} AS reach
 FROM (
-    SELECT slot, n, is_carried FROM {{ ref('posts') }}
-    UNION ALL SELECT addressee, NULL, NULL FROM {{ ref('posts') }}
-    UNION ALL SELECT slot, NULL, NULL FROM {{ ref('arrivals') }}
-    UNION ALL SELECT pair_slot, NULL, NULL FROM {{ pairs(ref('posts'), 'vector') }})
+    SELECT slot, n, wall, is_carried FROM {{ ref('posts') }}
+    UNION ALL SELECT addressee, NULL, NULL, NULL FROM {{ ref('posts') }}
+    UNION ALL SELECT slot, NULL, NULL, NULL FROM {{ ref('arrivals') }}
+    UNION ALL SELECT pair_slot, NULL, NULL, NULL FROM {{ pairs(ref('posts'), 'vector') }})
 GROUP BY slot
 
 -- table mail_headers
@@ -81,20 +82,22 @@ WITH numbered AS (
     SELECT slot AS station, 'number' AS what, n AS number, log, wall, is_carried FROM {{ ref('posts') }}
     UNION ALL
     SELECT station, 'inbox position', position, log, wall, is_carried FROM {{ ref('arrivals') }})
-SELECT {{ mail_severity('station') }} AS severity, station, what, number, previous, wall,
+SELECT {{ weighed('previous_wall', 'station') }} AS severity, station, what, number, previous, wall,
     if(what = 'number', 0, number) AS place
 FROM {{ scan('numbered', 'station, what', 'number', ties='log',
-             max={'previous': 'number', 'previous_log': 'log'}, exclusive=true) }}
+             max={'previous': 'number', 'previous_log': 'log', 'previous_wall': 'wall'}, exclusive=true) }}
 WHERE NOT is_carried AND (number <> previous + 1 OR log < previous_log)
 
 -- check mail_invented if any('arrivals')
 -- says mail {message} arrived at station {station}, and station {slot} {reason}
 -- Mail that its sender's log lacks is undecided until that log continues with a higher number or for the grace period.
-SELECT if(is_certain, {{ mail_severity('slot') }}, 'undecided') AS severity, station, id AS message, position AS place,
-    wall,
+SELECT if(is_certain, {{ weighed('posted_after', 'slot') }}, {{ weighed('posted_after', 'slot', otherwise='undecided') }})
+        AS severity,
+    station, id AS message, position AS place, wall,
     if(post IS NULL, 'has not logged it', concat('had posted it to station ', addressee)) AS reason
 FROM (
-    SELECT a.*, a.post IS NOT NULL OR a.n < o.highest OR a.wall + {{ grace }} < o.reach AS is_certain
+    SELECT a.*, a.post IS NOT NULL OR a.n < o.highest OR a.wall + {{ grace }} < o.reach AS is_certain,
+        if(a.post IS NULL, greatest(o.settled_at, a.wall - {{ grace }}), a.wall) AS posted_after
     FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
     WHERE a.addressee <> a.station
         OR (a.post IS NULL AND a.n > greatest(o.lowest, o.settled) AND o.reach > 0 AND NOT {{ among('a.slot', lost) }}))
@@ -102,7 +105,10 @@ WHERE is_certain OR wall <= {{ edge }}
 
 -- check mail_twice if any('arrivals')
 -- says mail {message} arrived at station {station} again{remark}
-SELECT {{ mail_severity('a.station', 'a.slot') }} AS severity, a.station, a.id AS message, a.position AS place, a.wall,
+-- Mail that was posted in a gap may arrive at any later time.
+SELECT if(a.turn = 1 AND {{ among('a.slot', gap_ends) }}, 'undecided', {{ weighed(NEVER, 'a.station', 'a.slot') }})
+        AS severity,
+    a.station, a.id AS message, a.position AS place, a.wall,
     if(a.turn > 1, '', ': an earlier night has seen it settled') AS remark
 FROM (SELECT *, row_number() OVER (PARTITION BY station, id ORDER BY position, log) AS turn
     FROM {{ ref('arrivals') }}) a
@@ -111,7 +117,8 @@ WHERE NOT a.is_carried AND (a.turn > 1 OR (
     a.post IS NULL AND a.n <= o.settled AND NOT {{ among('a.slot', ended) }} AND NOT {{ among('a.station', ended) }}))
 
 -- table overtaken_mail if any('mail_fates', 'overtaken_at IS NOT NULL')
-SELECT {{ mail_severity('p.addressee', 'p.slot') }} AS severity, p.addressee AS station, p.id AS message, a.id AS other,
+SELECT {{ weighed('p.wall', 'p.addressee', 'p.slot') }} AS severity,
+    p.addressee AS station, p.id AS message, a.id AS other,
     p.arrived_at AS place, p.overtaken_at AS other_place, coalesce(p.arrival_wall, a.wall) AS wall, p.is_excused
 FROM {{ ref('mail_fates') }} p JOIN {{ ref('arrivals') }} a ON a.station = p.addressee AND a.position = p.overtaken_at
 
@@ -126,7 +133,8 @@ SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NULL AND NOT is_excused
 -- check mail_waiting if any('mail_fates', 'is_in_flight')
 -- says mail {message} to station {station} has not arrived there
 -- Mail may wait for a full inbox, so it is only undecided, once both logs continue for the grace period.
-SELECT if(is_overdue, 'undecided', 'info') AS severity, addressee AS station, id AS message, wall
+SELECT if(is_overdue, {{ weighed('wall', 'addressee', otherwise='undecided') }}, 'info') AS severity,
+    addressee AS station, id AS message, wall
 FROM (
     SELECT *, wall + {{ grace }} < least({{ lookup('slot', reach, 0) }}, {{ lookup('addressee', reach, 0) }})
         AS is_overdue
@@ -135,8 +143,9 @@ WHERE is_overdue OR {{ until }} = 0
 
 -- check mail_header if any('posts') and any('arrivals')
 -- says the header of mail {message} counts {value} mails of station {origin}, and its sender had {had} in its past
--- A header can be shown to count too much only if every log is complete from its first mail on.
-{% set is_complete = not incomplete
+-- A header can be shown to count too much only if every log is complete from its first mail on. Headers are logged
+-- as changes, so after a gap a component is unknown until it changes again.
+{% set is_complete = not gap_ends
     and not any('mail_origins', 'lowest > 1 OR settled > 0')
     and not any('arrivals', 'is_carried OR post IS NULL')
     and not any('inboxes', 'lowest <> 1') %}
@@ -149,7 +158,8 @@ WITH merged AS (
     SELECT p.slot, o.slot, p.after, 0, p.log
     FROM {{ ref('posts') }} p CROSS JOIN {{ ref('mail_origins') }} o
     WHERE p.addressee <> p.slot AND o.slot <> p.slot AND NOT p.is_carried)
-SELECT {{ mail_severity('p.slot') }} AS severity, p.slot AS station, p.id AS message, p.wall, min(h.origin) AS origin,
+SELECT if({{ among('p.slot', gap_ends) }}, 'undecided', 'violation') AS severity,
+    p.slot AS station, p.id AS message, p.wall, min(h.origin) AS origin,
     min_by(h.value, h.origin) AS value, min_by(m.had, h.origin) AS had
 FROM {{ scan('merged', 'station, origin', 'position', ties='post IS NOT NULL', max={'had': 'received'}) }} m
 JOIN {{ ref('mail_headers') }} h ON h.post = m.post AND h.origin = m.origin

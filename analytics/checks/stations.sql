@@ -69,14 +69,15 @@ graded AS (
     SELECT x.slot, x.id, x.wall,
         CASE
             WHEN {{ among('x.slot', lost) }} THEN 'info'
-            WHEN {{ among('x.slot', incomplete) }} THEN 'undecided'
+            WHEN {{ among('x.slot', gaps_of_day) }} THEN 'undecided'
+            WHEN {{ in_gap('x.slot', 'x.sent_at') }} THEN NULL
             WHEN greatest(x.hlc, x.wall) >= {{ edge }} THEN NULL
             WHEN greatest(x.hlc, x.wall) + {{ grace }} < {{ pick('r.wall', 'x.slot') }} THEN 'violation'
             ELSE 'undecided'
         END AS severity
     FROM {{ ref('entries') }} x JOIN {{ ref('streams') }} t ON t.slot = x.slot CROSS JOIN reach r
     WHERE NOT x.has_origin
-        AND coalesce(x.n > t.lowest_own, {{ among('x.slot', incomplete) }}
+        AND coalesce(x.n > t.lowest_own, {{ among('x.slot', gaps_of_day) }}
             OR {{ pick('r.wall', 'x.slot') }} IS NOT NULL))
 SELECT slot AS station, severity, min(id) AS message, min_by(wall, id) AS wall, count(*) AS count,
     if(count(*) > 1, concat(' and ', count(*) - 1, ' more'), '') AS more
@@ -97,5 +98,9 @@ SELECT * FROM {{ ref('disowned') }} WHERE severity <> 'violation'
 SELECT 'undecided' AS severity, slot AS station, slot, lowest AS n, highest, highest - lowest + 1 - known AS count
 FROM (
     SELECT t.slot, t.lowest, t.known, greatest(t.highest, b.claimed) AS highest
-    FROM {{ ref('streams') }} t LEFT JOIN {{ ref('claimed_streams') }} b ON b.slot = t.slot)
+    FROM {{ ref('streams') }} t LEFT JOIN {{ ref('claimed_streams') }} b ON b.slot = t.slot
+    {% if gap_ends %}
+    ANTI JOIN {{ ref('unknown_entries') }} u ON u.slot = t.slot AND {{ weighed(0, 'u.slot') }} = 'earlier'
+        AND (u.n <= {{ lookup('u.slot', last_unknown, 0) }} OR {{ among('u.slot', lost) }})
+    {% endif %})
 WHERE highest - lowest + 1 > known

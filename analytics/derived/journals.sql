@@ -12,13 +12,13 @@ SELECT f.client, f.log + s.off AS log, s.number, s.epoch, s.cursor, s.addressee,
 FROM {{ ref('sent_events') }} s JOIN {{ ref('files') }} f ON f.file = s.file
 WHERE f.client IS NOT NULL
 
--- table reused_ids if any('given_events') and (lost or incomplete)
+-- table reused_ids if any('given_events') and (lost or gaps_of_day)
 -- The rows whose id stands for another message in the logs. A station that starts from an old copy assigns ids again
 -- until it notices, and then counts as lost. If its log is missing, so may be the record of that loss.
 SELECT g.client, g.log, x.id
 FROM {{ ref('given_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = {{ id('g.slot', 'g.n') }}
 LEFT JOIN {{ ref('clients') }} s ON s.client = x.client
-WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', incomplete) }} AND NOT x.has_origin))
+WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', gaps_of_day) }} AND NOT x.has_origin))
     AND (x.scope = {{ TO_NOBODY }} OR g.number <> x.number
         OR (x.is_sent AND (s.incarnation & {{ 2 ** 32 - 1 }}) <> g.host32))
 

@@ -170,4 +170,4 @@ WINDOW whole AS (PARTITION BY station)
 -- The entries that a running station with a complete log has yet to order.
 SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled
 FROM {{ ref('entries') }} x JOIN {{ ref('station_progress') }} p ON p.slot = x.slot AND x.n > p.highest
-WHERE x.is_within_cut AND NOT {{ among('p.station', incomplete) }} AND NOT {{ among('p.station', cuts) }}
+WHERE x.is_within_cut AND NOT {{ in_gap('p.station', 'x.sent_at') }} AND NOT {{ among('p.station', cuts) }}

@@ -51,12 +51,14 @@ class Stations(Phase):
 
 @dataclass(frozen=True)
 class Evidence(Phase):
-    """How complete the stations' logs are."""
+    """How complete the stations' logs are, as a summary of the gaps in `doubts`."""
 
-    incomplete: Collection[int]
-    lost_send_severity: str
-    """A SQL literal."""
-    mail_unsure: Collection[int]
+    gaps_of_day: Collection[int]
+    """The stations with a gap that affects the day."""
+    gap_ends: Mapping[int, int]
+    """The time from which a station's log is complete, by any clock. It is `NEVER` for `gaps_of_day`."""
+    last_unknown: Mapping[int, int]
+    """The highest entry of an origin that the gaps have removed from all logs."""
     ended: Collection[int]
     """The stations that were retired or lost."""
     reach: Mapping[int, int]

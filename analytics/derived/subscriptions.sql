@@ -294,6 +294,7 @@ WITH passed AS (
             WHEN {{ pick('c.position', 'o.station') }} IS NOT NULL THEN {{ pick('c.position', 'o.station') }}
             -- A successor that joined later lacks what the session's own station had ordered before.
             WHEN c.is_settled OR {{ pick('c.position', 's.station') }} IS NOT NULL THEN 0
+            WHEN {{ among('o.station', lost) }} THEN {{ NEVER - 2 }}
             ELSE {{ NEVER }}
         END AS low
     FROM {{ ref('session_changes') }} sc
@@ -363,10 +364,12 @@ GROUP BY client, message
 
 -- table subscribed_messages if any('passings')
 -- The passings that require a delivery. A message must be required in the order of the session's station and of every
--- successor that has it. A message that was in transit to the host when its SUB ended is optional.
+-- successor that has it. A message that was in transit to the host when its SUB ended is optional. What a lost station
+-- has not logged follows its whole order, first the changes and then the messages.
 WITH placed AS (
     SELECT p.client, p.message, p.session, m.scope, m.via AS topic, o.station, o.depth,
-        {{ pick('m.position', 'o.station') }} AS position
+        coalesce({{ pick('m.position', 'o.station') }}, if({{ among('o.station', lost) }}, {{ NEVER - 1 }}, NULL))
+            AS position
     FROM {{ ref('passings') }} p
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
     JOIN {{ ref('logged_sessions') }} s ON s.session = p.session

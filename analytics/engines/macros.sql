@@ -144,8 +144,15 @@
     if({{ duration }} < 0, {{ NEGATIVE }}, CAST(floor(log10(greatest({{ duration }}, 1)) * {{ PER_DECADE }}) AS BIGINT))
 {%- endmacro %}
 
-{#- The severity of a finding about station mail that rests on the logs of the given stations. -#}
-{% macro mail_severity() -%}
-    if({% for station in varargs %}{{ among(station, mail_unsure) }}{{ ' OR ' if not loop.last }}{% endfor %},
-       'undecided', 'violation')
+{#- Whether the log of `station` may lack something from `time` on. -#}
+{% macro in_gap(station, time) %}({{ time }} <= {{ lookup(station, gap_ends, -1) }}){% endmacro %}
+
+{#- The severity of a finding that rests on the logs of the given stations from `time` on. It is `otherwise` if they are
+    complete, and 'earlier', which is not reported, if an earlier day's gap explains it. -#}
+{% macro weighed(time) -%}
+    CASE
+        WHEN false{% for station in varargs %} OR {{ among(station, gaps_of_day) }}{% endfor %} THEN 'undecided'
+        WHEN false{% for station in varargs %} OR {{ in_gap(station, time) }}{% endfor %} THEN 'earlier'
+        ELSE '{{ kwargs.get('otherwise', 'violation') }}'
+    END
 {%- endmacro %}

@@ -32,6 +32,14 @@ def days_from(first: str, last: str) -> list[str]:
     return [date.fromordinal(ordinal).isoformat() for ordinal in ordinals]
 
 
+def day_of(time: int) -> str:
+    """Return the UTC day of a time in microseconds, or an empty string if no date has it."""
+    try:
+        return (date(1970, 1, 1) + timedelta(time // DAY)).isoformat()
+    except OverflowError:
+        return ""
+
+
 def span(day: str) -> tuple[int, int]:
     """Begin and end of a UTC day, us."""
     begin = datetime.combine(date.fromisoformat(day), datetime.min.time(), UTC)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from roamcast.analytics.model.backlog import Backlog
 from roamcast.analytics.model.counted import Counted
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.doubts import Doubt
 
 MARGIN = 600_000_000
 GRACE = DAY
@@ -77,8 +78,8 @@ class Options:
     """(host, incarnation) -> slot -> the last settled entry that it has acknowledged."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await."""
-    mail_unsure: frozenset[int] = frozenset()
-    """The stations for whose logs earlier nights have stopped waiting."""
+    doubts: Sequence[Doubt] = ()
+    """The missing evidence that the previous night has listed."""
     has_subscriptions: bool = True
     """Whether the carried state includes subscriptions."""
     counted: Counted = field(default_factory=Counted)

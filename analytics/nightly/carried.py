@@ -1,7 +1,7 @@
 """The state carried between nightly runs: the cut below which all is settled, and the events still needed.
 
 A run starts from an earlier day's state and never from its own, so repeating a run gives the same result. The JSON file
-grows with hosts and stations. The backlog, which grows with pending messages, is in two Parquet files beside it.
+has what concerns stations. What grows with hosts or with pending messages is in Parquet files beside it.
 """
 
 from __future__ import annotations
@@ -17,24 +17,25 @@ import numpy as np
 
 from roamcast.analytics.model.backlog import Backlog, Packed
 from roamcast.analytics.model.counted import Counted
+from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Before, Mark
+from roamcast.analytics.nightly import old_states, state_tables
+from roamcast.analytics.nightly.state_tables import Events, Row
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
-SCHEMA = 1
+SCHEMA = 2
 
 STATE = "state.json"
 """The file of a day's state. It lies beside the report, so that both are published together."""
 
+EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE = "state-events.parquet", "state-hosts.parquet", "state-doubts.parquet"
 BACKLOG_FILES = ("state-entries.parquet", "state-owed.parquet")
 COUNTED_FILE = "state-counted.parquet"
 
 Log = tuple[int, int]
 """(slot, generation) of a station's log."""
-
-Row = tuple[int, tuple[Any, ...]]
-"""(wall, values in the order of the event's columns)"""
 
 
 @dataclass(slots=True)
@@ -63,16 +64,14 @@ class Carried:
     """The last settled sequence number of each sender, by (host, incarnation)."""
     ended: frozenset[int] = frozenset()
     """The slots of the stations that were retired or lost."""
-    events: dict[int, dict[str, list[Row]]] = field(default_factory=dict)
+    events: Events = field(default_factory=dict)
     """The events that the next night needs, by slot and event name, such as memberships and unsettled sessions."""
-    left_behind: frozenset[tuple[int, int]] = frozenset()
-    """The (host, incarnation) of each client whose pending messages were settled without entering the backlog."""
     has_subscriptions: bool = True
     """Whether `events` has the subscriptions in force. The state of an older version lacks them."""
     reported: frozenset[str] = frozenset()
     """The keys of the findings that have been reported, so that the next night does not repeat them."""
-    mail_unsure: frozenset[int] = frozenset()
-    """The stations whose missing logs are no longer awaited. Findings about their station mail are undecided."""
+    doubts: tuple[Doubt, ...] = ()
+    """The missing evidence. Like `reported`, it is updated also on a provisional day."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await, if there are any."""
     acknowledged: dict[tuple[int, int], dict[int, Mark]] = field(default_factory=dict)
@@ -96,14 +95,29 @@ class Carried:
 
     def files(self) -> dict[str, bytes]:
         """Return the content of the state's files by name, in the order in which they are written."""
-        tables = self._tables() | ({COUNTED_FILE: self.counted.sessions} if self.counted.sessions else {})
-        return {name: table.data for name, table in tables.items()} | {STATE: self.text().encode()}
+        tables = self._tables()
+        return {name: table.data for name, table in tables.items()} | {STATE: self._text(tables).encode()}
 
     def _tables(self) -> dict[str, Packed]:
-        return dict(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.owed), strict=True)) if self.backlog else {}
+        """Return the tables that have rows."""
+        tables = {}
+        if self.events:
+            tables[EVENTS_FILE] = state_tables.pack_events(self.events)
+        if self.numbers or self.acknowledged:
+            tables[HOSTS_FILE] = state_tables.pack_hosts(self.numbers, self.acknowledged)
+        if self.doubts:
+            tables[DOUBTS_FILE] = state_tables.pack_doubts(self.doubts)
+        if self.counted.sessions:
+            tables[COUNTED_FILE] = self.counted.sessions
+        if self.backlog:
+            tables.update(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.owed), strict=True))
+        return tables
 
     def text(self) -> str:
-        """Return the state as JSON. Equal states give equal text."""
+        """Return the JSON file, which has the digests of the tables. Two states are equal if their texts are."""
+        return self._text(self._tables())
+
+    def _text(self, tables: dict[str, Packed]) -> str:
         plain = {
             "schema": SCHEMA, "day": self.day, "provisional": self.provisional,
             "held_since": self.held_since, "cut": self.cut,
@@ -112,59 +126,49 @@ class Carried:
             "settled_segments": dict(sorted(self.settled_segments.items())),
             "floor": sorted(self.floor.items()),
             "stamps": [[slot, sorted(stamp.items())] for slot, stamp in sorted(self.stamps.items())],
-            "numbers": [[*client, number] for client, number in sorted(self.numbers.items())],
-            "ended": sorted(self.ended),
-            "events": [[slot, dict(sorted(of.items()))] for slot, of in sorted(self.events.items())],
-            "left_behind": sorted(self.left_behind), "has_subscriptions": self.has_subscriptions,
-            "reported": sorted(self.reported), "mail_unsure": sorted(self.mail_unsure),
-            "backlog": {name: table.digest for name, table in self._tables().items()},
-            "acknowledged": [[*client, sorted(marks.items())] for client, marks in sorted(self.acknowledged.items())],
-            "counted": self.counted.plain() | {"sessions": self.counted.sessions and self.counted.sessions.digest},
+            "ended": sorted(self.ended), "has_subscriptions": self.has_subscriptions,
+            "reported": sorted(self.reported), "counted": self.counted.plain(),
+            "tables": {name: table.digest for name, table in tables.items()},
         }  # fmt: skip
         return json.dumps(plain, separators=(",", ":")) + "\n"
 
     @classmethod
     def parsed(cls, read: Callable[[str], bytes]) -> Carried:
-        """Parse the result of `files`, given by name. Raises ValueError if it is not a state of this schema."""
+        """Parse the result of `files`, given by name. Raises ValueError if it is not a state of a known schema."""
         plain = json.loads(read(STATE))
-        if not isinstance(plain, dict) or plain.get("schema") != SCHEMA:
+        if not isinstance(plain, dict) or plain.get("schema") not in (old_states.SCHEMA, SCHEMA):
             raise ValueError("unknown state format")
+        is_old = plain["schema"] == old_states.SCHEMA
+        digests = plain.get("backlog", {}) if is_old else plain["tables"]
+        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, *BACKLOG_FILES)
+        tables = {name: _table(read, name, digests[name]) for name in names if name in digests}
         return cls(
             day=plain["day"],
             provisional=plain["provisional"],
             held_since=plain["held_since"],
             cut=plain["cut"],
-            counted=_counted(read, plain),
             heads={(slot, generation): (seq, end) for slot, generation, seq, end in plain["heads"]},
             read_from={(slot, generation): seq for slot, generation, seq in plain["read_from"]},
             settled_segments={folder: int(seq) for folder, seq in plain.get("settled_segments", {}).items()},
             floor=dict(plain["floor"]),
             stamps={slot: dict(stamp) for slot, stamp in plain["stamps"]},
-            numbers={(host, incarnation): number for host, incarnation, number in plain["numbers"]},
             ended=frozenset(plain["ended"]),
-            events={
-                slot: {event: [(wall, tuple(values)) for wall, values in rows] for event, rows in of.items()}
-                for slot, of in plain["events"]
-            },
-            left_behind=frozenset((host, incarnation) for host, incarnation in plain["left_behind"]),
             has_subscriptions=plain.get("has_subscriptions", not plain["floor"]),
             reported=frozenset(plain["reported"]),
-            mail_unsure=frozenset(plain.get("mail_unsure", ())),
-            backlog=Backlog(*(_table(read, name, plain["backlog"][name]) for name in BACKLOG_FILES))
-            if plain.get("backlog")
-            else None,
-            acknowledged={
-                (host, incarnation): {int(slot): (int(n), int(e)) for slot, (n, e) in marks}
-                for host, incarnation, marks in plain.get("acknowledged", ())
-            },
+            backlog=Backlog(*(tables[name] for name in BACKLOG_FILES)) if tables.keys() & BACKLOG_FILES else None,
+            **(old_states.host_fields(plain) if is_old else _host_fields(plain, tables)),
         )
 
 
-def _counted(read: Callable[[str], bytes], plain: dict[str, Any]) -> Counted:
-    if "counted" not in plain:
-        return Counted.before({(slot, generation): seq for slot, generation, seq in plain["read_from"]})
-    digest = plain["counted"]["sessions"]
-    return Counted.parsed(plain["counted"], _table(read, COUNTED_FILE, digest) if digest else None)
+def _host_fields(plain: dict[str, Any], tables: dict[str, Packed]) -> dict[str, Any]:
+    numbers, acknowledged = state_tables.unpack_hosts(tables.get(HOSTS_FILE))
+    return {
+        "counted": Counted.parsed(plain["counted"], tables.get(COUNTED_FILE)),
+        "numbers": numbers,
+        "acknowledged": acknowledged,
+        "events": state_tables.unpack_events(tables.get(EVENTS_FILE)),
+        "doubts": state_tables.unpack_doubts(tables.get(DOUBTS_FILE)),
+    }
 
 
 def _table(read: Callable[[str], bytes], name: str, digest: str) -> Packed:
@@ -216,7 +220,7 @@ def load(output: Output, day: str) -> Carried:
         found = Carried.parsed(read)
         if found.day != day or Carried.parsed(found.files().__getitem__) != found:
             raise ValueError("it belongs to another day" if found.day != day else "its values have the wrong types")
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"{output.shown(path)} cannot be used ({error}): audit that day again") from None
     return found
 

@@ -26,12 +26,13 @@ from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.ingest.reading import Keys
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.days import DAY, WHOLE, span
+from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
 from roamcast.analytics.model.options import GRACE, MARGIN, Followed, Options, Sizes
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import Carried, Log
 from roamcast.analytics.nightly.overtaking import overtaken
-from roamcast.analytics.nightly.settling import came_back, given_up, settled
+from roamcast.analytics.nightly.settling import given_up, settled
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +145,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
         numbers=carried.numbers,
         acknowledged=carried.acknowledged,
         backlog=carried.backlog,
-        mail_unsure=carried.mail_unsure,
+        doubts=carried.doubts,
         has_subscriptions=carried.has_subscriptions,
         counted=carried.counted,
         sizes=source.sizes,
@@ -188,20 +189,9 @@ def _followed(later: Iterable[SegmentFile], is_verified: bool) -> frozenset[Foll
 
 
 def _about_state(report: Report, carried: Carried, day: str) -> Iterator[dict[str, Any]]:
-    """Yield the findings that follow from what earlier nights have settled or waited for."""
-    for client in came_back(report, carried):
-        name = report.roster.names[client]
-        yield {
-            "kind": "below_window",
-            "severity": UNDECIDED,
-            "client": client,
-            "host": name,
-            "wall": report.options.since,
-            "witness": f"host {name} was away for so long that earlier nights have settled the messages that it has "
-            "now received; their order cannot be checked",
-        }
-    if report.incomplete and given_up(carried, day):
-        stations = ", ".join(map(str, sorted(report.incomplete)))
+    """Yield a finding if the night stops waiting for logs that the day itself needs."""
+    if (awaited := awaited_stations(gap for gap in report.doubts if gap.affects_day)) and given_up(carried, day):
+        stations = ", ".join(map(str, awaited))
         yield {
             "kind": "logs_given_up",
             "severity": UNDECIDED,

@@ -36,10 +36,11 @@ def overtaken(report: Report, judge_from: Callable[[str], Report]) -> list[dict[
         if row["kind"] in ORDER_KINDS and (key := (row["host"], row["slot"], row["n"])) in clients
     ]
     unverified = {row["host"] for row in rows if row["kind"] == "order_unverified"}
+    is_incomplete = any(not gap.host and (gap.affects_day or gap.until >= suspects[0]["hlc"]) for gap in wider.doubts)
     undecided: dict[int, dict[str, Any]] = {}
     for row in suspects:
         name = names[row["client"]]
-        if wider.incomplete or name in unverified or row["n"] < wider.options.floor.get(row["slot"], 0):
+        if is_incomplete or name in unverified or row["n"] < wider.options.floor.get(row["slot"], 0):
             undecided.setdefault(row["client"], _undecided(row, name, first_day, report.options.since))
     return [*found, *undecided.values()]
 

@@ -9,10 +9,8 @@ WITH awaited AS (
     {% if any('pending') %}
     UNION ALL
     SELECT client, message, {{ NEVER }}, 0, message
-    FROM {{ ref('pending') }}
+    FROM {{ ref('surely_pending') }}
     SEMI JOIN {{ ref('receipts') }} USING (client)
-    {% if any('unsure_clients') %}ANTI JOIN {{ ref('unsure_clients') }} USING (client){% endif %}
-    {% if any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} USING (client){% endif %}
     WHERE {{ n_of('message') }} < {{ lookup(slot_of('message'), floor, 0) }}
     {% endif %}),
 firsts AS (

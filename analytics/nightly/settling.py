@@ -8,15 +8,18 @@ from dataclasses import replace
 from datetime import date
 from typing import Any
 
+from roamcast.analytics.checks.doubts import lasting
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.derived.phases import Settling
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import OWED, Backlog, Packed, entries_schema
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.model.options import Head, Mark
-from roamcast.analytics.nightly.carried import Carried, Log, Row
+from roamcast.analytics.nightly.carried import Carried, Log
+from roamcast.analytics.nightly.state_tables import Row
 from roamcast.middleware.model import delivery_log as events
 
 GIVE_UP_DAYS = 7
@@ -39,8 +42,10 @@ CARRIED_EVENTS = (
 
 def settled(report: Report, carried: Carried, day: str) -> Carried:
     """Return the state after `day`. While evidence is missing, that is the previous state, marked as provisional."""
-    if report.incomplete and not given_up(carried, day):
-        return replace(carried, day=day, provisional=True, held_since=carried.held_since or day)
+    if awaited_stations(report.doubts) and not given_up(carried, day):
+        doubts = [doubt for doubt in carried.doubts if doubt.is_final]
+        doubts += (gap for gap in report.doubts if not gap.is_final and not gap.host)
+        return replace(carried, day=day, provisional=True, held_since=carried.held_since or day, doubts=tuple(doubts))
 
     workspace, clients = report.workspace, report.roster.clients
     cut = _cut(report)
@@ -50,8 +55,6 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
     numbers = dict(carried.numbers)
     for row in workspace.fetch("settled_numbers"):
         numbers[clients[row["client"]]] = max(row["number"], numbers.get(clients[row["client"]], 0))
-    left_behind = carried.left_behind - {clients[client] for client in came_back(report, carried)}
-    left_behind |= {clients[row["client"]] for row in workspace.fetch("left_behind")}
     heads = _heads(report, carried)
     read_from = _read_from(report, heads)
     return Carried(
@@ -65,9 +68,8 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
         numbers=numbers,
         ended=carried.ended | set(report.roster.cuts),
         events=_events(report),
-        left_behind=left_behind,
         has_subscriptions=carried.has_subscriptions,
-        mail_unsure=carried.mail_unsure | report.incomplete,
+        doubts=tuple(doubt.final(report.options.until) for doubt in lasting(report.doubts)),
         backlog=_backlog(report),
         acknowledged=_acknowledged(report, carried),
     )
@@ -77,14 +79,6 @@ def given_up(carried: Carried, day: str) -> bool:
     """Return whether the logs that were missing before `day` have been missing for too long."""
     since = carried.held_since
     return bool(since) and (date.fromisoformat(day) - date.fromisoformat(since)).days >= GIVE_UP_DAYS
-
-
-def came_back(report: Report, carried: Carried) -> list[int]:
-    """Return the clients that were left behind and have acknowledged something during this day."""
-    if not carried.left_behind:
-        return []
-    active = sorted(row["client"] for row in report.workspace.fetch("active_clients"))
-    return [client for client in active if report.roster.clients[client] in carried.left_behind]
 
 
 def _cut(report: Report) -> int:

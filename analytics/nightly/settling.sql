@@ -39,17 +39,22 @@ FROM {{ ref('claims') }} {% if any('aliases') %}ANTI JOIN {{ ref('aliases') }} U
 WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
 GROUP BY client, {{ slot_of('id') }}
 
--- view settled_pending
-SELECT p.client, x.id, x.message FROM {{ ref('pending') }} p JOIN {{ ref('known_entries') }} x ON x.message = p.message
+-- table next_backlog if any('pending') or (gap_ends and any('passings'))
+-- A topic message without a position at the host's station is not pending, but another station may yet deliver it.
+WITH awaited AS (
+    SELECT client, message FROM {{ ref('pending') }}
+    {% if gap_ends and any('passings') %}
+    UNION
+    SELECT p.client, p.message
+    FROM {{ ref('passings') }} p
+    JOIN (SELECT max(session) AS session, max_by(station, session) AS station FROM {{ ref('logged_sessions') }} WHERE seen
+        GROUP BY client) s ON s.session = p.session
+    SEMI JOIN {{ ref('lifetimes') }} l ON l.client = p.client AND l.is_active
+    JOIN {{ ref('messages') }} m ON m.message = p.message AND m.is_within_cut
+    WHERE {{ pick('m.position', 's.station') }} IS NULL AND {{ in_gap('s.station', 'm.first_wall') }}
+    {% endif %})
+SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
-
--- table next_backlog if any('pending')
--- A host may have acknowledged its messages in a log that is no longer awaited, so nothing is carried for it.
-SELECT * FROM {{ ref('settled_pending') }}
-{% if any('exposed_clients') %}ANTI JOIN {{ ref('exposed_clients') }} USING (client){% endif %}
-
--- query left_behind if any('pending') and any('exposed_clients')
-SELECT DISTINCT client FROM {{ ref('settled_pending') }} SEMI JOIN {{ ref('exposed_clients') }} USING (client)
 
 -- query next_owed
 SELECT c.host, c.incarnation, b.id
@@ -63,9 +68,6 @@ FROM {{ ref('facts') }} f SEMI JOIN {{ ref('next_backlog') }} b ON b.id = f.id
 JOIN {{ ref('known_stamps') }} t ON t.id = f.id
 {% if any('deadlines') %}LEFT JOIN {{ ref('deadlines') }} x ON x.id = f.id{% endif %}
 ORDER BY f.id
-
--- query active_clients
-SELECT DISTINCT client FROM {{ ref('acks') }} WHERE wall >= {{ since }}
 
 -- table kept_sessions
 -- A session is kept unless the base of the next one that the host saw covers only settled entries outside its backlog.
@@ -120,10 +122,15 @@ GROUP BY d.station, d.slot, d.n
 ORDER BY d.station, d.slot, d.n
 
 -- query carried_ack
-SELECT max_by(station, cursor) AS station, max_by(wall, cursor) AS wall, client, epoch, max(cursor) AS cursor
-FROM {{ ref('acks') }} SEMI JOIN {{ ref('kept_sessions') }} USING (client, epoch)
-GROUP BY client, epoch
-ORDER BY client, epoch
+-- Those of the kept sessions, and of later ones whose start is in no log.
+SELECT max_by(a.station, a.cursor) AS station, max_by(a.wall, a.cursor) AS wall, a.client, a.epoch,
+    max(a.cursor) AS cursor
+FROM {{ ref('acks') }} a
+LEFT JOIN (SELECT DISTINCT client, epoch FROM {{ ref('kept_sessions') }}) k ON k.client = a.client AND k.epoch = a.epoch
+LEFT JOIN (SELECT client, max(epoch) AS epoch FROM {{ ref('kept_sessions') }} GROUP BY client) latest ON latest.client = a.client
+WHERE k.client IS NOT NULL OR a.epoch > coalesce(latest.epoch, 0)
+GROUP BY a.client, a.epoch
+ORDER BY a.client, a.epoch
 
 -- query carried_member
 SELECT station, wall, client, what, base FROM {{ ref('members') }} ORDER BY client, station, wall, what

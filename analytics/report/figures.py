@@ -135,9 +135,12 @@ class Figures:
         ]
 
     def by_station(self, more: Iterable[int]) -> list[dict[str, Any]]:
-        """Return one row per station, also for the stations in `more`, of which nothing may be known."""
+        """Return one row per station of that day, also for those in `more`, of which nothing may be known."""
         names = self._report.station_names
-        slots = sorted({*names, *self._report.roster.slots, *more} - {0})
+        roster, since = self._report.roster, self._report.options.since
+        gone = set(roster.cuts) - {row["slot"] for row in roster.closures if row["wall"] >= since}
+        gone -= {*(file["slot"] for file in self.files), *self._latencies("home")[0].tolist()}
+        slots = sorted(({*names, *roster.slots} - gone | set(more)) - {0})
         home, relay = (self._station_spread(subject, slots) for subject in ("home", "station"))
         arrived, left, longest = (
             _totals(self._moves, "station"),

@@ -204,13 +204,13 @@ KINDS: dict[str, Kind] = {
     "file_ignored": Kind("Ignored files", "A file has neither the name nor the first bytes of a log segment.", _NOTE),
     "unverified": Kind(
         "Deliveries that cannot be verified",
-        "A session marks messages as delivered, and the previous session is in no log.",
+        "A session marks messages as delivered, and the log of the previous session is incomplete.",
         FETCH,
         SESSION,
     ),
     "below_window": Kind(
         "Too old to check",
-        "A host received messages that earlier nights have settled, so their order is unknown.",
+        "A host received messages that are older than what the audit has, so they cannot be checked.",
         _AWAY,
         HOST,
     ),
@@ -223,6 +223,7 @@ KINDS: dict[str, Kind] = {
         "Run `mss-station logs upload DIR {destination}` at every station once its open segment is closed, and audit "
         "again.",
     ),
+    "log_lost": Kind("A log was lost", "A station was lost before it had uploaded the end of its log.", FETCH),
     "no_logs": Kind("No logs", "There is no log of any station.", _PATH),
     "station_log_missing": Kind(
         "No log of a station", "Other logs mention a station whose own log is not here.", FETCH
@@ -308,6 +309,7 @@ CAUSES = (
     "segment_forged",
     "segment_fork",
     "segment_of_other_group",
+    "log_lost",
     "station_log_missing",
     "segment_missing",
     "log_ends_early",

@@ -12,6 +12,7 @@ from typing import Any
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots, retention
+from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.kinds import CAUSES, kind_of
 from roamcast.analytics.report.layout import NOTHING, banner, document, figure, key, table
 from roamcast.analytics.report.names import Names
@@ -61,7 +62,7 @@ def _page(summary: Mapping[str, Any], charts: str, examples: int, rows: int) -> 
         f"{day}: {summary['verdict']}",
         summary["run"]["group"],
         f"{day}, UTC",
-        f"{_verdict(summary)}{_facts(summary)}{_findings(summary, examples)}{charts}"
+        f"{_verdict(summary)}{_facts(summary)}{_findings(summary, examples)}{_unchecked(summary, rows)}{charts}"
         f"{_stations(summary, rows)}{_live(summary, rows)}{_hosts(summary, rows)}{_run(summary)}{_words()}",
     )
 
@@ -78,6 +79,7 @@ def _verdict(summary: Mapping[str, Any]) -> str:
     notes = ""
     if remedy := summary["missing"]["remedy"]:
         notes += f'<p class="note"><b>What to do:</b> {with_code(remedy)}</p>'
+    notes += f'<p class="note"><b>Coverage:</b> {escape(summary["coverage"]["sentence"])}</p>'
     notes += f'<p class="note"><b>Evidence:</b> {escape(summary["evidence"]["sentence"])}</p>'
     if summary["provisional"]:
         notes += '<p class="note">Provisional: the day is audited again when the missing logs arrive.</p>'
@@ -138,6 +140,14 @@ def _findings(summary: Mapping[str, Any], examples: int) -> str:
         + open_cases
         + section("Worth knowing", "No guarantee was broken.", notes)
     )
+
+
+def _unchecked(summary: Mapping[str, Any], rows: int) -> str:
+    coverage = summary["coverage"]
+    cells = [[f"¶{escape(describe(doubt))}"] for doubt in coverage["doubts"][:rows]]
+    if rest := coverage["doubt_count"] - len(cells):
+        cells.append([f"and {rest:,} more"])
+    return f"<h2>What was not checked</h2>{table(['missing evidence'], cells)}\n" if cells else ""
 
 
 # ---- plots ----

@@ -9,6 +9,7 @@ from tabulate import tabulate
 
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report import retention
+from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.kinds import kind_of
 from roamcast.analytics.report.words import counted, duration, share, shown
 
@@ -23,11 +24,13 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     parts = [headline(summary)]
     if remedy := summary["missing"]["remedy"]:
         parts.append(f"What to do: {remedy}")
+    parts.append(f"Coverage: {summary['coverage']['sentence']}")
     parts.append(f"Evidence: {summary['evidence']['sentence']}")
     if summary["provisional"]:
         parts.append("Provisional: the day is judged again when the missing logs have come.")
     parts += _violations(summary)
     parts += _missing(summary)
+    parts += _unchecked(summary["coverage"])
     parts += _ignored(summary)
     parts += _stations(summary["stations"])
     parts += _live(summary["live"])
@@ -65,6 +68,12 @@ def _missing(summary: Mapping[str, Any]) -> list[str]:
         return []
     rest = summary["missing"]["count"] - min(len(told), LINES)
     return ["", "missing:", *(f"  {each}" for each in told[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
+
+
+def _unchecked(coverage: Mapping[str, Any]) -> list[str]:
+    lines = [f"  {describe(doubt)}" for doubt in coverage["doubts"][:LINES]]
+    rest = coverage["doubt_count"] - len(lines)
+    return ["", "not checked:", *lines, *([f"  and {rest:,} more"] if rest else [])] if lines else []
 
 
 def _ignored(summary: Mapping[str, Any]) -> list[str]:

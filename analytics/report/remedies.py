@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
@@ -26,7 +27,12 @@ _FOLLOWS = "Fix the root cause first, as described under the verdict."
 _STRAY = "Move that file out of the logs: it is not where a station uploads to, so no upload replaces it. "
 _GONE = (
     "The rest of the log is gone, because the group has declared {stations} lost. Unless a copy has survived, the "
-    "day stays undecided, and the audit stops waiting after 7 days."
+    "day stays undecided. Later days are checked without it."
+)
+_EARLIER = (
+    "This may follow from an earlier gap in the logs, which the report lists as not checked. If a copy of those logs "
+    "has survived, restore it and audit the days since then again. A station of version 0.3.0 or older does not "
+    "restate what the gap has hidden, so upgrade it."
 )
 _PATH_MAX = 4096
 
@@ -62,6 +68,8 @@ class Remedies:
             return f"Audit the first day with `--date {day}` once it is over, or all logs with `--date all`."
         if self._follows_from_root(rows):
             return _FOLLOWS
+        if self._follows_from_gap(rows):
+            return _FOLLOWS if self._root else _EARLIER
         action, destination = kind_of(first["kind"]).do, self._usual
         if action == FETCH and first["kind"] in CAUSES and {row["station"] for row in rows} <= self._report.roster.lost:
             action = _GONE
@@ -81,6 +89,11 @@ class Remedies:
         if kind not in CAUSES:
             return kind in CONSEQUENCES or kind_of(kind).do == FETCH
         return kind_of(kind).do == FETCH and {row["station"] for row in rows} <= {row["station"] for row in self._root}
+
+    def _follows_from_gap(self, rows: Rows) -> bool:
+        if rows[0]["severity"] != UNDECIDED or all(doubt.host for doubt in self._report.doubts):
+            return False
+        return rows[0]["kind"] in {*RESTS_ON_ABSENCE, "evidence", "unverified", "send_lost", "stamp_understated"}
 
     def _stations(self, rows: Rows) -> str:
         """Return the stations that must upload. Other findings than `CAUSES` may be at one that has done so."""

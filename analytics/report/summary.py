@@ -19,6 +19,7 @@ from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import live, retention
 from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report.coverage import coverage
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.names import Names
@@ -84,6 +85,7 @@ def summary(
         "verdict": report.verdict,
         "sentence": "",
         "evidence": basis(report),
+        "coverage": coverage(report, names, latency["deliveries"], is_waiting=night.state.provisional),
         "provisional": night.state.provisional,
         "counts": {
             "messages": figures.messages(),
@@ -246,6 +248,8 @@ def _why(made: Mapping[str, Any]) -> str:
     """Return the root cause of an undecided verdict."""
     missing, undecided = made["missing"], made["counts"]["findings"][UNDECIDED]
     if not missing["count"]:
+        if causes := [doubt["witness"] for doubt in made["coverage"]["doubts"] if doubt["affects_day"]]:
+            return shown(causes[0], 300) + (", among other doubts" if len(causes) > 1 else "")
         return listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
     cause = missing["list"][0]
     others = undecided[cause["kind"]] - 1 if cause["kind"] in CAUSES else 0

@@ -20,6 +20,7 @@ from roamcast.analytics.engines.spark.engine import SparkEngine, ddl
 from roamcast.analytics.engines.steps import Step, all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report.names import Names
@@ -108,6 +109,9 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     segments = eventful()
     state = run_night(segments, DAYS[0], Carried(), margin=DAY // 6).state
     assert state.floor
+    state.doubts = (
+        Doubt(station=1, cause="segment_missing", witness="", since=DAYS[0], last_unknown=1).final(state.cut),
+    )
     rendered: set[Step] = set()
     render = Workspace.render
 
@@ -129,7 +133,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     for step in all_steps():
         if step.file == "positions":
             night.report.workspace.fetch(step.name)
-    night.report.workspace.fetch("active_clients")
+    night.report.workspace.fetch("gap_extents")
     night.report.workspace.any("early_bases")  # a condition asks for it only if there are no journals
     define_labels(night.report, Names.of(night.report))
     for name in ("all_positions", "warehouse_messages", "warehouse_deliveries"):

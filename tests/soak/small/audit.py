@@ -22,6 +22,7 @@ from tests.soak.small.clocks import DAYS_FILE
 
 OF_A_LOST_LOG = frozenset(
     {
+        "log_lost",
         "station_log_missing",
         "segment_open",
         "segment_torn",

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
+from typing import Any
 
 from roamcast.analytics.nightly import carried
 from roamcast.analytics.nightly.carried import Carried
@@ -17,6 +19,20 @@ def save(directory: Path, state: Carried) -> None:
     (directory / state.day).mkdir(parents=True, exist_ok=True)
     for name, data in state.files().items():
         (directory / state.day / name).write_bytes(data)
+
+
+def as_of_0_3(state: Carried, **keys: Any) -> Carried:
+    """Return the state after it was stored in the format of version 0.3.0, with other values for some keys."""
+    plain = json.loads(state.text())
+    del plain["counted"]
+    plain |= {
+        "schema": 1,
+        "backlog": {name: digest for name, digest in plain.pop("tables").items() if name in carried.BACKLOG_FILES},
+        "events": list(state.events.items()),
+        "numbers": [[*client, number] for client, number in state.numbers.items()],
+        "left_behind": [],
+    }
+    return Carried.parsed((state.files() | {carried.STATE: json.dumps(plain | keys).encode()}).__getitem__)
 
 
 def load_before(directory: Path, day: str) -> Carried:

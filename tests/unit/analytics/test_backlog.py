@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import date, timedelta
 from pathlib import Path
 
@@ -12,7 +11,7 @@ import pytest
 from roamcast.analytics.ingest import folders
 from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.model import backlog
-from roamcast.analytics.nightly.carried import BACKLOG_FILES, Carried
+from roamcast.analytics.nightly.carried import BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE, Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import BEFORE
@@ -21,7 +20,7 @@ from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.reports import about
-from tests.unit.analytics.states import load_before, save
+from tests.unit.analytics.states import as_of_0_3, load_before, save
 from tests.unit.analytics.stored import store
 from tests.unit.analytics.test_failover import resume
 from tests.unit.analytics.test_topics import positions
@@ -235,13 +234,13 @@ def test_nights_that_end_amid_traffic_count_every_delivery_once(scenario: str, c
 def test_a_host_that_an_older_version_left_behind_is_undecided_once(first: Night) -> None:
     world = bob_sleeps()
     world.ack(B)
-    state = replace(first.state, backlog=None, left_behind=frozenset({(B, INCARNATION[B])}))
+    state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
     night = run_night(world.days(AWAY + 1), day(AWAY), state)
-    assert found(night) == [("below_window", "bob", (0, 0))] and not night.state.left_behind
+    assert found(night) == [("below_window", "bob", (0, 0))] and not night.state.doubts
 
 
-@pytest.mark.parametrize("name", BACKLOG_FILES)
-def test_a_state_without_its_backlog_is_refused(first: Night, tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize("name", [*BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE])
+def test_a_state_without_one_of_its_tables_is_refused(first: Night, tmp_path: Path, name: str) -> None:
     save(tmp_path, first.state)
     path = tmp_path / day(0) / name
     path.write_bytes(path.read_bytes()[1:])

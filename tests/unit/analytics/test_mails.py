@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
@@ -182,7 +183,12 @@ def test_a_log_that_is_not_whole_accuses_nobody() -> None:
     found = of_severity(audit([each for each in segments if (each.station, each.header["seq"]) != (3, 2)]), "violation")
     assert found == []
     assert {row["kind"] for row in of_severity(audit(segments), "violation")} == {"mail_lost"}
-    assert of_severity(audit(segments, Options(mail_unsure=frozenset({3}))), "violation") == []
+    end = max(segment.closed for segment in segments)
+    for until, kinds in ((end, []), (end - DAY, ["mail_lost"])):  # a gap explains no mail that was posted after it
+        gap = Doubt(station=3, cause="segment_missing", witness="", since="").final(until)
+        assert [
+            row["kind"] for row in of_severity(audit(segments, Options(since=end, doubts=[gap])), "violation")
+        ] == kinds
 
 
 def test_a_group_without_station_mail() -> None:

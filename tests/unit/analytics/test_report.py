@@ -30,7 +30,7 @@ from tests.unit.analytics.test_anomalies import CASES, EVIDENCE
 
 KEYS = {
     "schema", "day", "verdict", "sentence", "provisional", "counts", "missing", "findings", "stations", "hosts",
-    "latency", "gaps", "hours", "run", "live", "evidence", "day_verdict", "reopened", "settled",
+    "latency", "gaps", "hours", "run", "live", "evidence", "day_verdict", "reopened", "settled", "coverage",
 }  # fmt: skip
 
 

@@ -27,7 +27,7 @@ from tests.unit.analytics.reports import DAY, about, night, skipped
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
-FILES = {"report.json", "report.html", "state.json", "tables"}
+FILES = {"report.json", "report.html", "state.json", "state-events.parquet", "state-hosts.parquet", "tables"}
 
 
 class Killed(BaseException):

@@ -1,0 +1,156 @@
+"""The doubts about hosts (see doubts.sql), and their effect on the findings."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+import pyarrow as pa
+
+from roamcast.analytics.checks.findings import Finding
+from roamcast.analytics.derived.roster import Roster
+from roamcast.analytics.engines.interface import Row
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.model.days import day_of
+from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, Doubt
+from roamcast.analytics.model.ids import NEVER
+from roamcast.analytics.model.options import Options
+from roamcast.analytics.model.tables import UNDECIDED
+
+RESTS_ON_ABSENCE = frozenset(
+    {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
+)
+"""The findings that rest on an absence from a log. They are undecided while their host is in doubt."""
+
+_CHECKED_ELSEWHERE = ("journal_ahead", "origin_log_missing")
+"""The causes that have their own findings, and that say nothing about which part of a log is missing."""
+
+_DERIVED_NIGHTLY = (*_CHECKED_ELSEWHERE, "session_unknown", "subscription_unknown")
+
+_COPIED = ("station", "first_segment", "epoch", "last_unknown", "restated_at")
+_SCHEMA = pa.schema(
+    [(name, pa.int64()) for name in ("doubt", "client", "gap_end", *_COPIED)]
+    + [("cause", pa.string()), ("affects_day", pa.bool_())]
+)
+
+
+def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, options: Options) -> list[Doubt]:
+    """Define the relation `doubts`, and return the gaps together with all doubts about hosts."""
+    clients = {client: number for number, client in enumerate(roster.clients)}
+    known = [*gaps, *(old for old in options.doubts if old.is_final and (old.host, old.incarnation) in clients)]
+    ends = {(gap.station, gap.first_segment): gap.until for gap in gaps}
+    rows = (
+        {name: getattr(doubt, name) for name in (*_COPIED, "cause", "affects_day")}
+        | {
+            "doubt": number,
+            "client": clients.get((doubt.host, doubt.incarnation)),
+            "gap_end": ends.get((doubt.station, doubt.first_segment), options.since) if doubt.host else doubt.until,
+        }
+        for number, doubt in enumerate(known)
+    )
+    workspace.put("doubts", rows, _SCHEMA)
+
+    reasons: dict[tuple[object, ...], list[Doubt]] = defaultdict(list)
+    for row in workspace.fetch("listed_host_doubts"):
+        source = _source(row, gaps, options) if row["doubt"] is None else known[row["doubt"]]
+        if not source.host or source.until >= row["oldest"]:
+            doubt = _of_host(row, source, roster)
+            reasons[row["client"], doubt.station, doubt.first_segment, doubt.cause].append(doubt)
+    return sorted([*gaps, *map(_merged, reasons.values())])
+
+
+def _source(row: Row, gaps: Sequence[Doubt], options: Options) -> Doubt:
+    """Return the gap that most likely explains a reason for which no log names one."""
+    unknown = Doubt(station=row["station"], cause="", witness="", since=day_of(options.since or NEVER))
+    if row["cause"] in _CHECKED_ELSEWHERE:
+        return unknown
+    own = [gap for gap in gaps if gap.station == row["station"]]
+    return max(own or (gaps if row["cause"] == BELOW_WINDOW else ()), key=lambda gap: gap.until, default=unknown)
+
+
+def _of_host(row: Row, source: Doubt, roster: Roster) -> Doubt:
+    if source.host:
+        has_returned = source.cause == BELOW_WINDOW and row["ends_at"] < NEVER
+        return replace(source, until=min(source.until, row["ends_at"]), affects_day=has_returned)
+    host, incarnation = roster.clients[row["client"]]
+    return replace(
+        source,
+        host=host,
+        incarnation=incarnation,
+        cause=row["cause"] or source.cause,
+        witness=row["witness"],
+        until=row["ends_at"],
+        epoch=row["epoch"],
+        is_final=False,
+        affects_day=row["affects_day"],
+        deliveries=row["deliveries"],
+    )
+
+
+def _merged(reasons: Sequence[Doubt]) -> Doubt:
+    """Return one row for a host and a gap. The first reason affects the day if any does."""
+    first = reasons[0]
+    # A carried row has the end as the night saw it that had all acknowledgements.
+    carried = [reason for reason in reasons if reason.is_final and not first.affects_day]
+    return replace(
+        first,
+        until=max(reason.until for reason in carried or reasons),
+        epoch=max(reason.epoch for reason in reasons),
+        deliveries=sum(reason.deliveries for reason in reasons if reason.affects_day == first.affects_day),
+    )
+
+
+def lasting(doubts: Iterable[Doubt]) -> Iterator[Doubt]:
+    """Yield the doubts that a settled night passes on. The next night derives the others again, if they still hold."""
+    for doubt in doubts:
+        if doubt.cause == BELOW_WINDOW:
+            if not doubt.affects_day:
+                yield doubt
+        elif doubt.station and doubt.until and doubt.cause not in _DERIVED_NIGHTLY:
+            yield doubt
+
+
+def unchecked_hosts(doubts: Iterable[Doubt], roster: Roster) -> Iterator[Finding]:
+    """Yield a finding for each host of which some part of the day cannot be checked."""
+    clients = {client: number for number, client in enumerate(roster.clients)}
+    of_day = [doubt for doubt in doubts if doubt.host and doubt.affects_day and doubt.cause not in _CHECKED_ELSEWHERE]
+    of_day.sort(key=lambda doubt: doubt.cause != BELOW_WINDOW)
+    for doubt in {doubt.host: doubt for doubt in of_day}.values():
+        client = clients[doubt.host, doubt.incarnation]
+        yield {
+            "kind": BELOW_WINDOW if doubt.cause == BELOW_WINDOW else "evidence",
+            "severity": UNDECIDED,
+            "client": client,
+            "host": roster.names[client],
+            "witness": f"host {roster.names[client]}: {doubt.witness}",
+        }
+
+
+def weighed(
+    findings: Iterable[Finding], doubts: Iterable[Doubt], roster: Roster, options: Options
+) -> Iterator[Finding]:
+    """Yield the findings. One that a doubt may explain is undecided, and is left out if it is of an earlier day."""
+    by_host: dict[int, list[Doubt]] = defaultdict(list)
+    for doubt in doubts:
+        by_host[doubt.host].append(doubt)
+    for finding in findings:
+        if finding.get("severity") == EARLIER:
+            continue
+        own = by_host[roster.clients[finding["client"]][0]] if "client" in finding else []
+        causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin)]
+        if not causes:
+            yield finding
+        elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.since:
+            yield finding | {"severity": UNDECIDED}
+
+
+def _is_of_day(doubt: Doubt) -> bool:
+    return doubt.affects_day or doubt.cause in _CHECKED_ELSEWHERE
+
+
+def _may_explain(doubt: Doubt, finding: Finding, margin: int) -> bool:
+    is_in_time = bool(finding.get("wall", 0) <= doubt.until + margin)
+    if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
+        return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or (doubt.affects_day and doubt.is_awaited))
+    return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)

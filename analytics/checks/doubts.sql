@@ -1,0 +1,207 @@
+-- What the gaps in the stations' logs leave in doubt about hosts.
+--
+-- `doubts` has the night's gaps, whose `client` is null, and the rows about hosts that were carried (see doubts.py).
+
+-- view log_gaps
+-- Only a message that was sent up to `horizon` can have been delivered in the gap. The margin allows for the clocks.
+SELECT *, least(gap_end, {{ NEVER - margin }}) + {{ margin }} AS horizon, cause = 'log_lost' AS is_lost
+FROM {{ ref('doubts') }} WHERE client IS NULL
+
+-- table broken_chains if any('doubts')
+-- The sessions whose predecessor may be in a gap. If that gap's station is still running, the predecessor may have gone on
+-- until the next restatement.
+WITH breaks AS (
+    SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, max(p.wall) AS last_known
+    FROM {{ ref('logged_sessions') }} s
+    SEMI JOIN {{ ref('orphaned_sessions') }} o ON o.session = s.session AND o.former IS NULL
+    LEFT JOIN {{ ref('logged_sessions') }} p ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
+    GROUP BY s.session, s.client, s.epoch, s.previous_epoch, s.wall)
+SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
+    CASE
+        WHEN g.is_lost OR b.previous_epoch = 0 THEN g.horizon
+        WHEN g.restated_at > 0 THEN greatest(g.horizon, g.restated_at + {{ margin }})
+        ELSE {{ NEVER }}
+    END AS horizon
+FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
+
+-- view begun_today
+-- The sessions whose first delivery from their station's order was acknowledged during the day.
+SELECT s.*
+FROM {{ ref('logged_sessions') }} s
+SEMI JOIN (SELECT client, epoch FROM {{ ref('acks') }} WHERE cursor > 0 GROUP BY client, epoch HAVING min(wall) >= {{ since }}) a
+    ON a.client = s.client AND a.epoch = s.epoch
+
+-- table doubtful_messages if any('doubts') and any('undelivered')
+-- The undelivered messages that a host may have received all the same: the log of the station that had to deliver one
+-- lacks its position, or a session covers it whose predecessor is in a gap. It `affects_day` if that was during the day.
+WITH candidates AS (
+    SELECT u.client, u.message, u.fate, x.slot, x.n, least({{ each('x.wall#') }}, x.sent_at) AS sent_at,
+        {{ each('x.position#') }}
+    FROM {{ ref('undelivered') }} u JOIN {{ ref('known_entries') }} x ON x.message = u.message
+    WHERE u.fate IN ('pending', 'missing', 'unverified')),
+due AS (
+    SELECT c.*, b.session, b.station,
+        max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, c.slot, c.n) AS last_seen
+    FROM candidates c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n),
+explained AS (
+    SELECT d.client, d.message, g.doubt, g.affects_day OR (t.session IS NOT NULL AND NOT g.is_lost)
+        OR (d.fate <> 'pending' AND d.sent_at >= {{ since }}) AS affects_day
+    FROM due d
+    JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
+    LEFT JOIN {{ ref('begun_today') }} t ON t.session = d.session
+    WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
+    UNION ALL
+    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ since }}
+    FROM candidates c
+    JOIN {{ ref('lineage') }} l ON l.client = c.client
+    JOIN {{ ref('broken_chains') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
+    JOIN {{ ref('bases') }} b ON b.session = k.session AND b.slot = c.slot AND b.seen AND b.final_base >= c.n
+    WHERE c.fate <> 'pending')
+SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(doubt)) AS doubt,
+    bool_or(affects_day) AS affects_day
+FROM explained
+GROUP BY client, message
+
+-- table unknown_sessions
+-- The sessions of which the logs have only acknowledgements, those of the day for the positions in (`low`, `high`].
+-- Sessions before a client's first logged one may have been settled.
+WITH oldest AS (
+    SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
+SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ since }}, greatest(a.cursor, 0), 0)) AS low,
+    max(a.cursor) AS high, max(a.wall) AS wall
+FROM {{ ref('ack_events') }} a
+JOIN {{ ref('clients') }} c ON c.host = a.host AND c.incarnation = a.incarnation
+ANTI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch = a.epoch
+LEFT JOIN oldest o ON o.client = c.client
+WHERE a.epoch > coalesce(o.epoch, 0)
+GROUP BY c.client, c.host, a.epoch, a.station
+
+-- view unknown_deliveries
+-- The broadcasts and direct messages at those positions, unless `doubtful_messages` counts them.
+WITH audiences AS (
+    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('unknown_sessions') }}
+    UNION ALL
+    SELECT *, {{ TO_HOST }}, host FROM {{ ref('unknown_sessions') }})
+SELECT a.client, a.epoch, count(*) AS count
+FROM audiences a
+JOIN {{ ref('placements') }} x ON x.station = a.station AND x.scope = a.scope AND x.target = a.target
+    AND x.position > a.low AND x.position <= a.high
+ANTI JOIN {{ ref('doubtful_messages') }} d ON d.client = a.client AND d.message = x.message
+GROUP BY a.client, a.epoch
+
+-- view interruptions
+-- The hosts of which a gap may hide something. That ends when one acknowledges after `gap_end`, or from session `epoch` on.
+WITH visits AS (
+    SELECT client, station, epoch + 1 AS epoch, wall, 'it had a session at' AS what FROM {{ ref('logged_sessions') }}
+    UNION ALL
+    SELECT client, successor, epoch + 1, wall, 'it was handed off to' FROM {{ ref('handoffs') }}
+    UNION ALL
+    SELECT client, shiftright(host, 32), 0, NULL, 'it was enrolled at'
+    FROM {{ ref('clients') }} ANTI JOIN {{ ref('logged_sessions') }} USING (host))
+SELECT v.client, g.doubt, g.station, g.cause,
+    concat(min(v.what), ' station ', g.station, if(g.is_lost, ', which was lost', ', whose log is incomplete')) AS witness,
+    max(v.epoch) AS epoch, g.gap_end, g.affects_day, 0 AS deliveries
+FROM visits v JOIN {{ ref('log_gaps') }} g ON g.station = v.station AND coalesce(v.wall <= g.gap_end, g.affects_day)
+WHERE {{ among('g.station', gap_ends) }}
+GROUP BY v.client, g.doubt, g.station, g.cause, g.is_lost, g.gap_end, g.affects_day
+UNION ALL
+SELECT client, doubt, station, cause, NULL, epoch, gap_end, false, 0 FROM {{ ref('doubts') }} WHERE client IS NOT NULL
+UNION ALL
+SELECT u.client, NULL, u.station, 'session_unknown',
+    concat('the start of its session ', u.epoch, ' at station ', u.station, ' is in no log'),
+    u.epoch, u.wall, u.high > u.low, coalesce(d.count, 0)
+FROM {{ ref('unknown_sessions') }} u LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch = u.epoch
+
+-- view unknown_backlogs
+-- The clients that may have received entries which the night does not have: they are in no log, or they were settled
+-- before the audit knew the host or its subscriptions. A base may leave out a station that has ended.
+WITH known AS (
+    SELECT host FROM {{ ref('logged_sessions') }} WHERE wall < {{ since }}
+    UNION
+    SELECT host FROM {{ ref('members') }} WHERE what = {{ ENROLLED }} OR wall < {{ since }}),
+subscribers AS (
+    SELECT client FROM {{ ref('logged_sessions') }} SEMI JOIN {{ ref('changes') }} USING (client)
+    GROUP BY client HAVING min(wall) >= {{ since }} AND min(previous_epoch) > 0)
+SELECT s.client, min(k.slot) AS slot
+FROM {{ ref('begun_today') }} s
+CROSS JOIN {{ all_slots('k') }}
+LEFT JOIN known h ON h.host = s.host
+LEFT JOIN subscribers t ON t.client = s.client
+WHERE NOT {{ among('k.slot', cuts) }} AND {{ item('s.base', 'k.slot') }} < greatest(
+    {{ lookup('k.slot', last_unknown, 0) }},
+    if(h.host IS NULL OR t.client IS NOT NULL, {{ lookup('k.slot', floor, 1) }} - 1, 0))
+GROUP BY s.client
+
+-- view unknown_subscribers
+-- An entry that is in no log may be a SUB. Until a restatement, an older host may therefore have received the day's
+-- messages on any topic that it has not changed since.
+WITH used AS (SELECT DISTINCT target AS topic FROM {{ ref('entries') }} WHERE scope = {{ TO_TOPIC }} AND wall >= {{ since }}),
+changed AS (SELECT client, count(DISTINCT topic) AS topics FROM {{ ref('changes') }} SEMI JOIN used USING (topic) GROUP BY client)
+SELECT c.client, min(g.station) AS station
+FROM {{ ref('clients') }} c
+SEMI JOIN {{ ref('acks') }} a ON a.client = c.client AND a.wall >= {{ since }} AND a.cursor > 0
+JOIN {{ ref('log_gaps') }} g ON g.last_unknown > 0 AND g.restated_at = 0
+ANTI JOIN {{ ref('members') }} m ON m.host = c.host AND m.what = {{ ENROLLED }} AND m.wall > g.gap_end
+LEFT JOIN changed k ON k.client = c.client
+WHERE coalesce(k.topics, 0) < (SELECT count(*) FROM used)
+GROUP BY c.client
+
+-- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unknown_sessions')
+-- All reasons for doubt about clients, each up to the time `ends_at`. `doubt` is the row that one follows from.
+WITH sightings AS (
+    SELECT s.host, s.client, s.epoch, a.wall
+    FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
+    UNION ALL
+    SELECT host, client, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
+-- A log may end early although its segments are complete, for example if its station's clock is far ahead.
+short_logs AS (SELECT station FROM {{ ref('disowned') }} WHERE severity <> 'violation' AND NOT {{ among('station', gap_ends) }})
+SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries,
+    greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
+FROM {{ ref('interruptions') }} i
+JOIN {{ ref('clients') }} c ON c.client = i.client
+LEFT JOIN sightings s ON s.host = c.host
+    AND (s.wall > i.gap_end OR (s.client = i.client AND i.epoch > 0 AND s.epoch >= i.epoch))
+GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
+UNION ALL
+SELECT client, doubt, station, NULL, concat('it may have had a session that the log of station ', station, ' lacks'),
+    max(epoch), affects_day, 0, max(wall)
+FROM {{ ref('broken_chains') }} WHERE {{ among('station', gap_ends) }}
+GROUP BY client, doubt, station, affects_day
+UNION ALL
+SELECT m.client, m.doubt, g.station, NULL,
+    concat('it may have received messages that the log of station ', g.station, ' lacks'), 0, m.affects_day, count(*), 0
+FROM {{ ref('doubtful_messages') }} m JOIN {{ ref('log_gaps') }} g ON g.doubt = m.doubt
+GROUP BY m.client, m.doubt, g.station, m.affects_day
+UNION ALL
+SELECT client, NULL, slot, 'below_window', 'it may have received older messages than the audit knows', 0, true, 0, 0
+FROM {{ ref('unknown_backlogs') }} WHERE {{ 'true' if gap_ends else 'false' }}
+UNION ALL
+SELECT client, NULL, station, 'subscription_unknown', 'it may have subscriptions that are in no log', 0, true, 0, 0
+FROM {{ ref('unknown_subscribers') }}
+UNION ALL
+SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, wall < {{ edge }}, 0, {{ NEVER }}
+FROM {{ ref('clients_ahead') }}
+UNION ALL
+SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',
+    concat('it may have been at station ', l.station, ', whose log ends early'), 0, false, 0, {{ NEVER }}
+FROM (
+    SELECT client, station FROM {{ ref('logged_sessions') }}
+    UNION SELECT client, NULL FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL) s
+JOIN short_logs l ON coalesce(s.station = l.station, true)
+
+-- query listed_host_doubts if any('host_doubts')
+-- No finding about a client can be older than its `oldest` session.
+SELECT d.*, coalesce(s.oldest, 0) AS oldest
+FROM {{ ref('host_doubts') }} d
+LEFT JOIN (SELECT client, min(wall) AS oldest FROM {{ ref('logged_sessions') }} GROUP BY client) s ON s.client = d.client
+ORDER BY d.client, NOT d.affects_day, coalesce(d.witness, ''), coalesce(d.doubt, -1)
+
+-- view surely_pending
+-- The pending messages that a host certainly has not received.
+SELECT p.client, p.message
+FROM {{ ref('pending') }} p
+{% if any('host_doubts') %}
+ANTI JOIN {{ ref('doubtful_messages') }} m ON m.client = p.client AND m.message = p.message
+ANTI JOIN {{ ref('host_doubts') }} d ON d.client = p.client AND (d.affects_day OR d.ends_at = {{ NEVER }})
+{% endif %}
+{% if any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} z ON z.client = p.client{% endif %}

@@ -1,0 +1,189 @@
+"""The gaps in the stations' logs: those that are carried, and those that the findings about the files show."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from roamcast.analytics.checks.findings import Finding
+from roamcast.analytics.derived.restatements import Restatement
+from roamcast.analytics.derived.roster import Roster
+from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.model.days import day_of
+from roamcast.analytics.model.doubts import LOG_LOST, Doubt
+from roamcast.analytics.model.evidence import OK, SegmentFile
+from roamcast.analytics.model.ids import NEVER
+from roamcast.analytics.model.options import Options
+from roamcast.analytics.model.tables import UNDECIDED
+
+_OF_SEGMENTS = ("segment_damaged", "segment_torn", "segment_open", "segment_missing", "head_missing")
+_OF_THE_END = ("station_log_missing", "log_ends_early")
+_ABSENCES = (*_OF_SEGMENTS, *_OF_THE_END)
+"""The findings that leave the rest of a log trustworthy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gaps:
+    """The gaps that a night knows."""
+
+    rows: list[Doubt]
+    findings: list[Finding]
+    """The findings about the gaps that affect the day."""
+    repairs: list[Restatement]
+    """The restatements from which the night takes what the gaps have hidden."""
+
+
+def find_gaps(findings: Sequence[Finding], loaded: Loaded, roster: Roster, options: Options) -> Gaps:
+    """Return the carried gaps, and one more for each station with findings about its files."""
+    carried = [doubt for doubt in options.doubts if not doubt.host]
+    gaps = Gaps([], [], [])
+    for slot in sorted({*(row["station"] for row in findings), *roster.lost, *(gap.station for gap in carried)}):
+        files = [file for file in loaded.segments if slot and file.station == slot and file.status == OK]
+        log = _Log(slot, files, [gap for gap in carried if gap.station == slot], roster, options)
+        found = [row for row in findings if row["station"] == slot and not log.has_given_up(row)]
+        for gap in log.gaps(found):
+            repairs = [] if gap.restated_at else log.repairs(gap)
+            gaps.rows.append(replace(gap, restated_at=max(each.wall for each in repairs)) if repairs else gap)
+            gaps.repairs.extend(each for each in repairs if each not in gaps.repairs)
+            if gap.affects_day:
+                own = {"kind": gap.cause, "severity": UNDECIDED, "station": slot, "witness": gap.witness}
+                gaps.findings.extend(found or [own])
+    return gaps
+
+
+def measured(workspace: Workspace, gaps: Sequence[Doubt], options: Options) -> list[Doubt]:
+    """Return the gaps with what the other logs show of their extent. Later nights do not widen a gap."""
+
+    def is_unmeasured(gap: Doubt) -> bool:
+        has_no_entries = gap.first_segment == 1 and gap.station not in options.floor
+        return gap.cause != LOG_LOST and (gap.affects_day or has_no_entries)
+
+    def widened(gap: Doubt) -> Doubt:
+        extent = extents[gap.station]
+        until = max(gap.until, extent["last_unplaced"] - options.margin) if gap.affects_day else gap.until
+        return replace(gap, until=until, last_unknown=max(gap.last_unknown, extent["last_unknown"]))
+
+    extents = {row["station"]: row for row in workspace.fetch("gap_extents")} if any(map(is_unmeasured, gaps)) else {}
+    return [widened(gap) if is_unmeasured(gap) and gap.station in extents else gap for gap in gaps]
+
+
+@dataclass(frozen=True, slots=True)
+class _Log:
+    """One station's intact segments, and its gaps as the previous night listed them."""
+
+    slot: int
+    files: list[SegmentFile]
+    listed: list[Doubt]
+    roster: Roster
+    options: Options
+
+    def has_given_up(self, finding: Finding) -> bool:
+        """Return whether a finding is about segments without which an earlier night was settled."""
+        return finding["kind"] in _OF_SEGMENTS and any(
+            gap.is_final and gap.first_segment <= finding["place"] and _last_of(finding) <= gap.last_segment
+            for gap in self.listed
+        )
+
+    def gaps(self, findings: Sequence[Finding]) -> Iterator[Doubt]:
+        """Yield the final gaps, and at most one that affects the day or is awaited."""
+        is_trusted = all(row["kind"] in _ABSENCES for row in findings)
+        if self.slot in self.roster.lost and is_trusted:
+            gap = self._lost(findings)
+        elif findings:
+            gap = self._hole(findings) if self.slot and is_trusted else self._untrusted(findings)
+        else:
+            gap = None
+        yield from (old for old in self.listed if old.is_final and not (gap and _continues(gap, old)))
+        if gap:
+            yield replace(gap, since=min([gap.since, *(old.since for old in self.listed if _continues(gap, old))]))
+
+    def repairs(self, gap: Doubt) -> list[Restatement]:
+        """Return the station's first restatement after a gap or, if it was lost, that of each other station."""
+        if gap.cause == LOG_LOST:
+            later = [each for each in self.roster.restatements if self.slot in each.closed]
+        else:
+            later = [
+                each
+                for each in self.roster.restatements
+                if each.station == self.slot
+                and (each.first_segment > gap.last_segment if gap.last_segment else each.wall >= gap.until)
+            ]
+        return list({each.station: each for each in reversed(later)}.values())
+
+    def _lost(self, findings: Sequence[Finding]) -> Doubt | None:
+        """A lost station takes its open segment with it, even if no finding shows that."""
+        listed = [gap for gap in self.listed if gap.cause == LOG_LOST]
+        declared = max(row["wall"] for row in self.roster.closures if row["slot"] == self.slot)
+        if any(gap.is_final for gap in listed):
+            return None
+        first = self._first_segment(findings)
+        is_new = not listed and self.slot not in self.options.before.ended
+        is_of_day = is_new or declared >= self.options.since
+        ends_early = bool(self.options.until) and all(file.closed < declared for file in self.files)
+        affects_day = is_of_day and (bool(findings) or ends_early)
+        return Doubt(
+            station=self.slot,
+            first_segment=first,
+            cause=LOG_LOST,
+            witness=f"station {self.slot} was lost, and with it its log from segment {first} on",
+            since=self._day_of_segment(first, declared),
+            until=declared,
+            is_awaited=affects_day and bool(findings),
+            affects_day=affects_day,
+        )
+
+    def _hole(self, findings: Sequence[Finding]) -> Doubt:
+        """Return one gap that spans all the segments which the findings name."""
+        first = self._first_segment(findings)
+        last = max(_last_of(row) if row["kind"] in _OF_SEGMENTS else NEVER for row in findings)
+        after = [file for file in self.files if file.header["seq"] > last]
+        last, until = (last, after[0].header["opened"]) if after else (0, NEVER)
+        listed = [gap for gap in self.listed if (gap.first_segment, gap.last_segment) == (first, last)]
+        part = f"segment {first}" if first == last else f"segments {first} to {last}"
+        gap = Doubt(
+            station=self.slot,
+            first_segment=first,
+            last_segment=last,
+            cause=min((row["kind"] for row in findings), key=_ABSENCES.index),
+            witness=f"the log of station {self.slot} is incomplete "
+            + (f"in {part}" if last else f"from segment {first} on"),
+            since=self._day_of_segment(first, until),
+            until=max([until, *(old.until for old in listed)]),
+            last_unknown=max((old.last_unknown for old in listed), default=0),
+        )
+        # If the audit itself starts after the beginning of the logs, it does not wait for that.
+        is_start = not self.options.before.heads and len(after) == len(self.files)
+        is_over = gap.until <= self.options.since and bool(self.repairs(gap)) and (is_start or bool(listed))
+        return replace(gap, affects_day=not is_over, is_awaited=not (is_over and is_start))
+
+    def _untrusted(self, findings: Sequence[Finding]) -> Doubt:
+        kinds = [row["kind"] for row in findings]
+        return Doubt(
+            station=self.slot,
+            cause=min(kinds, key=lambda kind: kind in _ABSENCES),
+            witness=f"the log of station {self.slot} cannot be relied on"
+            if self.slot
+            else "logs are missing or unreadable, and their station is unknown",
+            since=self._day_of_segment(0, NEVER),
+            is_awaited=True,
+            affects_day=True,
+        )
+
+    def _first_segment(self, findings: Sequence[Finding]) -> int:
+        heads = [seq for (slot, _), (seq, _) in self.options.before.heads.items() if slot == self.slot]
+        newest = max([0, *heads, *(file.header["seq"] for file in self.files)])
+        return int(min([newest + 1, *(row["place"] for row in findings if row["kind"] in _OF_SEGMENTS)]))
+
+    def _day_of_segment(self, seq: int, latest: int) -> str:
+        """Return the day on which a missing segment began or, if no log shows that, the last one that is possible."""
+        began = [file.closed for file in self.files if file.header["seq"] == seq - 1]
+        return day_of(min([*began, latest, self.options.since or NEVER]))
+
+
+def _last_of(finding: Finding) -> int:
+    return int(finding.get("other_place") or finding["place"])
+
+
+def _continues(gap: Doubt, old: Doubt) -> bool:
+    return gap.first_segment == old.first_segment and (gap.first_segment > 0 or gap.cause == old.cause)

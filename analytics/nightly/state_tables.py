@@ -1,0 +1,104 @@
+"""The parts of the carried state that grow with the hosts, as Parquet tables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields
+from typing import Any
+
+import pyarrow as pa
+
+from roamcast.analytics.derived.roster import Client
+from roamcast.analytics.model.backlog import Packed
+from roamcast.analytics.model.doubts import Doubt
+from roamcast.analytics.model.options import Mark
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
+
+Row = tuple[int, tuple[Any, ...]]
+"""(wall, values in the order of the event's columns)"""
+
+Events = dict[int, dict[str, list[Row]]]
+"""Rows by slot and event name."""
+
+_EVENT_TYPES = {INTS: pa.list_(pa.int64()), TEXT: pa.string(), WORD: pa.uint64()}
+_FIELD_TYPES = {"int": pa.int64(), "str": pa.string(), "bool": pa.bool_()}
+
+_MARK = pa.struct([(name, pa.int64()) for name in ("slot", "n", "epoch")])
+_HOSTS = pa.schema(
+    [("host", pa.int64()), ("incarnation", pa.uint64()), ("number", pa.int64()), ("acknowledged", pa.list_(_MARK))]
+)
+_DOUBTS = pa.schema(
+    (field.name, pa.uint64() if field.name == "incarnation" else _FIELD_TYPES[str(field.type)])
+    for field in fields(Doubt)
+)
+
+
+def pack_events(events: Events) -> Packed:
+    """Return one row per event. Each kind of event has a column, which is null in the rows of other kinds."""
+    kinds = [
+        (event, pa.struct([(name, _EVENT_TYPES.get(kind, pa.int64())) for name, kind in EVENTS[event].items()]))
+        for event in sorted({event for logged in events.values() for event in logged})
+    ]
+    rows = (
+        {"station": station, "wall": wall, event: values}
+        for station, logged in sorted(events.items())
+        for event in sorted(logged)
+        for wall, values in logged[event]
+    )
+    return _packed(rows, pa.schema([("station", pa.int64()), ("wall", pa.int64()), *kinds]))
+
+
+def unpack_events(table: Packed | None) -> Events:
+    """Reverse `pack_events`."""
+    events: Events = {}
+    for row in _rows(table):
+        logged, wall = events.setdefault(row.pop("station"), {}), row.pop("wall")
+        for event, values in row.items():
+            if values is not None:
+                logged.setdefault(event, []).append((wall, tuple(values.values())))
+    return events
+
+
+def pack_hosts(numbers: Mapping[Client, int], acknowledged: Mapping[Client, Mapping[int, Mark]]) -> Packed:
+    """Return one row per client, with the last settled number that it sent and the entries that it acknowledged."""
+    rows = (
+        {
+            "host": client[0],
+            "incarnation": client[1],
+            "number": numbers.get(client),
+            "acknowledged": [(slot, *mark) for slot, mark in sorted(acknowledged.get(client, {}).items())],
+        }
+        for client in sorted({*numbers, *acknowledged})
+    )
+    return _packed(rows, _HOSTS)
+
+
+def unpack_hosts(table: Packed | None) -> tuple[dict[Client, int], dict[Client, dict[int, Mark]]]:
+    """Reverse `pack_hosts`."""
+    numbers, acknowledged = {}, {}
+    for row in _rows(table):
+        client = row["host"], row["incarnation"]
+        if row["number"] is not None:
+            numbers[client] = row["number"]
+        if row["acknowledged"]:
+            acknowledged[client] = {mark["slot"]: (mark["n"], mark["epoch"]) for mark in row["acknowledged"]}
+    return numbers, acknowledged
+
+
+def pack_doubts(doubts: Sequence[Doubt]) -> Packed:
+    """Return one row per doubt."""
+    return _packed(({name: getattr(doubt, name) for name in _DOUBTS.names} for doubt in doubts), _DOUBTS)
+
+
+def unpack_doubts(table: Packed | None) -> tuple[Doubt, ...]:
+    """Reverse `pack_doubts`."""
+    return tuple(Doubt(**row) for row in _rows(table))
+
+
+def _packed(rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> Packed:
+    return Packed.of(pa.Table.from_pylist(list(rows), schema).to_batches(), schema)
+
+
+def _rows(table: Packed | None) -> Iterable[dict[str, Any]]:
+    batches = table.file.iter_batches(use_threads=False) if table else ()
+    return (row for batch in batches for row in batch.to_pylist())

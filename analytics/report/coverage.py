@@ -1,0 +1,77 @@
+"""The statement of what a night has checked, and of what it could not check and why."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.doubts import Doubt
+from roamcast.analytics.report.names import Names
+from roamcast.analytics.report.words import count, counted, shown
+
+LISTED_MAX = 100
+
+
+def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool) -> dict[str, Any]:
+    """Return the entry `coverage` of report.json. A night that `is_waiting` has not given up on missing logs."""
+    doubts = [
+        doubt
+        for doubt in report.doubts
+        if not doubt.host or doubt.affects_day or doubt.deliveries or doubt.until >= report.options.since
+    ]
+    doubts.sort(key=lambda doubt: doubt.since, reverse=True)
+    doubts.sort(key=lambda doubt: (bool(doubt.host), not doubt.affects_day))
+    unchecked = [row["host"] for row in report.hosts.select(["host", "undecided"]).to_pylist() if row["undecided"]]
+    # Several gaps may leave the same message in doubt, but only one of them counts it.
+    unchecked_deliveries = sum(doubt.deliveries for doubt in doubts if doubt.affects_day)
+    made = {
+        "hosts": {"checked": report.hosts.num_rows - len(unchecked), "unchecked": len(unchecked)},
+        "deliveries": {"checked": deliveries, "unchecked": unchecked_deliveries},
+        "unchecked_hosts": [shown(name) for name in unchecked[:LISTED_MAX]],
+        "doubt_count": len(doubts),
+        "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
+    }
+    return made | {"sentence": _sentence(made, [doubt for doubt in doubts if not doubt.host])}
+
+
+def describe(entry: Mapping[str, Any]) -> str:
+    """Return an entry of `doubts` in words."""
+    notes = [f"since {entry['since']}"] if entry["since"] else []
+    if entry["deliveries"]:
+        notes.append(f"{counted(entry['deliveries'], 'delivery', 'deliveries')} in doubt")
+    if not entry["affects_day"]:
+        notes.append("outside this verdict")
+    return f"{entry['witness']} ({'; '.join(notes)})" if notes else str(entry["witness"])
+
+
+def _entry(doubt: Doubt, names: Names, is_waiting: bool) -> dict[str, Any]:
+    host = shown(names.hosts.get(doubt.host, f"#{doubt.host}")) if doubt.host else ""
+    return {
+        "station": doubt.station,
+        "host": host,
+        "cause": doubt.cause,
+        "segments": [doubt.first_segment, doubt.last_segment or None] if doubt.first_segment else None,
+        "since": doubt.since or None,
+        "affects_day": doubt.affects_day,
+        "awaited": doubt.is_awaited and is_waiting,
+        "deliveries": doubt.deliveries,
+        "witness": (f"host {host}: " if host else "") + shown(names.in_text(doubt.witness)),
+    }
+
+
+def _sentence(made: Mapping[str, Any], gaps: list[Doubt]) -> str:
+    hosts, deliveries = made["hosts"], made["deliveries"]
+    text = (
+        f"{count(hosts['checked'])} of {counted(sum(hosts.values()), 'host')} and "
+        f"{counted(deliveries['checked'], 'delivery', 'deliveries')} were checked."
+    )
+    if hosts["unchecked"]:
+        text += f" {counted(hosts['unchecked'], 'host')} could not be checked in full"
+        more = counted(deliveries["unchecked"], "further delivery", "further deliveries")
+        text += f", which leaves {more} in doubt." if deliveries["unchecked"] else "."
+    if any(gap.affects_day for gap in gaps):
+        text += " The missing logs may hold other hosts and deliveries."
+    if earlier := sum(not gap.affects_day for gap in gaps):
+        text += f" The verdict does not cover what happened in {counted(earlier, 'earlier gap')} in the logs."
+    return text

@@ -1,0 +1,230 @@
+"""Missing evidence over many nights: it accuses nobody, hides no later loss, and is never called clean."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
+
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.report import plain
+from roamcast.analytics.report.page import page
+from roamcast.analytics.report.summary import summary
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import NOON, A, B, C
+from tests.unit.analytics.auditing import run_night
+from tests.unit.analytics.reports import about
+from tests.unit.analytics.states import as_of_0_3
+from tests.unit.analytics.test_backlog import day, delivered, found
+from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
+
+pytestmark = pytest.mark.usefixtures("without_charts")
+
+
+def nights(segments: list[Segment], numbers: Iterable[int], state: Carried | None = None) -> list[Night]:
+    made = []
+    for number in numbers:
+        made.append(run_night(segments, day(number), state or Carried()))
+        state = Carried.parsed(made[-1].state.files().__getitem__)
+    return made
+
+
+def without(segments: list[Segment], *gone: tuple[int, int]) -> list[Segment]:
+    return [segment for segment in segments if (segment.station, segment.header["seq"]) not in gone]
+
+
+def told(night: Night) -> dict[str, Any]:
+    return summary(night, about(day=night.state.day))
+
+
+def listed(report: dict[str, Any]) -> list[tuple[str, str, str, int]]:
+    return [(row["host"], row["cause"], row["since"], row["deliveries"]) for row in report["coverage"]["doubts"]]
+
+
+def violations(night: Night) -> set[tuple[str, str, tuple[int, int]]]:
+    rows = night.report.findings.to_pylist()
+    return {each for each, row in zip(found(night), rows, strict=True) if row["severity"] == "violation"}
+
+
+def talk(world: TopicWorld, number: int, *hosts: int) -> tuple[int, int]:
+    """At noon of a day, cid broadcasts and the hosts acknowledge."""
+    world.now = max(world.now, NOON + number * DAY)
+    message = world.send(C)
+    world.spread()
+    for host in hosts:
+        world.ack(host)
+    return message
+
+
+def skip_ahead(world: TopicWorld, host: int, station: int) -> None:
+    """Begin a session that skips everything that the host awaits."""
+    world.base[host] = list(world.vector[station])
+    world.attach(host, station)
+
+
+# ---- a lost station ----
+
+AFTER_LOSS, TOPIC_AFTER_LOSS = (1, 4), (1, 5)
+
+
+def station_is_lost() -> TopicWorld:
+    """On day 1 ann joins bob at station 2. Both acknowledge a message and sleep, and the station is lost."""
+    world = begun()
+    world.say(B, Kind.SUB)
+    world.everybody()
+    world.now += DAY
+    world.attach(A, 2)
+    talk(world, 1, A, B, C)
+    world.log(1, "closed", 2, 0, world.vector[1][2])
+    assert (talk(world, 2, C), world.say(C, Kind.TOPIC)) == (AFTER_LOSS, TOPIC_AFTER_LOSS)
+    world.now = NOON + 11 * DAY
+    return world
+
+
+def survivors(world: TopicWorld) -> list[Segment]:
+    return [segment for segment in world.days(13) if segment.station == 1 or segment.header["seq"] == 1]
+
+
+@pytest.fixture(scope="module")
+def after_loss() -> Carried:
+    loss, next_night = nights(survivors(station_is_lost()), (1, 2))
+    assert (loss.report.verdict, found(next_night), next_night.state.provisional) == ("undecided", [], False)
+    return next_night.state
+
+
+def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: Carried) -> None:
+    world = station_is_lost()
+    for host in (A, B):
+        world.attach(host, 1)
+        world.ack(host)
+    back, later = map(told, nights(survivors(world), (11, 12), after_loss))
+
+    assert (back["verdict"], back["counts"]["deliveries"]) == ("clean", 3)
+    assert listed(back) == [(host, "log_lost", day(1), count) for host, count in (("", 0), ("ann", 1), ("bob", 1))]
+    assert (later["verdict"], later["counts"]["stations"], listed(later)) == ("clean", 1, listed(back)[:1])
+    for text in (plain.text(later), page(later)):
+        assert "3 of 3 hosts and 0 deliveries were checked" in text
+        assert f"was lost, and with it its log from segment 2 on (since {day(1)}; outside this verdict)" in text
+
+
+def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: Carried) -> None:
+    world = station_is_lost()
+    for host in (A, B):
+        skip_ahead(world, host, 1)
+    [night] = nights(survivors(world), [11], after_loss)
+    lost = {("missing", "ann", AFTER_LOSS), ("missing", "bob", AFTER_LOSS), ("missing", "bob", TOPIC_AFTER_LOSS)}
+    assert violations(night) == set(found(night)) == lost
+
+
+def test_a_state_of_an_older_version_gets_its_doubts(after_loss: Carried) -> None:
+    state = as_of_0_3(after_loss, mail_unsure=[1])
+    world = station_is_lost()
+    world.attach(B, 1)
+    [night] = nights(survivors(world), [11], state)
+    assert found(night) == []
+    assert [(gap.station, gap.cause) for gap in night.state.doubts[:2]] == [(1, "logs_given_up"), (2, "log_lost")]
+
+
+def test_the_first_night_after_an_unaudited_loss_names_the_lost_log() -> None:
+    world = station_is_lost()
+    world.attach(B, 1)
+    report = told(*nights(survivors(world), [11]))
+    assert report["verdict"] == "undecided" and "station station2 was lost" in report["sentence"]
+    assert not any("report the fault" in group["remedy"] for group in report["findings"])
+
+
+@pytest.mark.long
+def test_the_backlog_of_a_host_that_was_enrolled_in_a_lost_segment_is_not_called_clean() -> None:
+    world = TopicWorld()
+    world.enrol(C)
+    world.attach(C, 1)
+    world.now += DAY
+    world.enrol(B)
+    world.spread()
+    world.log(1, "closed", 2, 0, 1)
+    talk(world, 2, C)
+    world.now += DAY
+    world.attach(B, 1)
+    world.ack(B)
+    talk(world, 4, B, C)
+    *_, back, later = nights(survivors(world), (1, 2, 3, 4))
+    assert (found(back), found(later), delivered(later)) == ([("below_window", "bob", (0, 0))], [], 2)
+
+
+# ---- logs without restatements ----
+
+
+def test_hosts_whose_sessions_began_before_the_logs_are_not_called_clean() -> None:
+    world = begun()
+    talk(world, 0, A, B, C)
+    talk(world, 1, A, B, C)
+    world.attach(C, 1)
+    for number in (8, 9, 9):
+        talk(world, number, A, B, C)
+    for host in (A, B):
+        world.log(1, "host", host, {A: "ann", B: "bob"}[host])
+    world.now = NOON + 10 * DAY
+    for host in (A, B):
+        world.attach(host, 1)
+    talk(world, 10, A, B, C)
+    *_, blind, seeing = nights(without(world.days(11), (1, 1), (2, 1)), (1, 8, 9, 10))
+
+    coverage = told(blind)["coverage"]
+    assert (blind.report.verdict, coverage["unchecked_hosts"]) == ("undecided", ["ann", "bob"])
+    assert (coverage["hosts"], coverage["deliveries"]) == (
+        {"checked": 1, "unchecked": 2},
+        {"checked": 2, "unchecked": 4},
+    )
+    assert (found(seeing), delivered(seeing)) == ([], 3)
+
+
+@pytest.mark.long
+def test_subscriptions_from_before_the_logs_are_not_called_clean() -> None:
+    world = begun()
+    world.say(B, Kind.SUB)
+    talk(world, 0, A, B, C)
+    talk(world, 1, A, B, C)
+    for host in (A, B, C):
+        world.attach(host, 1)
+    world.say(A, Kind.SUB)
+    world.everybody()
+    world.now = NOON + 9 * DAY
+    world.say(C, Kind.TOPIC)
+    world.everybody()
+    night = nights(without(world.days(10), (1, 1), (2, 1)), (1, 8, 9))[-1]
+    assert told(night)["coverage"]["unchecked_hosts"] == ["bob", "cid"]
+
+
+def segment_goes_missing() -> TopicWorld:
+    """Station 2's segment of day 1 has a message that bob acknowledges there, and that ann sleeps through."""
+    world = begun()
+    talk(world, 0, A, B, C)
+    talk(world, 1, B, C)
+    talk(world, 2, C)
+    world.now = NOON + 9 * DAY
+    return world
+
+
+@pytest.fixture(scope="module")
+def given_up() -> Carried:
+    return nights(without(segment_goes_missing().days(9), (2, 2)), (1, 8))[-1].state
+
+
+def test_a_log_that_was_given_up_excuses_only_its_own_messages(given_up: Carried) -> None:
+    world = segment_goes_missing()
+    skip_ahead(world, B, 2)
+    [night] = nights(without(world.days(10), (2, 2)), [9], given_up)
+    assert violations(night) == set(found(night)) == {("missing", "bob", (1, 5))}
+
+
+def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(given_up: Carried) -> None:
+    world = segment_goes_missing()
+    world.attach(A, 2)
+    world.ack(A)
+    [night] = nights(without(world.days(10), (2, 2)), [9], given_up)
+    coverage = told(night)["coverage"]
+    assert (night.report.verdict, coverage["unchecked_hosts"]) == ("undecided", ["ann"])
+    assert coverage["deliveries"] == {"checked": 1, "unchecked": 1}
