@@ -19,6 +19,7 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, NoReturn
 
+from roamcast.analytics.model import kept_tables
 from roamcast.analytics.model.days import WHOLE, parse_days, today
 from roamcast.analytics.storage.locations import Location, UnsupportedLocation, check_apart
 from roamcast.transport.extras import how_to_install
@@ -89,10 +90,17 @@ def parser() -> argparse.ArgumentParser:
     add(
         "--no-delivery-rows",
         action="store_true",
-        help="leave the day's partition of OUT/warehouse/deliveries empty; the checks and figures are the same",
+        help="write no rows to OUT/warehouse/deliveries, unless the day has some; checks and figures are the same",
     )
     add("--deliveries", action="store_true", help="also export every delivery by log position to OUT/deliveries")
     add("--explain", action="store_true", help="print the SQL, the rows and the seconds of each step to stderr")
+    add(
+        "--tables",
+        type=choice_argument(kept_tables.CHOICES),
+        choices=kept_tables.CHOICES,
+        default="all",
+        help="working tables to keep in OUT/DATE/tables; --host and --message need `timelines` or `all` (default)",
+    )
     add = result.add_mutually_exclusive_group().add_argument
     add("--message", type=_message_id, metavar="SLOT:N", help="print the timeline of a message from an audited day")
     add("--host", metavar="NAME", help="print the timeline of a host from an audited day")
@@ -179,6 +187,7 @@ def _audit(options: argparse.Namespace) -> int:
         deliveries=options.deliveries,
         delivery_rows=not options.no_delivery_rows,
         metrics=options.metrics,
+        tables=options.tables,
     )
     output = open_output(options.out)
     if options.engine == "local":  # whether Hadoop serves the logs is known only once Spark has started
@@ -190,8 +199,12 @@ def _audit(options: argparse.Namespace) -> int:
             progress.close()
             _print(f"{day} again: {verdict}")
 
+        def on_kept(reason: str) -> None:
+            progress.close()
+            _warn(reason)
+
         verdicts = set()
-        for report in Audit(engine, output, request, progress).reports(on_reopened):
+        for report in Audit(engine, output, request, progress).reports(on_reopened, on_kept):
             progress.close()
             verdicts.add(report["verdict"])
             days = [each["day"] for each in report["reopened"] if each["new_violations"]] + [report["day"]]
@@ -248,11 +261,15 @@ def _print(text: str) -> None:
 
 
 def _fail(reason: str, code: int = COULD_NOT_RUN) -> int:
+    _warn(reason)
+    return code
+
+
+def _warn(reason: str) -> None:
     # The reason may quote names from untrusted logs.
     printable = "".join(character if character.isprintable() else ascii(character)[1:-1] for character in reason)
     with suppress(OSError):  # the exit code must survive a full disk or a closed pipe
         sys.stderr.write(f"roamcast-audit: {printable}\n")
-    return code
 
 
 def _exit_on_signal(number: int, _frame: FrameType | None) -> NoReturn:

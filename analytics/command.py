@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 import uuid
 from collections import deque
@@ -15,20 +16,24 @@ from typing import Any
 from roamcast.analytics.engines.interface import Engine, EngineError, Say, silent
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.ingest.folders import LogFolder
-from roamcast.analytics.model.days import WHOLE, days_from
+from roamcast.analytics.model import kept_tables
+from roamcast.analytics.model.days import WHOLE, day_after, days_from
 from roamcast.analytics.nightly import carried
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
-from roamcast.analytics.overview.history import History
+from roamcast.analytics.overview.history import History, group_of
 from roamcast.analytics.overview.publish import publish_overview
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish, publish_deliveries
 from roamcast.analytics.report.reopened import Reopened
-from roamcast.analytics.report.replacing import check_replaceable
 from roamcast.analytics.report.summary import About
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.warehouse.partitions import Partitions
+from roamcast.analytics.warehouse.replacing import NotRebuildable, check_group, check_replaceable
+from roamcast.analytics.warehouse.sources import Sources
+
+_log = logging.getLogger(__name__)
 
 FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 """The errors that keep an audit from running. Their messages give the cause and a remedy."""
@@ -47,6 +52,12 @@ class Request:
     deliveries: bool = False
     delivery_rows: bool = True
     metrics: Path | None = None
+    tables: str = "all"
+
+    def __post_init__(self) -> None:
+        """Raise ValueError for an unknown choice of tables."""
+        if self.tables not in kept_tables.CHOICES:
+            raise ValueError(f"tables must be one of {', '.join(kept_tables.CHOICES)}, not {self.tables!r}")
 
 
 class Audit:
@@ -83,27 +94,30 @@ class Audit:
         """Return the content of the last day's report.json. `on_reopened` gets each earlier day and its new verdict."""
         return deque(self.reports(on_reopened), maxlen=1)[0]
 
-    def reports(self, on_reopened: Callable[[str, str], None]) -> Iterator[dict[str, Any]]:
-        """Audit the requested days in order, and yield the content of each report.json. See `run`."""
+    def reports(self, on_reopened: Callable[[str, str], None], on_kept: Say = _log.warning) -> Iterator[dict[str, Any]]:
+        """Audit the requested days in order, and yield the content of each report.json. See `run`.
+
+        `on_kept` gets the reason if a day outside the request is due for another audit, but cannot be rebuilt.
+        """
         request = self._request
         if request.day == WHOLE:
             night, about = self._audit(WHOLE, Carried())
             with closing(night.report.workspace):
                 self._export(night, about)
-                content = publish(self._output, night, about, names=self._names(night))
+                content = publish(self._output, night, about, names=self._names(night), tables=request.tables)
             yield content
             return
         history = History(self._output)
         try:
-            reopened = self._reopen(history, on_reopened)
+            reopened = self._reopen(history, on_reopened, on_kept)
             for day in days_from(request.day, request.last_day or request.day):
                 start = carried.load_before(self._output, day)
                 night, about = self._audit(day, start)
                 with closing(night.report.workspace):
-                    check_replaceable(self._output, night, start)
                     content = self._publish(history, night, replace(about, reopened=reopened), start)
                 reopened = ()
                 yield content
+            self._continue_from(night.state, history, on_reopened, on_kept)
         except FAILURES:
             with suppress(*FAILURES):  # a day that was published before the failure may have a violation
                 if self._has_published:
@@ -111,20 +125,46 @@ class Audit:
             raise
         publish_overview(self._output, history, request.metrics)
 
-    def _reopen(self, history: History, on_reopened: Callable[[str, str], None]) -> tuple[str, ...]:
+    def _reopen(self, history: History, on_reopened: Callable[[str, str], None], on_kept: Say) -> tuple[str, ...]:
         """Audit the provisional days before the request again, and return those that have changed."""
         days: list[str] = []
+        still_missing = None
         for day in carried.provisional_days(self._output, self._request.day):
-            start, previous = carried.load_before(self._output, day), carried.load(self._output, day)
-            night, about = self._audit(day, start)
-            with closing(night.report.workspace):
-                if night.state.text() == previous.text():
-                    break  # no more logs have arrived, so the following days are unchanged too
-                violations = history.days[day].totals.violations if day in history.days else 0
-                self._publish(history, night, about, start, Reopened.of(night, previous, violations))
-            days.append(day)
-            on_reopened(day, night.report.verdict)
+            missing = history.incomplete_stations(day)
+            if missing == still_missing:
+                continue  # nothing has arrived for the previous day, and this one waits for the same stations
+            if self._audit_again(history, day, on_reopened, on_kept):
+                days.append(day)
+            still_missing = None if day in days else missing
         return tuple(days)
+
+    def _continue_from(
+        self, state: Carried, history: History, on_reopened: Callable[[str, str], None], on_kept: Say
+    ) -> None:
+        """Audit the published days after a backfill again, until one begins where the day before it ends."""
+        while (day := day_after(state.day)) in history.days:
+            sources = Sources.read(self._output, day)
+            if sources is None or sources.start == state.counted.digest:
+                return
+            if not self._audit_again(history, day, on_reopened, on_kept):
+                return
+            state = carried.load(self._output, day)
+
+    def _audit_again(self, history: History, day: str, on_reopened: Callable[[str, str], None], on_kept: Say) -> bool:
+        """Audit a published day outside the request, and return whether it was replaced."""
+        start, previous = carried.load_before(self._output, day), carried.load(self._output, day)
+        night, about = self._audit(day, start)
+        with closing(night.report.workspace):
+            if night.state.text() == previous.text() and Sources.of(night) == Sources.read(self._output, day):
+                return False
+            violations = history.days[day].totals.violations if day in history.days else 0
+            try:
+                self._publish(history, night, about, start, Reopened.of(night, previous, violations))
+            except NotRebuildable as error:
+                on_kept(str(error))
+                return False
+        on_reopened(day, night.report.verdict)
+        return True
 
     def _audit(self, day: str, start: Carried) -> tuple[Night, About]:
         begun = time.time_ns() // 1_000
@@ -146,20 +186,25 @@ class Audit:
         self, history: History, night: Night, about: About, start: Carried, again: Reopened | None = None
     ) -> dict[str, Any]:
         """Publish a day that began from the state `start`. With `again`, a later day's report tells of it."""
-        names = self._names(night)
+        check_group(self._output, group_of(history.days), night.report.loaded.group or self._request.group or "")
+        check_replaceable(self._output, night)
+        names, sources = self._names(night), Sources.of(night)
 
         def write_tables(content: dict[str, Any]) -> None:
+            # A run that is killed here leaves partitions of two runs, which need not have had the same start.
+            replace(sources, start="").write(self._output, about.day, about.run)
             self._export(night, about)
             partitions = Partitions(self._output, about.day, about.run)
             partitions.write_traffic(night.report, names, with_deliveries=self._request.delivery_rows)
-            partitions.write_findings(night.report, names, start.reported)
+            partitions.write_findings(night.report, names, start)
             partitions.write_daily(Totals.of(content))
 
         told = history.told_by(about.day) if again else history.to_tell(about.day)
-        history.begin(about.day, again)
-        content = publish(self._output, night, about, told, names, write_tables)
+        history.begin(about.day, again if again and (again.new_violations or about.day < self._request.day) else None)
+        content = publish(self._output, night, about, told, names, write_tables, self._request.tables)
         self._has_published = True
         history.finish(content, has_told=again is None)
+        sources.write(self._output, about.day, about.run)
         return content
 
     def _export(self, night: Night, about: About) -> None:

@@ -33,6 +33,7 @@ def audit(
     deliveries: bool = False,
     delivery_rows: bool = True,
     metrics: str | Path | None = None,
+    tables: str = "all",
 ) -> dict[str, Any]:
     """Audit one day as `roamcast-audit` does, and publish its report.
 
@@ -46,8 +47,9 @@ def audit(
         staging: A directory or Hadoop URL for intermediate tables that all executors reach. By default they stay on
             the executors.
         deliveries: Whether to export every delivery by log position as well.
-        delivery_rows: False leaves the day's partition of `warehouse/deliveries` empty.
+        delivery_rows: False leaves the day's partition of `warehouse/deliveries` empty, unless it has rows already.
         metrics: A local file that gets a copy of `metrics.prom`.
+        tables: The working tables to keep: `"all"`, `"no-orders"`, `"timelines"` or `"minimal"`.
 
     Returns:
         The content of report.json. Its `verdict` is `"clean"`, `"violated"` or `"undecided"`. It is `"violated"`
@@ -57,7 +59,8 @@ def audit(
         ValueError: An argument, the pinned keys or the carried state is invalid.
         UnsupportedLocation: A URL is malformed, or no installed package serves it.
         EngineError: Spark failed, or the logs cannot be listed or reached.
-        PublishError: `out` cannot be reached or written, or another audit is running in it.
+        PublishError: `out` cannot be reached or written, or another audit is running in it. Or it belongs to another
+            group, or has a published day that this run could not rebuild.
         OSError: Access to a file in `out`, or to `keys`, is refused.
     """
     day = parse_day(str(date), today())
@@ -71,6 +74,7 @@ def audit(
         deliveries=deliveries,
         delivery_rows=delivery_rows,
         metrics=Path(metrics) if metrics else None,
+        tables=tables,
     )
     output = open_output(out)
     with output.locked(), SparkEngine(spark, staging) as engine:

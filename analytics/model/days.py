@@ -26,6 +26,11 @@ def is_day(name: str) -> bool:
         return False
 
 
+def day_after(day: str) -> str:
+    """Return the next day."""
+    return str(date.fromisoformat(day) + timedelta(days=1))
+
+
 def days_from(first: str, last: str) -> list[str]:
     """Return the days from `first` to `last`, including both."""
     ordinals = range(date.fromisoformat(first).toordinal(), date.fromisoformat(last).toordinal() + 1)

@@ -84,6 +84,7 @@ def _charts(days: Mapping[str, Day]) -> str:
 def _rows(days: Mapping[str, Day]) -> Iterator[Sequence[str]]:
     """Yield a row for each day and for each gap between days, oldest first."""
     reopened = {each.day: night for night in sorted(days) for each in days[night].reopened}
+    settled = max((day for day in days if not days[day].totals.provisional), default="")
     for previous, day in pairwise([min(days), *sorted(days)]):
         if skipped := days_from(previous, day)[1:-1]:
             dates = skipped[0] if len(skipped) == 1 else f"{skipped[0]}..{skipped[-1]}"
@@ -91,7 +92,7 @@ def _rows(days: Mapping[str, Day]) -> Iterator[Sequence[str]]:
             yield (dates.replace("..", " to<br>"), '<span class="soft">not audited</span>', *["–"] * 6, remark)
         totals = days[day].totals
         remarks = [counted(totals.violations, "violation")] if totals.violations else []
-        remarks += ["waits for logs"] if totals.provisional else []
+        remarks += ["waits for logs" if day > settled else "lacks logs"] if totals.provisional else []
         remarks += [f"audited again with late logs by the run for {reopened[day]}"] if day in reopened else []
         yield (
             _link(day), f'<b class="{totals.verdict}">{totals.verdict}</b>', count(totals.deliveries),

@@ -15,6 +15,7 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.checks.report import SCHEMAS, Report
+from roamcast.analytics.model.kept_tables import is_kept
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.names import Names
@@ -48,10 +49,12 @@ def publish(
     reopened: Sequence[Reopened] = (),
     names: Names | None = None,
     prepare: Callable[[dict[str, Any]], None] = lambda content: None,
+    tables: str = "all",
 ) -> dict[str, Any]:
     """Replace the folder of the day, and return the content of its report.json. See `summary` for `reopened`.
 
-    `prepare` gets that content first. It writes what must be in place before the day counts as audited.
+    `prepare` gets that content first. It writes what must be in place before the day counts as audited. `tables`
+    is one of `kept_tables.CHOICES`.
 
     Raises:
         PublishError: It could not be written. An older report of the day is unchanged.
@@ -64,7 +67,8 @@ def publish(
     prepare(content)
     with output.replacing(about.day, about.run) as create:
         for name in sorted(SCHEMAS.keys() - {DELIVERIES}):
-            _write_working_table(create, report, name)
+            if is_kept(name, tables):
+                _write_working_table(create, report, name)
         topics = pa.Table.from_pylist([{"topic": n, "name": text} for n, text in sorted(names.topics.items())], TOPICS)
         for name, table in (("findings", report.findings), ("hosts", figures.host_table), ("topics", topics)):
             write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)

@@ -16,6 +16,7 @@ from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text, topic_text
+from roamcast.analytics.model.kept_tables import FOR_TIMELINES
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import JSON, TABLES
@@ -39,23 +40,6 @@ CONTROL_ENTRIES = {
 NEGATIVE_POSITIONS = (
     "Negative positions number the messages that a session replays first, up to -1. A message that is sent at\n"
     "position -1 or 0 was sent before the host had received anything from the station's order in that session."
-)
-
-STORED = (
-    "acks",
-    "clients",
-    "duplicates",
-    "ended",
-    "findings",
-    "handoffs",
-    "members",
-    "messages",
-    "orders",
-    "pending",
-    "ranges",
-    "resumed",
-    "segments",
-    "sessions",
 )
 
 
@@ -86,7 +70,7 @@ class Timelines:
         self._day = day
         self._workspace = Workspace(engine)
         report = self._report(output)
-        for name in STORED:
+        for name in FOR_TIMELINES:
             self._load(output, name)
         topics = self._topic_names(output)
         if self._report(output) != report:
@@ -167,7 +151,9 @@ class Timelines:
         try:
             first = next(parts)
         except FileNotFoundError:
-            raise NotInTables(f"{output.shown(path)} does not exist; audit that day again") from None
+            raise NotInTables(
+                f"{output.shown(path)} does not exist; audit that day again, with --tables all or timelines"
+            ) from None
         names = [RENAMED.get(column, column) for column in first.schema_arrow.names]
         schema = first.schema_arrow.empty_table().rename_columns(names).schema
         batches = (batch.rename_columns(names) for part in chain([first], parts) for batch in part.iter_batches())

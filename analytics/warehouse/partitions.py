@@ -7,16 +7,18 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict
+from contextlib import suppress
+from dataclasses import asdict, dataclass
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from roamcast.analytics.checks.report import Report
-from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import key_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import part_name, row_groups, write_table, written_by_tasks
@@ -27,8 +29,33 @@ from roamcast.analytics.warehouse import schemas
 from roamcast.transport.url_secrets import shown as redacted
 
 FOLDER = "warehouse"
+NAMES = ("messages", "deliveries", "findings", "daily")
 PART = part_name(0)
 LABELS = pa.schema([("id", pa.int64()), ("name", pa.string())])
+
+
+@dataclass(frozen=True)
+class Columns(Phase):
+    """The columns that not every partition has."""
+
+    has_offline: bool
+
+
+def folder_of(table: str, day: str) -> str:
+    """Return the path of a partition."""
+    return f"{FOLDER}/{table}/day={day}"
+
+
+def row_count(output: Output, table: str, day: str) -> int:
+    """Return the number of rows that a partition has now. Raises PublishError and OSError."""
+    return sum(footer.num_rows for footer in _footers(output, table, day))
+
+
+def _footers(output: Output, table: str, day: str) -> Iterator[pq.FileMetaData]:
+    folder = folder_of(table, day)
+    for name in output.files_in(folder):
+        with output.open(f"{folder}/{name}") as file, suppress(pa.ArrowInvalid):  # a damaged file has no rows to lose
+            yield pq.read_metadata(file)
 
 
 class Partitions:
@@ -40,33 +67,38 @@ class Partitions:
         self._run = run
 
     def write_traffic(self, report: Report, names: Names, *, with_deliveries: bool) -> None:
-        """Replace the messages and the deliveries. Without deliveries, their partition is empty."""
+        """Replace the messages and the deliveries. Without deliveries, a partition that has no rows gets none."""
         define_labels(report, names)
         self._replace("messages", report.workspace, schemas.MESSAGES)
-        if with_deliveries:
-            self._replace("deliveries", report.workspace, schemas.DELIVERIES)
+        schema = self._schema_of_deliveries()
+        report.workspace.enter(Columns(has_offline="offline_us" in schema.names))
+        if with_deliveries or row_count(self._output, "deliveries", self._day):
+            self._replace("deliveries", report.workspace, schema)
         else:
-            self._replace_rows("deliveries", [], schemas.DELIVERIES)
+            self._replace_rows("deliveries", [], schema)
 
-    def write_findings(self, report: Report, names: Names, reported: frozenset[str]) -> None:
+    def write_findings(self, report: Report, names: Names, start: Carried) -> None:
         """Replace the findings. Each belongs to the first of the consecutive reports that have it.
 
-        `reported` has the keys of the findings in the state from which the night began.
+        `start` is the state from which the night began.
         """
         days = list(filter(is_day, self._output.folders_with(JSON)))
         earlier = max((day for day in days if day < self._day), default=None)
         later = min((day for day in days if day > self._day), default=None)
         repeated = set(map(_identity, self._read(f"{earlier}/{TABLES}/findings.parquet"))) if earlier else set()
+        for day in self._days_of("findings"):
+            if start.day < day < self._day:  # its state has been deleted, so this night has checked it again
+                repeated |= {row["finding"] for row in self._read(f"{folder_of('findings', day)}/{PART}")}
         found = report.findings.to_pylist()
         rows = [
             _finding(row, names)
             for row in found
-            if _identity(row) not in repeated and (row["severity"] == UNDECIDED or key_of(row) not in reported)
+            if _identity(row) not in repeated and (row["severity"] == UNDECIDED or key_of(row) not in start.reported)
         ]
         self._replace_rows("findings", rows, schemas.FINDINGS)
         if later and found:  # a day that was audited before this one may have been the first to see them
             ours = set(map(_identity, found))
-            theirs = self._read(f"{FOLDER}/findings/day={later}/{PART}")
+            theirs = self._read(f"{folder_of('findings', later)}/{PART}")
             if len(kept := [row for row in theirs if row["finding"] not in ours]) < len(theirs):
                 Partitions(self._output, later, self._run)._replace_rows("findings", kept, schemas.FINDINGS)
 
@@ -74,14 +106,30 @@ class Partitions:
         """Replace the day's row of totals."""
         self._replace_rows("daily", [asdict(totals)], schemas.DAILY)
 
+    def _schema_of_deliveries(self) -> pa.Schema:
+        """Return the columns, without `offline_us` if the next partition is of a release that lacked it.
+
+        DuckDB takes a table's columns from its first file, and fails on a later file that has fewer.
+        """
+        schema = schemas.DELIVERIES
+        for day in self._days_of("deliveries"):
+            for footer in _footers(self._output, "deliveries", day) if day > self._day else ():
+                return (
+                    schema if "offline_us" in footer.schema.names else schema.remove(schema.names.index("offline_us"))
+                )
+        return schema
+
+    def _days_of(self, table: str) -> list[str]:
+        return list(filter(is_day, (name.removeprefix("day=") for name in self._output.names_in(f"{FOLDER}/{table}"))))
+
     def _replace_rows(self, table: str, rows: list[dict[str, Any]], schema: pa.Schema) -> None:
-        with self._output.replacing(f"{FOLDER}/{table}/day={self._day}", self._run) as create:
+        with self._output.replacing(folder_of(table, self._day), self._run) as create:
             write_table(create, PART, [pa.Table.from_pylist(rows, schema)], schema)
 
     def _replace(self, table: str, workspace: Workspace, schema: pa.Schema) -> None:
         workspace.say(f"writing the warehouse's {table}")
         step = f"warehouse_{table}"
-        with self._output.replacing(f"{FOLDER}/{table}/day={self._day}", self._run) as create:
+        with self._output.replacing(folder_of(table, self._day), self._run) as create:
             if not written_by_tasks(create, workspace, step, schema, lambda parts: list(map(part_name, range(parts)))):
                 write_table(create, PART, row_groups(workspace.stream(step, schema)), schema)
 

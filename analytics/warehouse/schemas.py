@@ -18,7 +18,7 @@ MESSAGES = _schema(
 
 DELIVERIES = _schema(
     message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
-    station=_TEXT, sent_at=_TIME, delivered_at=_TIME, latency_us=_INTEGER, expired=pa.bool_(),
+    station=_TEXT, sent_at=_TIME, delivered_at=_TIME, latency_us=_INTEGER, expired=pa.bool_(), offline_us=_INTEGER,
 )  # fmt: skip
 
 FINDINGS = _schema(

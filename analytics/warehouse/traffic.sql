@@ -25,6 +25,10 @@ LEFT JOIN {{ ref('labels') }} origin_label ON origin_label.id = -x.slot
 LEFT JOIN {{ ref('labels') }} topic_label ON topic_label.id = coalesce({{ wildcard_of('x.addressee') }}, x.addressee)
 LEFT JOIN {{ ref('labels') }} host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
 
+-- query warehouse_sizes
+SELECT (SELECT count(*) FROM {{ ref('counted_messages') }}) AS messages,
+    (SELECT count(*) FROM {{ ref('counted_claims') }}) AS deliveries
+
 -- query warehouse_messages if any('order_events')
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at,
     {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at
@@ -37,7 +41,9 @@ SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name 
     coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at,
     if(d.is_expired, NULL, d.wall) AS delivered_at, if(d.is_expired, NULL, d.wall - d.sent_at) AS latency_us,
     d.is_expired AS expired
+    {% if has_offline %}, if(d.is_expired, NULL, greatest(least(s.wall, d.wall) - d.sent_at, 0)) AS offline_us{% endif %}
 FROM {{ ref('counted_claims') }} d
 JOIN {{ ref('labelled_entries') }} x ON x.id = d.id
 JOIN {{ ref('clients') }} c ON c.client = d.client
+JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch AND s.station = d.station
 LEFT JOIN {{ ref('labels') }} station_label ON station_label.id = -d.station

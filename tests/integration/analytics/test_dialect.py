@@ -25,7 +25,7 @@ from roamcast.analytics.model.options import Before, Options
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.summary import summary
-from roamcast.analytics.warehouse.partitions import define_labels
+from roamcast.analytics.warehouse.partitions import Columns, define_labels
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.unit.analytics.audit_world import C, story
 from tests.unit.analytics.auditing import run_night, run_whole
@@ -136,6 +136,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     night.report.workspace.fetch("gap_extents")
     night.report.workspace.any("early_bases")  # a condition asks for it only if there are no journals
     define_labels(night.report, Names.of(night.report))
-    for name in ("all_positions", "warehouse_messages", "warehouse_deliveries"):
+    night.report.workspace.enter(Columns(has_offline=True))
+    for name in ("all_positions", "warehouse_sizes", "warehouse_messages", "warehouse_deliveries"):
         night.report.workspace.fetch(name)
     assert [step.name for step in all_steps() if step not in rendered and step.file != "timeline"] == []

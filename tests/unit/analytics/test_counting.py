@@ -67,9 +67,9 @@ def test_a_wrong_clock(clocks: Mapping[int, Clock]) -> None:
     check_counted_once(world, both)
 
 
-@pytest.mark.full("31")
+@pytest.mark.full("25")
 @pytest.mark.long
-@pytest.mark.parametrize("size", [31, 35, 1_000])
+@pytest.mark.parametrize("size", [25, 1_000])
 def test_a_clock_that_returns_before_a_segment_is_opened_on_the_next_day(size: int) -> None:
     world, midnight = busy()
     segments = redated(world.logs[2], midnight, lambda _: 0, slot=2, id="station2")

@@ -140,6 +140,11 @@ def test_the_index_shows_every_day_and_every_gap() -> None:
     assert re.findall(r'class="bar (\w+)"', made) == ["violated", "clean", "undecided"]
 
 
+def test_a_day_no_longer_waits_for_logs_once_a_later_one_is_settled(without_charts: None) -> None:
+    made = page(HISTORY | {"2027-01-16": Day(TOTALS, "", 1, [])})
+    assert "lacks logs" in made and "waits for logs" not in made
+
+
 def test_the_index_of_one_day_without_traffic() -> None:
     idle = replace(TOTALS, deliveries=0, latency_p50_us=None, latency_p99_us=None)
     assert "Nothing was delivered." in page({DAYS[0]: Day(idle, "", 1, [])})

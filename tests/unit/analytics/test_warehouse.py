@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from roamcast.analytics.warehouse import schemas
+from tests.unit.analytics.audit_world import STEP, A, C, story
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts", "days_are_over")
@@ -59,6 +60,7 @@ def test_rows_have_names_and_times(in_order: dict[str, list[dict[str, Any]]]) ->
     for row in in_order["deliveries"]:
         assert row["delivered_at"] - row["sent_at"] == timedelta(microseconds=row["latency_us"]) > timedelta(0)
         assert str(row["delivered_at"].date()) == row["day"]
+    assert {row["offline_us"] for row in in_order["deliveries"]} == {0}, "cid is slow, but it stays attached"
     [lost] = in_order["findings"]
     assert (lost["kind"], lost["host"], lost["station"], lost["day"]) == ("missing", "bob", "south", DAYS[1])
     assert "at station south" in lost["witness"]
@@ -88,6 +90,33 @@ def test_the_rows_of_deliveries_can_be_turned_off(in_order: dict[str, list[dict[
     assert rows(tmp_path, "deliveries") == [] and report(tmp_path, DAYS[0])["counts"]["deliveries"]
     assert rows(tmp_path, "daily") == [row for row in in_order["daily"] if row["day"] == DAYS[0]]
     assert "#7" in {row["topic"] for row in rows(tmp_path, "messages")}, "older stations upload no names of topics"
+
+
+def test_the_time_offline_is_told_apart(tmp_path: Path) -> None:
+    world = story()
+    world.send(A, to=C)
+    sent = world.now
+    world.spread()
+    world.now += 7_200 * STEP
+    world.attach(C, 2)
+    world.ack(C)
+    upload(world, tmp_path / "logs")
+    assert audit(tmp_path, DAYS[0], "--tables=minimal") == 0
+    [row] = [row for row in rows(tmp_path, "deliveries") if (row["kind"], row["recipient"]) == ("mail", "cid")]
+    assert row["offline_us"] == world.find(2, "session", host=C)[0] - sent == row["latency_us"] - 2 * STEP
+
+
+@pytest.mark.full("timelines")
+@pytest.mark.long
+@pytest.mark.parametrize("choice", ["timelines", "no-orders", "minimal"])
+def test_fewer_working_tables_can_be_kept(tmp_path: Path, choice: str, capsys: pytest.CaptureFixture[str]) -> None:
+    upload(story(), tmp_path / "logs")
+    assert audit(tmp_path, DAYS[0], f"--tables={choice}") == 0
+    kept = {path.stem for path in (tmp_path / "out" / DAYS[0] / "tables").iterdir()}
+    expected = {"timelines": {"orders", "acks"}, "no-orders": {"acks", "stamps"}, "minimal": set()}
+    assert kept & {"orders", "acks", "stamps"} == expected[choice] and "findings" in kept
+    assert audit(tmp_path, DAYS[0], "--host=bob") == (0 if choice == "timelines" else 3)
+    assert ("Host bob" if choice == "timelines" else "--tables all") in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize("table", TABLES)

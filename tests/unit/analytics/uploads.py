@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -64,20 +64,28 @@ def _acknowledge(world: World, hosts: tuple[int, ...]) -> None:
         world.ack(host)
 
 
-def upload(world: World, logs: Path, days: int = len(DAYS), topics: Mapping[int, str] = TOPICS) -> dict[int, Path]:
-    """Write one segment per station and day, and return each station's folder."""
-    folders = {slot: logs / "fleet" / f"{name}-{slot:016x}" for slot, name in STATIONS.items()}
+def upload(
+    world: World,
+    logs: Path,
+    days: int = len(DAYS),
+    topics: Mapping[int, str] = TOPICS,
+    group: str = "fleet",
+    clock: Callable[[list[Any]], int] = lambda row: row[0],
+) -> dict[int, Path]:
+    """Write one segment per station and day, and return each station's folder. `clock` dates each row."""
+    folders = {slot: logs / group / f"{name}-{slot:016x}" for slot, name in STATIONS.items()}
     keys = tuple(StationKeys(name, slot, (PUBLICS[slot],)) for slot, name in STATIONS.items())
     for slot, log in world.logs.items():
         folders[slot].mkdir(parents=True, exist_ok=True)
-        (folders[slot] / "keys.json").write_text(keys_text(KeysFile("fleet", STATIONS[slot], 5, keys, topics)))
+        (folders[slot] / "keys.json").write_text(keys_text(KeysFile(group, STATIONS[slot], 5, keys, topics)))
         header = SegmentHeader(
-            writer="station", group="fleet", id=STATIONS[slot], seq=1, prev=b"", opened=NOON // DAY * DAY, slot=slot,
+            writer="station", group=group, id=STATIONS[slot], seq=1, prev=b"", opened=NOON // DAY * DAY, slot=slot,
             generation=slot, key=key_id(bytes.fromhex(PUBLICS[slot])),
         )  # fmt: skip
         for _ in range(days):
             end = header.opened + DAY
-            data = encode([row for row in log if header.opened <= row[0] < end], header, end, SECRETS[slot].sign)
+            events = [[clock(row), *row[1:]] for row in log if header.opened <= row[0] < end]
+            data = encode(events, header, end, SECRETS[slot].sign)
             (folders[slot] / f"{header.seq:08}.rclog").write_bytes(data)
             header = replace(header, seq=header.seq + 1, prev=decode(data, "").end, opened=end)
     return folders
