@@ -31,7 +31,8 @@ WITHOUT_UI = {
 JAVA_OPTIONS = "-XX:+IgnoreUnrecognizedVMOptions -XX:ReservedCodeCacheSize=256m -XX:NewSize=300m -XX:MetaspaceSize=400m"
 """With the default sizes, Java discards compiled code, and often collects the whole heap while it loads classes."""
 
-QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
+QUICK_COMPILER = "-XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
+"""For a short run, much of which goes into loading and compiling Spark's own classes."""
 
 OPTIMISING_COMPILER = (
     "-XX:MaxInlineLevel=4 -XX:FreqInlineSize=100 -XX:Tier4InvocationThreshold=200000 "
