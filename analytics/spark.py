@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Any
 from roamcast.analytics.command import Audit, Request
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.model.days import WHOLE, parse_day, parse_days, span, today
+from roamcast.analytics.model.days import WHOLE, parse_days, span, today
+from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.spark_events import event_frames
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.locations import UnsupportedLocation, check_apart
@@ -20,12 +22,14 @@ if TYPE_CHECKING:
 
 __all__ = ["EngineError", "PublishError", "UnsupportedLocation", "audit", "read_events"]
 
+Day = str | datetime.date
+
 
 def audit(
     spark: SparkSession,
     logs: str | Path,
     out: str | Path,
-    date: str | datetime.date = "yesterday",
+    date: Day | tuple[Day, Day] = "yesterday",
     *,
     group: str | None = None,
     keys: str | Path | None = None,
@@ -35,17 +39,18 @@ def audit(
     metrics: str | Path | None = None,
     tables: str = "all",
 ) -> dict[str, Any]:
-    """Audit one day as `roamcast-audit` does, and publish its report.
+    """Audit a day or a range of days as `roamcast-audit` does, and publish the reports.
 
     Args:
         spark: A classic or Spark Connect session. It keeps running, with its settings and views unchanged.
         logs: The directory or URL to which the stations upload their logs.
         out: The directory or URL of the reports and the carried state.
-        date: A UTC day that is over, `"yesterday"`, or `"all"` for all logs in one run.
+        date: A UTC day that is over, `"yesterday"`, a range as `"FROM..TO"` or as a pair, or `"all"` for all logs in
+            one run. A `datetime` stands for its day in UTC, and one without a time zone is taken as UTC.
         group: The group to audit, if `logs` has several.
         keys: A file from `mss-station logs keys`. Only its keys are then trusted.
         staging: A directory or Hadoop URL for intermediate tables that all executors reach. By default they stay on
-            the executors.
+            the executors, and the loss of one fails the run.
         deliveries: Whether to export every delivery by log position as well.
         delivery_rows: False leaves the day's partition of `warehouse/deliveries` empty, unless it has rows already.
         metrics: A local file that gets a copy of `metrics.prom`.
@@ -53,7 +58,8 @@ def audit(
 
     Returns:
         The content of report.json. Its `verdict` is `"clean"`, `"violated"` or `"undecided"`. It is `"violated"`
-        also if late logs show a new violation in one of the earlier days that `reopened` lists.
+        also if late logs show a new violation in one of the earlier days that `reopened` lists. For a range it is
+        the last day's report, except that `verdict` is the worst of all days, and `verdicts` has that of each.
 
     Raises:
         ValueError: An argument, the pinned keys or the carried state is invalid.
@@ -63,12 +69,13 @@ def audit(
             group, or has a published day that this run could not rebuild.
         OSError: Access to a file in `out`, or to `keys`, is refused.
     """
-    day = parse_day(str(date), today())
+    days = parse_days(_text(date), today())
     staging = None if staging is None else str(staging)
     check_apart(str(logs), out=str(out), staging=staging, metrics=metrics)
     request = Request(
         logs=str(logs),
-        day=day,
+        day=days[0],
+        last_day=days[-1],
         group=group,
         keys=Path(keys) if keys else None,
         deliveries=deliveries,
@@ -78,13 +85,18 @@ def audit(
     )
     output = open_output(out)
     with output.locked(), SparkEngine(spark, staging) as engine:
-        return Audit(engine, output, request).run()
+        verdicts = {}
+        for report in Audit(engine, output, request).reports(lambda day, verdict: None):
+            verdicts[report["day"]] = report["verdict"]
+    if ".." not in _text(date):
+        return report
+    return report | {"verdict": max(verdicts.values(), key=(CLEAN, UNDECIDED, VIOLATED).index), "verdicts": verdicts}
 
 
 def read_events(
     spark: SparkSession,
     logs: str | Path,
-    date: str | datetime.date = "all",
+    date: Day | tuple[Day, Day] = "all",
     *,
     group: str | None = None,
     keys: str | Path | None = None,
@@ -97,22 +109,32 @@ def read_events(
     Args:
         spark: A classic or Spark Connect session. Its settings and views are left unchanged.
         logs: The directory or URL to which the stations upload their logs.
-        date: The events of a UTC day that is over, of `"yesterday"`, of a range `"FROM..TO"`, or `"all"`. Of segments
-            that cannot have any, only the header is decoded.
+        date: The days whose events are returned, as for `audit`. Of segments that cannot have any, only the header is
+            decoded.
         group: The group to read, if `logs` has several.
         keys: A file from `mss-station logs keys`. Only its keys are then trusted.
 
     Returns:
         A DataFrame for each event of the delivery log, such as `"order"` and `"ack"`. It has the columns `writer` (the
         name of the station or host), `station` (its slot, or 0 for a journal), `segment`, `seq`, `wall` (a timestamp),
-        and those of the event. `incarnation` is signed, with the same bits. The DataFrame `"segments"` has the
-        `writer`, `segment`, `status`, `events` and `path` of each file.
+        those of the event, and `day` (the date of `wall` in UTC, whatever the session's time zone). `incarnation` is
+        signed, with the same bits. The DataFrame `"segments"` has the `writer`, `segment`, `status`, `events` and
+        `path` of each file.
 
     Raises:
         ValueError: The date or the pinned keys are invalid, or the logs belong to several groups.
         UnsupportedLocation: The URL is malformed, or no installed package serves it.
         EngineError: Spark failed, or the logs cannot be listed or read.
     """
-    days = parse_days(str(date), today())
+    days = parse_days(_text(date), today())
     period = None if days == [WHOLE] else (span(days[0])[0], span(days[-1])[1])
     return event_frames(spark, str(logs), group, Path(keys) if keys else None, period)
+
+
+def _text(date: Day | tuple[Day, Day]) -> str:
+    """Return a day or a range as `--date` takes it."""
+    if isinstance(date, tuple | list) and len(date) == 2:
+        return "..".join(map(_text, date))
+    if isinstance(date, datetime.datetime):
+        return (date if date.utcoffset() is None else date.astimezone(datetime.UTC)).date().isoformat()
+    return str(date)

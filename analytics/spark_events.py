@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 SEGMENTS = "file long, writer string, segment long, status string, events long, path string"
+UTC_DAY = f"date_from_unix_date(CAST((wall - pmod(wall, {DAY})) DIV {DAY} AS INT)) AS day"
 
 
 def event_frames(
@@ -49,7 +50,7 @@ def event_frames(
     common = ("writer", "station", "segment", "off AS seq", "timestamp_micros(wall) AS wall")
     frames = {
         event: named.where(f"event = {EVENT_CODES[event]}").selectExpr(
-            *common, *(f"{column} AS `{name}`" for name, column in layout.items())
+            *common, *(f"{column} AS `{name}`" for name, column in layout.items()), UTC_DAY
         )
         for event, layout in LAYOUTS.items()
     }

@@ -151,7 +151,12 @@ def _is_hidden(name: str) -> bool:
 def _open(root: str, name: str) -> BinaryIO:
     """Open a file. Raises OSError, or EngineError if its store fails."""
     if "://" not in root:
-        return Path(root, name).open("rb")
+        try:
+            return Path(root, name).open("rb")
+        except FileNotFoundError:
+            if os.path.isdir(root) and os.listdir(root):
+                raise
+        raise EngineError(f"{printable(root)}: a task finds no logs here; mount them on every worker, or use a URL")
     system, path = Location(root).open()
     return open_remote(system, f"{path}/{name}", f"{root}/{name}", EngineError, cache_type="none")
 

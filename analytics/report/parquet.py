@@ -1,4 +1,4 @@
-"""The Parquet files of published tables, which the driver writes or, on an object store, Spark's tasks."""
+"""The Parquet files of published tables, which Spark's tasks write if they can, and otherwise the driver."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
+from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from roamcast.analytics.engines.interface import Cluster
 from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.storage.directory import SharedDirectory
 from roamcast.analytics.storage.interface import Create, Output, Remote, SharedFolder
 
 ROW_GROUP = 131_072
@@ -56,9 +58,12 @@ def write_table(create: Create, path: str, groups: Iterable[pa.Table], schema: p
 
 
 def written_by_tasks(
-    create: Create, workspace: Workspace, step: str, schema: pa.Schema, names: Callable[[int], list[str]]
+    create: Create, workspace: Workspace, step: str, schema: pa.Schema, names: Callable[[int], list[str]] | str
 ) -> bool:
-    """Let each task write its rows of a `query` step. `names` returns the paths for a number of parts.
+    """Let each task write its rows of a `query` step.
+
+    `names` returns the paths for a number of parts, or it is the `path` of `file_or_parts`. In a directory, readers
+    expect that path to be one file, so the driver joins the parts.
 
     Returns:
         False if the driver must write the table, because the engine has no tasks or they cannot write to the output.
@@ -70,11 +75,22 @@ def written_by_tasks(
         workspace.say("Spark's workers cannot write to the output, so the driver does")
         create.is_reached = False
         return False
+    if isinstance(names, str):
+        if isinstance(create, SharedDirectory) and len(parts) > 1:
+            write_table(create, names, _row_groups_of(create.incoming / part for part in parts), schema)
+            return True
+        names = partial(file_or_parts, names)
     if parts:
         create.adopt(dict(zip(parts, names(len(parts)), strict=True)))
     else:
         write_table(create, names(1)[0], [], schema)
     return True
+
+
+def _row_groups_of(paths: Iterable[Path]) -> Iterator[pa.Table]:
+    for path in paths:
+        with pq.ParquetFile(path) as file:
+            yield from map(file.read_row_group, range(file.num_row_groups))
 
 
 def _write_part(remote: Remote, schema: pa.Schema, batches: Iterable[pa.RecordBatch]) -> str | None:

@@ -20,7 +20,7 @@ from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.page import page
-from roamcast.analytics.report.parquet import file_or_parts, row_groups, write_table, written_by_tasks
+from roamcast.analytics.report.parquet import row_groups, write_table, written_by_tasks
 from roamcast.analytics.report.reopened import Reopened
 from roamcast.analytics.report.summary import About, summary
 from roamcast.analytics.storage.interface import Create, Output
@@ -66,9 +66,8 @@ def publish(
     content = summary(night, about, reopened, figures, names)
     prepare(content)
     with output.replacing(about.day, about.run) as create:
-        for name in sorted(SCHEMAS.keys() - {DELIVERIES}):
-            if is_kept(name, tables):
-                _write_working_table(create, report, name)
+        kept = [name for name in sorted(SCHEMAS.keys() - {DELIVERIES}) if is_kept(name, tables)]
+        report.workspace.engine.together([partial(_write_working_table, create, report, name) for name in kept])
         topics = pa.Table.from_pylist([{"topic": n, "name": text} for n, text in sorted(names.topics.items())], TOPICS)
         for name, table in (("findings", report.findings), ("hosts", figures.host_table), ("topics", topics)):
             write_table(create, f"{TABLES}/{name}.parquet", [table], table.schema)
@@ -99,8 +98,7 @@ def publish_deliveries(output: Output, report: Report, about: About) -> None:
 def _write_working_table(create: Create, report: Report, name: str) -> None:
     report.workspace.say(f"writing {name}")
     path, schema = f"{TABLES}/{name}.parquet", SCHEMAS[name]
-    names = partial(file_or_parts, path)
-    if name in IN_DRIVER or not written_by_tasks(create, report.workspace, f"published_{name}", schema, names):
+    if name in IN_DRIVER or not written_by_tasks(create, report.workspace, f"published_{name}", schema, path):
         write_table(create, path, row_groups(report.batches(name)), schema)
 
 

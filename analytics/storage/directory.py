@@ -9,11 +9,10 @@ from __future__ import annotations
 import errno
 import os
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from functools import partial
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from roamcast.analytics.storage.interface import PART, Create, PublishError
 from roamcast.transport.durable_files import try_lock
@@ -21,6 +20,51 @@ from roamcast.transport.durable_files import try_lock
 LOCK = ".lock"
 OLD = ".old"
 NEW = ".new"
+
+
+class _Remote(NamedTuple):
+    """A `Remote` for a folder with a unique name. Only the driver creates it, so whoever sees it shares the disk."""
+
+    path: Path
+
+    def can_create(self, name: str) -> bool:
+        try:
+            (self.path / name).touch()
+        except OSError:
+            return False
+        return True
+
+    def create(self, name: str) -> AbstractContextManager[BinaryIO]:
+        return _synced(self.path / name)
+
+
+class SharedDirectory:
+    """A `SharedFolder`. Other machines write beside it, so that the files of failed attempts are never published."""
+
+    def __init__(self, path: Path) -> None:
+        self.is_reached = True
+        self.incoming = path.with_name(f"{path.stem}-tasks{PART}").absolute()
+        self._path = path
+
+    def __call__(self, name: str, /) -> AbstractContextManager[BinaryIO]:
+        """See `Create`."""
+        return _created(self._path, name)
+
+    def remote(self) -> _Remote:
+        """See `SharedFolder`."""
+        self.incoming.mkdir(exist_ok=True)
+        return _Remote(self.incoming)
+
+    def adopt(self, paths: Mapping[str, str]) -> None:
+        """See `SharedFolder`."""
+        for name, path in paths.items():
+            (self._path / path).parent.mkdir(parents=True, exist_ok=True)
+            os.rename(self.incoming / name, self._path / path)
+
+    def remove(self) -> None:
+        """Remove whatever has not been published."""
+        for path in (self._path, self.incoming):
+            shutil.rmtree(path, ignore_errors=True)
 
 
 class DirectoryOutput:
@@ -77,14 +121,14 @@ class DirectoryOutput:
         try:
             part.mkdir(parents=True)
             part = self._moved_up(part)
-            yield partial(_created, part)
+            yield SharedDirectory(part)
             for path, _, _ in os.walk(part, topdown=False):
                 _sync_folder(Path(path))
             _swap(part, target, part.with_suffix(OLD))
         except OSError as error:
             raise PublishError(f"{target}: could not be written ({error}); nothing was changed") from None
         finally:
-            shutil.rmtree(part, ignore_errors=True)
+            SharedDirectory(part).remove()
 
     def put(self, name: str, content: bytes) -> None:
         """See `Output`."""
@@ -135,10 +179,14 @@ def _has(folder: Path, name: str) -> bool:
     return True
 
 
-@contextmanager
-def _created(folder: Path, name: str) -> Iterator[BinaryIO]:
+def _created(folder: Path, name: str) -> AbstractContextManager[BinaryIO]:
     path = folder / name
     path.parent.mkdir(parents=True, exist_ok=True)
+    return _synced(path)
+
+
+@contextmanager
+def _synced(path: Path) -> Iterator[BinaryIO]:
     with path.open("wb") as file:
         yield file
         file.flush()

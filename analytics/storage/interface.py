@@ -23,7 +23,7 @@ class Remote(Protocol):
     def can_create(self, name: str) -> bool:
         """Return whether this process sees the folder, and may write the file."""
 
-    def create(self, name: str) -> BinaryIO:
+    def create(self, name: str) -> AbstractContextManager[BinaryIO]:
         """Create a file."""
 
 
@@ -72,8 +72,8 @@ class Output(Protocol):
     def replacing(self, folder: str, run: str) -> AbstractContextManager[Create]:
         """Collect the files of `folder`, and put them in its place if the context ends normally.
 
-        The file that is created last marks the folder as complete. `run` is a name that no other run has. On an
-        object store the result is a `SharedFolder`.
+        The file that is created last marks the folder as complete. `run` is a name that no other run has. The
+        result is a `SharedFolder`.
 
         Raises:
             PublishError: It could not be written. The previous content is unchanged.

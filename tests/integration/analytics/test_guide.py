@@ -54,11 +54,14 @@ def test_the_queries(
     assert events["order"].count() == sum(row[1] == "order" for log in world.logs.values() for row in log)
     assert Counter(row.status for row in events["segments"].collect()) == {"closed": 6, "damaged": 1}
     for event, columns in EVENTS.items():
-        assert events[event].columns == ["writer", "station", "segment", "seq", "wall", *columns], event
+        assert events[event].columns == ["writer", "station", "segment", "seq", "wall", *columns, "day"], event
     assert session.catalog.listTables() == []
 
     monkeypatch.setattr(api, "today", lambda: date.max)
     of_day = api.read_events(session, tmp_path / "logs", DAYS[1])
     orders = [row for log in world.logs.values() for row in log if row[1] == "order"]
     assert of_day["order"].count() == sum(row[0] in range(*span(DAYS[1])) for row in orders) > 0
+    for zone in ("-12:00", "+14:00"):
+        session.conf.set("spark.sql.session.timeZone", zone)
+        assert {str(row.day) for row in of_day["order"].select("day").collect()} == {DAYS[1]}
     assert {row.segment for row in of_day["segments"].collect()} == {2, None}, "a file without a header has no day"

@@ -1,9 +1,11 @@
-"""On an object store, tasks write the tables. Here they are calls in this process, each with a few rows."""
+"""Tasks write the tables. Here they are calls in this process, each with a few rows."""
 
 from __future__ import annotations
 
+import shutil
 import uuid
 from collections.abc import Iterator
+from itertools import cycle
 from pathlib import Path
 from typing import Any
 
@@ -104,6 +106,52 @@ def test_parts_have_the_rows_of_the_drivers_files_and_replace_them(
 
     assert audit(out, Barred) == 0
     assert (files(out), tables(out)) == (single, expected[0])
+
+
+class Elsewhere(Tasks):
+    """Every other task runs on a machine that has a directory of its own under the output's path."""
+
+    def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
+        is_away = cycle([False, False, False, False, True, True])
+
+        def somewhere(batches: Any) -> str | None:
+            if not next(is_away):
+                return task(batches)
+            Path("out").rename("shared")
+            Path("out").mkdir()
+            try:
+                return task(batches)
+            finally:
+                shutil.rmtree("out")
+                Path("shared").rename("out")
+
+        return super().in_tasks(sql, somewhere)
+
+
+@pytest.mark.usefixtures("out")
+def test_tasks_write_to_a_directory_only_if_all_of_them_share_it() -> None:
+    def published(engine: type[LocalEngine]) -> tuple[int, dict[str, Any]]:
+        assert audit("out", engine) == 0
+        assert not list(Path("out").rglob("*.part"))
+        found = {path.name: pq.ParquetFile(path).read() for path in Path("out", DAY, "tables").iterdir()}
+        found["rows"] = sorted(pq.read_table("out/warehouse/deliveries").to_pylist(), key=repr)
+        return len(list(Path("out/warehouse/deliveries").glob("*/*.parquet"))), found
+
+    _, expected = published(LocalEngine)
+    parts, found = published(Tasks)
+    assert parts > 1 and found == expected
+    assert published(Elsewhere) == (1, expected)
+
+
+def test_logs_that_a_task_does_not_see_are_not_taken_for_deleted(out: str, capsys: pytest.CaptureFixture[str]) -> None:
+    class Unmounted(LocalEngine):
+        def generate(self, *arguments: Any) -> None:
+            shutil.rmtree("logs")
+            Path("logs").mkdir()
+            super().generate(*arguments)
+
+    assert audit(out, Unmounted) == 3
+    assert "mount them on every worker" in capsys.readouterr().err and files(out) == []
 
 
 def test_a_failed_job_leaves_no_parts(out: str) -> None:
