@@ -28,7 +28,7 @@ def with_ends(before: Before, closed: Sequence[Mapping[str, Any]], since: int) -
     lost = {row["slot"] for row in closed if row["heir"] == 0 and row["wall"] < since}
     return replace(
         before,
-        ended=before.ended | lost,
+        ended=before.ended | lost | {row["slot"] for row in closed if row["precedes_logs"]},
         retired=frozenset(row["slot"] for row in closed if row["heir"] != 0),
     )
 

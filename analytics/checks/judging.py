@@ -13,6 +13,7 @@ from roamcast.analytics.checks.log_gaps import find_gaps, measured
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
+from roamcast.analytics.derived.restatements import Restated, adopt
 from roamcast.analytics.derived.roster import Roster, enlist
 from roamcast.analytics.engines.steps import all_steps
 from roamcast.analytics.engines.workspace import Workspace
@@ -38,7 +39,7 @@ def judge(
     workspace.group_tasks["live_inversions"] = (live_order.inversions, live_order.SCHEMA)
     workspace.enter(_period(workspace, options))
     begin_counting(workspace, options)
-    roster = enlist(workspace, loaded, options)
+    roster = _repaired(workspace, loaded, enlist(workspace, loaded, options), options)
     checks = [step for step in all_steps() if step.kind == "check"]
 
     about_logs, gaps = _check_logs(workspace, loaded, roster, options)
@@ -67,6 +68,16 @@ def _period(workspace: Workspace, options: Options) -> Period:
         floor=options.floor,
         has_subscriptions=options.has_subscriptions,
     )
+
+
+def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> Roster:
+    """Take what missing segments have hidden from the restatements that follow them, and return the new roster."""
+    before = completeness.with_ends(options.before, roster.closures, options.since)
+    repairs = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options).repairs
+    if not repairs:
+        return roster
+    adopt(workspace, Restated(roster.restatements, repairs))
+    return enlist(workspace, loaded, options, repairs)
 
 
 def _check_logs(

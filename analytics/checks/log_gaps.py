@@ -99,16 +99,15 @@ class _Log:
             yield replace(gap, since=min([gap.since, *(old.since for old in self.listed if _continues(gap, old))]))
 
     def repairs(self, gap: Doubt) -> list[Restatement]:
-        """Return the station's first restatement after a gap or, if it was lost, that of each other station."""
-        if gap.cause == LOG_LOST:
+        """Return the station's first restatement after a gap or, if it ended without one, that of each other."""
+        later = [
+            each
+            for each in self.roster.restatements
+            if each.station == self.slot
+            and (each.first_segment > gap.last_segment if gap.last_segment else each.wall >= gap.until)
+        ]
+        if gap.cause == LOG_LOST or not later:
             later = [each for each in self.roster.restatements if self.slot in each.closed]
-        else:
-            later = [
-                each
-                for each in self.roster.restatements
-                if each.station == self.slot
-                and (each.first_segment > gap.last_segment if gap.last_segment else each.wall >= gap.until)
-            ]
         return list({each.station: each for each in reversed(later)}.values())
 
     def _lost(self, findings: Sequence[Finding]) -> Doubt | None:

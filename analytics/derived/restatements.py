@@ -1,4 +1,7 @@
-"""The complete restatements in a run's logs (docs/reference/delivery-log.md, "Restatements")."""
+"""The complete restatements in a run's logs, and the adoption of what a gap before one has hidden.
+
+See docs/reference/delivery-log.md, "Restatements". checks/restatements.sql compares them with the logs.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +9,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from roamcast.analytics.engines.workspace import Phase, Workspace
+from roamcast.analytics.ingest.decoding import SEQ_MAX
+from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import DAMAGED, OK, UNSIGNED, SegmentFile
 from roamcast.middleware.model.delivery_log import RESTATED, RESTATED_MAIL, RESTATING
+
+ADOPTED_EVENTS = ("session", "resumed", "ack", "member", "subscribed", "ended", "closed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,17 +25,19 @@ class Restatement:
     station: int
     generation: int
     first_segment: int
-    first_row: int
     last_segment: int
-    last_row: int
+    first_event: int
+    last_event: int
+    """The places of its first and last event in the log, as segment << 31 | row."""
     wall: int
+    backdated: int
+    """The time of adopted events: just before midnight, or before the restatement if the day's log began earlier."""
     position: int
-    written: int
-    """The last entry that the station had created. The vector timestamps of later ones cover `delivered`."""
     delivered: tuple[int, ...]
     """The last entry of each origin that it had ordered, by slot."""
-    delivered_before: tuple[int, ...]
-    """The same when the restatement began."""
+    first_position: int
+    ordered: Mapping[int, int]
+    """`position` and `delivered` when the restatement began."""
     closed: Mapping[int, tuple[int, int]]
     """(heir, cut) of the stations that had ended, by slot."""
     posted: int
@@ -35,22 +45,46 @@ class Restatement:
     """The last number and the last inbox position of station mail."""
 
 
+@dataclass(frozen=True)
+class Restated(Phase):
+    """The complete restatements."""
+
+    restatements: Sequence[Restatement]
+    repairs: Sequence[Restatement]
+    """The first ones after gaps."""
+
+    def variables(self) -> dict[str, Any]:
+        """Return the fields, and as `restated_ends` the stations that have ended according to the repairs."""
+        return super().variables() | {"restated_ends": {slot for each in self.repairs for slot in each.closed}}
+
+
+def adopt(workspace: Workspace, restated: Restated) -> None:
+    """Add what the repairs show and the logs lack to the events. No table may have been derived from those yet."""
+    workspace.enter(restated)
+    workspace.extend({f"{event}_events": f"adopted_{event}" for event in ADOPTED_EVENTS})
+
+
 def complete_restatements(segments: Sequence[SegmentFile]) -> Iterator[Restatement]:
     """Yield the restatements that lie in an unbroken run of intact segments. These are sorted by log and number."""
     marks: dict[str, Mapping[str, Any]] = {}
     previous = None
+    days = set()
     for file in segments:
         if not (file.station and file.readable) or file.status == DAMAGED:
             continue
         if previous is None or not _continues(file, previous):
             marks = {}
         previous = file
+        day = file.header.get("opened", 0) // DAY
+        begins_day = (file.log, day) not in days
+        days.add((file.log, day))
         for mark in file.marks:
             if mark["event"] == RESTATING:
                 marks = {}
-            marks[mark["event"]] = {**mark, "segment": file.header["seq"]}
+            began = day * DAY if begins_day else mark["wall"]
+            marks[mark["event"]] = {**mark, "segment": min(file.header["seq"], SEQ_MAX), "began": began}
             if mark["event"] == RESTATED and RESTATING in marks:
-                yield _restatement(file, marks.pop(RESTATING), marks.get(RESTATED_MAIL, {}), mark)
+                yield _restatement(file, marks.pop(RESTATING), marks.get(RESTATED_MAIL, {}), marks[RESTATED])
 
 
 def _continues(file: SegmentFile, previous: SegmentFile) -> bool:
@@ -64,14 +98,15 @@ def _restatement(
     return Restatement(
         *file.log,
         first_segment=begin["segment"],
-        first_row=begin["row"],
-        last_segment=file.header["seq"],
-        last_row=end["row"],
+        last_segment=end["segment"],
+        first_event=begin["segment"] << 31 | begin["row"],
+        last_event=end["segment"] << 31 | end["row"],
         wall=end["wall"],
+        backdated=min(begin["began"], begin["wall"]) - 1,
         position=end["position"],
-        written=end["written"],
         delivered=tuple(end["delivered"]),
-        delivered_before=tuple(begin["delivered"]),
+        first_position=begin["position"],
+        ordered=dict(enumerate(begin["delivered"])),
         closed={closed[at]: (closed[at + 1], closed[at + 2]) for at in range(0, len(closed), 3)},
         posted=mail.get("number", 0),
         arrived=mail.get("position", 0),

@@ -10,7 +10,7 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.derived.phases import Stations
-from roamcast.analytics.derived.restatements import Restatement, complete_restatements
+from roamcast.analytics.derived.restatements import Restated, Restatement, complete_restatements
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
@@ -62,7 +62,7 @@ class Roster:
         return {row["slot"] for row in self.closures if not row["heir"]}
 
 
-def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
+def enlist(workspace: Workspace, loaded: Loaded, options: Options, repairs: Sequence[Restatement] = ()) -> Roster:
     """Create the relations `clients`, `files`, `succession` and those that are carried, and define the slots."""
     backlog = options.backlog or Backlog.empty()
     _offer(workspace, "carried_entries", backlog.entries)
@@ -80,6 +80,7 @@ def enlist(workspace: Workspace, loaded: Loaded, options: Options) -> Roster:
 
     # A vector needs at least one column, and no station has slot 0.
     workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))
+    workspace.enter(Restated(restatements, repairs))
     workspace.put("clients", _client_rows(roster, options), CLIENTS)
     workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)
     workspace.put("succession", _succession_rows(roster), SUCCESSION)

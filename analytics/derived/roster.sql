@@ -27,4 +27,5 @@ FROM (SELECT *, row_number() OVER (PARTITION BY host ORDER BY seg > 0 DESC, stat
 WHERE turn = 1
 
 -- query logged_closures if any('closed_events')
-SELECT station, slot, heir, cut, wall FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir
+SELECT station, slot, heir, cut, wall, seg = 0 AS precedes_logs
+FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir

@@ -8,10 +8,19 @@
 -- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it for this
 -- incarnation. It also carries a SUB that is inherited after a new key, which precedes all changes of the heir. A
 -- change that every station suppressed repeats one that an earlier night has settled.
+--
+-- A SUB that no log has precedes them all. If a station has ordered a change during a gap in its log, a SUB counts from
+-- the restatement on and any other change from the start, so that no delivery is assumed that may not have happened.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
-        {{ each('x.position#') }}
+        {% for slot in slots %}
+        coalesce(x.position{{ slot }}
+            {% for r in repairs if r.station == slot %}
+            , if(x.is_settled OR x.n > {{ lookup('x.slot', r.ordered, 0) }}, NULL,
+                if(x.kind = {{ Kind.SUB }}, {{ r.first_position }}, 0))
+            {% endfor %}) AS position{{ slot }}{{ ',' if not loop.last }}
+        {% endfor %}
     FROM {{ ref('all_entries') }} x
     {% if any('duplicate_events') %}
     ANTI JOIN (SELECT id, count(*) AS marks FROM {{ ref('suppressed') }} GROUP BY id) d
@@ -19,12 +28,17 @@ WITH sources AS (
     {% endif %}
     WHERE x.scope = {{ TO_SENDER }}
     UNION ALL
-    SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}), coalesce(x.number, 0), true,
-        coalesce(x.place, 0), s.n < {{ lookup('s.slot', floor, 0) }}, false, true, false, {{ each('NULL') }}
+    SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}),
+        coalesce(x.number, {{ 'u.number, ' if repairs }}0), true,
+        coalesce(x.place, 0), coalesce(x.is_settled, true), false, true, false, {{ each('NULL') }}
     FROM {{ ref('subscribed_events') }} s
     JOIN {{ ref('clients') }} c ON c.host = s.host AND c.incarnation = s.incarnation
     LEFT JOIN {{ ref('all_entries') }} x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }}
-        AND x.client = c.client)
+        AND x.client = c.client
+    {% if repairs %}
+    LEFT JOIN {{ ref('unlogged_subs') }} u
+        ON u.host = s.host AND u.incarnation = s.incarnation AND u.slot = s.slot AND u.n = s.n
+    {% endif %})
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
     bool_or(is_backlog) AS is_backlog, {{ each('min(position#) AS position#') }}

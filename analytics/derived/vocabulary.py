@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.ingest.bounds import TIME_MAX
+from roamcast.analytics.ingest.bounds import E_MAX, TIME_MAX
 from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
@@ -44,6 +44,7 @@ CONSTANTS: dict[str, Any] = {
     "PER_DECADE": PER_DECADE,
     # Values in the logs
     "BEFORE": BEFORE,
+    "UNKNOWN_EPOCH": E_MAX,
     "JOINED_AT": JOINED_AT,
     "ENROLLED": ENROLLED,
     "EXPIRED": EXPIRED,

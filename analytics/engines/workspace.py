@@ -97,6 +97,15 @@ class Workspace:
         self._steps[name] = Step("view", name, "", "true", "", sql)
         self._sizes[name] = size
 
+    def extend(self, additions: Mapping[str, str]) -> None:
+        """Append a table to each of some declared views. The tables may read those views as they were before."""
+        counts = ", ".join(f"(SELECT count(*) FROM {ref(table)}) AS {name}" for name, table in additions.items())
+        [sizes] = self.rows(f"SELECT {counts}", "query additions")
+        self.discard(*(name for name, step in self._steps.items() if step.kind == "view"))
+        for name in filter(sizes.get, additions):
+            sql = f"{self.render(self._steps[name])} UNION ALL SELECT * FROM {ref(additions[name])}"
+            self.declare(name, sql, self._sizes[name] + sizes[name])
+
     # ---- results ----
 
     def any(self, name: str, where: str = "") -> bool:

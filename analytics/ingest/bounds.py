@@ -39,8 +39,7 @@ BOUNDS = {
     "stamp": (0, STAMP_MAX), "horizon": (0, STAMP_MAX), "reading": (0, STAMP_MAX), "delta": _time, "deadline": _time,
     "hosts": (0, (1 << 31) - 1), "cause": _small, "count": _n, "taken": _n, "handed": _n, "left": (-TIME_MAX, TIME_MAX),
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
-    "alone": _small, "life": _n, "wiped": _e, "ended": _small, "confirmed": _small, "tokens": _small, "written": _n,
-    "home": _slot,
+    "alone": _small, "life": _n, "wiped": _e, "ended": _small, "confirmed": _small, "tokens": _small, "home": _slot,
 }  # fmt: skip
 """The lowest and the highest valid value of each column."""
 

@@ -151,7 +151,8 @@ covered AS (
     WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}),
 aged AS (
     SELECT c.client, c.topic, c.change, c.turn, c.is_sub,
-        s.change IS NOT NULL AND {{ each('coalesce(c.position# < u.position#, true)', ' AND ') }} AS is_old
+        (s.change IS NOT NULL OR (c.is_carried AND c.is_settled AND NOT c.is_backlog))
+            AND {{ each('coalesce(c.position# < u.position#, true)', ' AND ') }} AS is_old
     FROM {{ ref('changes') }} c LEFT JOIN covered s USING (client, topic, change) CROSS JOIN unsettled u),
 ranked AS (SELECT *, max(if(is_old, turn, NULL)) OVER (PARTITION BY client, topic) AS last_old FROM aged)
 SELECT c.client, c.topic, c.change, c.is_old

@@ -97,6 +97,9 @@ KINDS: dict[str, Kind] = {
     ),
     "send_lost": Kind("A send is in no log", "A host's sequence numbers have a gap.", _REPORT),
     "facts_differ": Kind("Stations disagree", "Two stations logged different facts about one message.", _LOGS),
+    "restatement_differs": Kind(
+        "Restated differently", "A station's daily account of a host contradicts what the logs show.", _REPORT
+    ),
     "order_conflict": Kind(
         "Two messages at one position", "A station's log has two messages at one position.", _LOGS, ORDER
     ),

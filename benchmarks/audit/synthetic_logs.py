@@ -118,12 +118,40 @@ class Group:
         columns = {name: values[order] for name, values in self._facts.items()}
         columns |= {"position": np.arange(1, len(order) + 1), "wall": BEGIN + arrival[order]}
         columns["stamp_len"], columns["stamp"] = self._stamps(station, order)
-        return {
+        events = {
             "member": self._members(station),
             "session": self._sessions(station),
             "order": columns,
             "ack": self._acks(station, order, arrival[order]),
         }
+        # The first day has a restatement too, as after a restart, so that it costs what any night does.
+        days = [self._restatement(station, events, day * DAY or HOUR // 2) for day in range(self.shape.days)]
+        return events | {event: _joined([day[event] for day in days]) for event in (days[0] if days else ())}
+
+    def _restatement(self, station: int, events: dict[str, Columns], time: int) -> dict[str, Columns]:
+        """Return what a station restates at a time, given its other events."""
+        order, acks = (chosen(events[name], events[name]["wall"] < BEGIN + time) for name in ("order", "ack"))
+        host = np.arange(self.shape.hosts)
+        leg = np.searchsorted(self._leg_ends, time, side="right")
+        legs = np.where(self._is_awake[:, leg], leg, 0)
+        home = self._route[host, legs]
+        acks = chosen(acks, acks["e"] == legs[acks["incarnation"] - 1] + 1)
+        cursor = np.full_like(host, -1)
+        np.maximum.at(cursor, acks["incarnation"] - 1, acks["c"])
+        sessions = chosen(events["session"], events["session"]["e"] == legs[events["session"]["incarnation"] - 1] + 1)
+        subs = chosen(order, order["kind"] == Kind.SUB)
+        number = np.bincount(order["incarnation"] - 1, minlength=len(host))
+        delivered = np.bincount(order["slot"], minlength=self.shape.stations + 1)
+        ends = {"delivered": delivered, "delivered_len": len(delivered)}
+        parts: dict[str, Columns] = {
+            "restating": ends,
+            "restated_host": self._identities(host, legs) | {"home": home + 1, "number": number},
+            "restated_sub": subs | {"topic": TOPIC},
+            "restated_session": sessions | {"c": cursor[sessions["incarnation"] - 1], "confirmed": 1},
+            "restated": ends,
+        }
+        place = {"wall": BEGIN + time, "position": delivered.sum()}
+        return {event: _filled(event, {**values, **place}) for event, values in parts.items()}
 
     def _vectors(self, station: Ints | int, time: Ints) -> Ints:
         """Return how many entries of each origin a station has ordered before a time."""
@@ -204,6 +232,18 @@ class Group:
             parts.append((np.repeat(present, len(rows)), np.tile(rows, len(present))))
         host, row = (np.concatenate(column) for column in zip(*parts, strict=True))
         return self._identities(host, leg[row]) | {"c": row + 1, "wall": BEGIN + arrival[row] + 1_000}
+
+
+def _filled(event: str, values: Columns) -> Columns:
+    """Return an event's columns: one row per host, or a single one. Those that `values` lacks are 0 or empty."""
+    zero = np.zeros(len(values.get("host", [0])), np.int64)
+    lists = {name: values.get(name, zero[:0]) for name, kind in EVENTS[event].items() if kind == INTS}
+    numbers = [f"{name}_len" if name in lists else name for name in ("wall", *EVENTS[event])]
+    return lists | {name: zero + values.get(name, 0) for name in numbers}
+
+
+def _joined(parts: list[Columns]) -> Columns:
+    return {name: np.concatenate([part[name] for part in parts]) for name in parts[0]}
 
 
 def _ranks(group: Ints) -> Ints:

@@ -199,7 +199,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
         "acked": INTS,
     },
     RESTATED_MAIL: {"number": INT, "position": INT},
-    RESTATED: {"position": INT, "written": INT, "delivered": INTS, "closed": INTS},
+    RESTATED: {"position": INT, "delivered": INTS, "closed": INTS},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

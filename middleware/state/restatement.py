@@ -73,4 +73,4 @@ def _sessions(station: StationState, host: int) -> Iterator[Logged]:
 
 def _end(station: StationState) -> Logged:
     closed = [value for slot, end in sorted(station.view.final.items()) for value in (slot, end.successor, end.cut)]
-    return Logged(RESTATED, (station.table.last_position, station.past()[station.own], station.vector(), closed))
+    return Logged(RESTATED, (station.table.last_position, station.vector(), closed))

@@ -18,7 +18,7 @@ class EventfulWorld(TopicWorld, LiveWorld):
     """Hosts that use topics and live messages."""
 
 
-def eventful() -> list[Segment]:
+def eventful(restated: bool = False) -> list[Segment]:
     """Return a clean day, and one with a failover, a spool, a wildcard, live messages, mail, a journal and faults."""
     world = EventfulWorld()
     for host in (A, C, B):
@@ -32,6 +32,9 @@ def eventful() -> list[Segment]:
     world.everybody()
 
     world.now += DAY
+    if restated:
+        world.log(1, "restating", len(world.order[1]), list(world.vector[1]))
+        world.log(1, "restated", len(world.order[1]), list(world.vector[1]), [3, 1, 0])
     first = world.send(C)
     resume(world, C, 2, world.had(C), world.had(C), alone=True)
     world.number[C] -= 1

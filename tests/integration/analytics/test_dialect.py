@@ -106,7 +106,7 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngin
 
 def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Mirrored(spark)
-    segments = eventful()
+    segments = eventful(restated=True)
     state = run_night(segments, DAYS[0], Carried(), margin=DAY // 6).state
     assert state.floor
     state.doubts = (

@@ -1,0 +1,83 @@
+-- Compares each restatement with what the logs and the carried state show. The audit goes on by the latter, so a
+-- station cannot restate a loss away.
+
+-- check restatement_differs if restatements
+-- says the restatement of station {station} {difference}
+-- Another station may have logged the cause of a difference, so those just before midnight are left to the next day's
+-- restatement. One about a host's replicated state is certain only if no log has a gap that is not repaired by then.
+WITH compared AS (SELECT * FROM {{ ref('restatements') }} WHERE wall >= {{ since }} AND wall < {{ edge }}),
+hosts AS (
+    SELECT h.*, c.client
+    FROM {{ ref('restated_hosts') }} h
+    LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
+histories AS (
+    SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
+        bool_or(l.first_session IS NOT NULL) AS has_attached,
+        min(if(m.what = {{ ENROLLED }}, {{ item('m.base', 'shiftright(l.host, 32)') }}, NULL)) AS enrolled_after
+    FROM {{ ref('lifetimes') }} l
+    LEFT JOIN {{ ref('member_events') }} m ON m.host = l.host
+    LEFT JOIN (
+        SELECT c.host, x.id FROM {{ ref('entries') }} x JOIN {{ ref('clients') }} c ON c.client = x.client
+        WHERE x.kind = {{ Kind.ENROL }}) x ON x.host = l.host
+    GROUP BY l.host),
+differences AS (
+    SELECT r.station, r.wall, k.client, CAST(NULL AS BIGINT) AS message, CAST(NULL AS BIGINT) AS known_at,
+        CASE
+            WHEN h.host IS NULL THEN 'omits %'
+            WHEN h.client IS NULL AND h.incarnation <> 0 THEN 'has an incarnation of % that no log shows'
+            ELSE 'says that % has expired or left, which no log shows'
+        END AS text
+    FROM histories k CROSS JOIN compared r
+    LEFT JOIN hosts h ON h.host = k.host AND h.station = r.station AND h.first_event = r.first_event
+    WHERE if(h.host IS NULL,
+        coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0) <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
+            AND (k.has_attached OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
+        (h.client IS NULL AND h.incarnation <> 0) OR h.what > coalesce(k.what, 0))
+    UNION ALL
+    SELECT x.station, x.wall, c.client, NULL, s.wall, concat('has % at position ', x.cursor, ' of session ', x.epoch,
+        if(x.epoch > s.epoch, ', which no log shows', concat(', which it has acknowledged up to ', s.reported)))
+    FROM {{ ref('restated_session_events') }} x
+    JOIN {{ ref('clients') }} c ON c.host = x.host AND c.incarnation = x.incarnation
+    JOIN (SELECT *, max(session) OVER (PARTITION BY client) AS newest FROM {{ ref('logged_sessions') }}) s
+        ON s.client = c.client
+    WHERE (x.epoch = s.epoch AND x.station = s.station AND x.cursor > greatest(s.reported, 0))
+        OR (x.epoch > s.epoch AND s.session = s.newest)
+    {% if any('pending') %}
+    UNION ALL
+    SELECT h.station, min(h.wall), h.client, min(p.message), min(p.hlc), 'has % past a message that it has not acknowledged'
+    FROM hosts h
+    JOIN {{ ref('pending') }} p ON p.client = h.client
+    ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host AND m.what = {{ EXPIRED }}
+        AND {{ n_of('p.message') }} <= {{ item('m.base', slot_of('p.message')) }}
+    WHERE h.wall >= {{ since }} AND {{ n_of('p.message') }} <= {{ item('h.passed', slot_of('p.message')) }}
+    GROUP BY h.station, h.client
+    {% endif %}
+    {% if any('changes') %}
+    UNION ALL
+    -- The host's last change on a topic is a SUB. Its end is logged only with the host's next session if it is away.
+    SELECT h.station, h.wall, h.client, c.change, NULL, 'omits a subscription of %'
+    FROM hosts h
+    JOIN (SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number FROM {{ ref('changes') }}) c
+        ON c.client = h.client AND c.is_sub AND coalesce(c.next_number > h.number, true)
+    {% if any('ends') %}
+    ANTI JOIN {{ ref('ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
+    {% endif %}
+    ANTI JOIN {{ ref('restated_sub_events') }} x
+        ON x.station = h.station AND x.host = h.host AND x.position = h.position AND x.topic = c.topic
+    WHERE {{ n_of('c.change') }} <= {{ pick('h.delivered', slot_of('c.change')) }}
+        AND h.what = {{ ENROLLED }} AND h.wiped <= h.epoch
+    {% endif %})
+SELECT d.station, d.client, d.message, min(d.wall) AS wall, replace(d.text, '%', concat('host ', c.name)) AS difference
+    {% if any('doubts') %}
+    , CASE
+        WHEN bool_or(d.known_at IS NULL AND d.wall <= g.repaired) THEN '{{ 'undecided' if gaps_of_day else 'earlier' }}'
+        WHEN d.message IS NULL THEN {{ weighed('min(d.known_at)', 'd.station') }}
+        ELSE {{ weighed('min(d.known_at)', *gap_ends) }}
+    END AS severity
+    {% endif %}
+FROM differences d JOIN {{ ref('clients') }} c ON c.client = d.client
+{% if any('doubts') %}
+CROSS JOIN (SELECT max(coalesce(nullif(restated_at, 0), {{ NEVER }})) AS repaired FROM {{ ref('log_gaps') }}) g
+{% endif %}
+WHERE d.wall >= {{ since }} AND d.wall < {{ edge }}
+GROUP BY d.station, d.client, d.message, d.text, c.name

@@ -1,0 +1,154 @@
+-- What stations have restated, and the events that a run adopts from that (see restatements.py).
+--
+-- A repair is the first restatement after a gap in a log. A table `adopted_EVENT` has the events that the gap must have
+-- held, with the columns of `EVENT_events`. Nothing that a log shows is replaced.
+
+-- view restatements
+-- The complete ones. `delivered#` is the last entry of origin # that the station had ordered when it began.
+SELECT *
+FROM (VALUES (CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), false,
+    {{ each('CAST(0 AS BIGINT)') }})
+    {% for r in restatements %}
+    , ({{ r.station }}, {{ r.first_event }}, {{ r.last_event }}, {{ r.wall }}, {{ r.backdated }},
+        {{ r in repairs }}{% for slot in slots %}, {{ r.ordered.get(slot, 0) }}{% endfor %})
+    {% endfor %}) AS listed (station, first_event, last_event, wall, backdated, is_repair, {{ each('delivered#') }})
+WHERE station > 0
+
+-- view restated_hosts
+SELECT x.*, r.first_event, r.backdated, r.is_repair, {{ each('r.delivered#') }}
+FROM {{ ref('restated_host_events') }} x JOIN {{ ref('restatements') }} r
+    ON r.station = x.station AND shiftleft(x.seg, 31) + x.off BETWEEN r.first_event AND r.last_event
+
+-- table repaired_hosts
+-- The row with `turn` 1 is the most recent. Every station orders every entry, so their positions are comparable.
+SELECT *, row_number() OVER (PARTITION BY host ORDER BY position DESC, station, first_event) AS turn
+FROM {{ ref('restated_hosts') }} WHERE is_repair
+
+-- table unlogged_sessions
+-- A session that a successor has taken over keeps the positions of the retired station. No station has a record of a
+-- session at a lost one, so the host's replicated state stands in. A replaced incarnation is dated before the newest.
+WITH restated AS (
+    SELECT x.file, if(h.epoch = x.epoch AND h.incarnation = x.incarnation AND {{ among('h.home', restated_ends) }}, h.home,
+            x.station) AS station,
+        x.seg, x.off, r.backdated - if(h.incarnation = x.incarnation, 0, 1) AS wall, x.host, x.incarnation, x.epoch,
+        x.cursor, x.confirmed, x.tokens, x.base, x.acked
+    FROM {{ ref('restated_session_events') }} x
+    JOIN {{ ref('restatements') }} r
+        ON r.station = x.station AND shiftleft(x.seg, 31) + x.off BETWEEN r.first_event AND r.last_event
+    JOIN {{ ref('repaired_hosts') }} h ON h.host = x.host AND h.turn = 1
+    WHERE r.is_repair),
+unlogged AS (
+    SELECT x.* FROM restated x
+    ANTI JOIN {{ ref('session_events') }} s ON s.host = x.host AND s.incarnation = x.incarnation AND s.epoch = x.epoch
+    UNION ALL
+    SELECT h.file, h.home, h.seg, h.off, h.backdated, h.host, h.incarnation, h.epoch, -1, 1, 0, h.passed, h.passed
+    FROM {{ ref('repaired_hosts') }} h
+    ANTI JOIN (
+        SELECT host, incarnation, epoch FROM restated
+        UNION ALL
+        SELECT host, incarnation, epoch FROM {{ ref('session_events') }}) s
+        ON s.host = h.host AND s.incarnation = h.incarnation AND s.epoch <= h.epoch
+    WHERE h.turn = 1 AND h.epoch > 0 AND h.what = {{ ENROLLED }} AND {{ among('h.home', restated_ends) }})
+SELECT *
+FROM (SELECT *, row_number() OVER (PARTITION BY host, incarnation, epoch ORDER BY wall, file, off) AS turn FROM unlogged)
+WHERE turn = 1
+
+-- table adopted_session
+-- Its previous session is in no log, so what its base covers counts as unchecked and never as delivered.
+SELECT file, station, seg, off, wall, host, incarnation, epoch, -1 AS opening, {{ UNKNOWN_EPOCH }} AS previous_epoch,
+    0 AS cursor, 0 AS gap, base, spool
+FROM {{ ref('unlogged_sessions') }} CROSS JOIN (SELECT collect_list(CAST(NULL AS BIGINT)) AS spool) no_spool
+
+-- table adopted_resumed
+SELECT file, station, seg, off, wall, host, incarnation, epoch, 0 AS alone, acked
+FROM {{ ref('unlogged_sessions') }} WHERE tokens <> 0
+
+-- table adopted_ack
+SELECT s.file, s.station, s.seg, s.off, s.wall, s.host, s.incarnation, s.epoch, s.cursor
+FROM {{ ref('unlogged_sessions') }} s
+ANTI JOIN {{ ref('ack_events') }} a
+    ON a.host = s.host AND a.incarnation = s.incarnation AND a.epoch = s.epoch AND a.cursor <= s.cursor
+WHERE s.confirmed <> 0
+
+-- table adopted_member
+-- A host with a session needs no enrolment: its messages are those beyond that session's base. An expiry from which
+-- the host has returned is dated before all its sessions; it only explains the notice of a gap.
+WITH latest AS (SELECT * FROM {{ ref('repaired_hosts') }} WHERE turn = 1),
+attended AS (
+    SELECT host, incarnation, epoch, wall FROM {{ ref('session_events') }}
+    UNION ALL
+    SELECT host, incarnation, epoch, wall FROM {{ ref('unlogged_sessions') }})
+SELECT h.file, h.station, h.seg, h.off, h.backdated AS wall, h.host, 0 AS incarnation, {{ ENROLLED }} AS what,
+    h.passed AS base
+FROM latest h
+ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host AND m.what = {{ ENROLLED }}
+ANTI JOIN attended s ON s.host = h.host AND (s.wall <= h.wall OR (s.incarnation = h.incarnation AND s.epoch <= h.epoch))
+WHERE h.what = {{ ENROLLED }}
+UNION ALL
+SELECT h.file, h.station, h.seg, h.off, if(h.what = {{ ENROLLED }}, 0, h.backdated), h.host, h.incarnation,
+    greatest(h.what, {{ EXPIRED }}), h.passed
+FROM latest h
+ANTI JOIN {{ ref('member_events') }} m
+    ON m.host = h.host AND m.incarnation = h.incarnation AND m.what = greatest(h.what, {{ EXPIRED }})
+WHERE h.what <> {{ ENROLLED }} OR h.life > 0
+
+-- table named_changes
+-- The changes of subscriptions that the logs name. A carried SUB precedes those that are read.
+SELECT DISTINCT host, incarnation, addressee AS topic, slot, n, number, kind = {{ Kind.SUB }} AS is_sub
+FROM {{ ref('order_events') }} WHERE {{ among('kind', SUBSCRIPTION_KINDS) }}
+UNION
+SELECT host, incarnation, topic, slot, n, 0, true FROM {{ ref('subscribed_events') }}
+{% if any('carried_entries') %}
+UNION
+SELECT host, incarnation, addressee, {{ slot_of('id') }}, {{ n_of('id') }}, number, kind = {{ Kind.SUB }}
+FROM {{ ref('carried_entries') }} WHERE {{ among('kind', SUBSCRIPTION_KINDS) }}
+{% endif %}
+
+-- table unlogged_subs
+-- Such a SUB is the host's last change on its topic up to its message `number`.
+SELECT *
+FROM (
+    SELECT x.file, x.station, x.seg, x.off, h.backdated AS wall, x.host, x.incarnation, x.topic, x.slot, x.n, h.number,
+        row_number() OVER (PARTITION BY x.host, x.incarnation, x.topic, x.slot, x.n ORDER BY h.number, x.file, x.off)
+            AS turn
+    FROM {{ ref('restated_sub_events') }} x
+    JOIN {{ ref('repaired_hosts') }} h ON h.station = x.station AND h.host = x.host AND h.position = x.position
+    ANTI JOIN {{ ref('named_changes') }} c
+        ON c.host = x.host AND c.incarnation = x.incarnation AND c.slot = x.slot AND c.n = x.n
+    WHERE x.ended = 0)
+WHERE turn = 1
+
+-- table adopted_subscribed
+SELECT file, station, seg, off, wall, host, incarnation, topic, slot, n FROM {{ ref('unlogged_subs') }}
+
+-- table adopted_ended
+-- A SUB that a repair lacks has ended in the gap, at an unknown position. That station's word does not count against
+-- that of the host's own station, which would log the end.
+WITH known AS (
+    SELECT * FROM {{ ref('named_changes') }}
+    UNION ALL
+    SELECT host, incarnation, topic, slot, n, number, true FROM {{ ref('unlogged_subs') }}),
+lapsed AS (
+    SELECT h.file, h.station, h.seg, h.off, h.host, h.incarnation, c.topic, c.slot, c.n, h.epoch,
+        row_number() OVER (PARTITION BY h.host, h.incarnation, c.slot, c.n ORDER BY h.turn DESC) AS turn
+    FROM {{ ref('repaired_hosts') }} h
+    JOIN known c ON c.host = h.host AND c.incarnation = h.incarnation AND c.is_sub
+    ANTI JOIN known later ON later.host = c.host AND later.incarnation = c.incarnation AND later.topic = c.topic
+        AND later.number > c.number AND later.number <= h.number
+    ANTI JOIN {{ ref('ended_events') }} e
+        ON e.host = c.host AND e.incarnation = c.incarnation AND e.slot = c.slot AND e.n = c.n
+    ANTI JOIN {{ ref('restated_sub_events') }} x ON x.host = h.host AND x.topic = c.topic AND x.ended = 0
+        AND if(x.station = h.station, x.position = h.position,
+            x.station = h.home AND x.wall >= h.backdated AND x.slot = c.slot AND x.n = c.n)
+    WHERE c.n <= {{ pick('h.delivered', 'c.slot') }})
+SELECT file, station, seg, off, 0 AS wall, host, incarnation, topic, slot, n, epoch, {{ BEFORE + 1 }} AS cursor,
+    {{ PLACE_ZERO - 1 }} AS last
+FROM lapsed WHERE turn = 1
+
+-- table adopted_closed
+SELECT 0 AS file, station, 0 AS seg, 0 AS off, wall, slot, heir, cut
+FROM (VALUES (0, 0, 0, 0, 0)
+    {% for r in repairs %}{% for slot, (heir, cut) in r.closed.items() if slot not in cuts %}
+    , ({{ r.station }}, {{ r.backdated }}, {{ slot }}, {{ heir }}, {{ cut }})
+    {% endfor %}{% endfor %}) AS listed (station, wall, slot, heir, cut)
+WHERE station > 0

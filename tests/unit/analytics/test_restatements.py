@@ -1,0 +1,200 @@
+"""Restatements let the audit start on any day and recover from a gap, and never hide a loss."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import pytest
+
+from roamcast.analytics.model.days import DAY, HOUR, day_of
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
+from roamcast.middleware.model.delivery_log import EXPIRED
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity
+from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.topic_world import OTHER, TOPIC, TopicWorld
+
+
+class Days(TopicWorld):
+    """Ann is at station 1 and subscribed, bob at station 2, and cid, if enrolled, at station 1."""
+
+    def __init__(self, hosts: Sequence[int] = (A, B, C)) -> None:
+        super().__init__()
+        self.subs: dict[int, dict[int, tuple[int, int]]] = {A: {}, B: {}, C: {}}
+        for host in hosts:
+            self.enrol(host)
+            self.spread()
+            self.attach(host, host >> 32)
+        self.subscribe(A)
+
+    def subscribe(self, host: int, topic: int = TOPIC) -> None:
+        self.subs[host][topic] = self.say(host, Kind.SUB, topic)
+        self.spread()
+        self.ack(host)
+
+    def traffic(self, *readers: int) -> list[tuple[int, int]]:
+        """Bob broadcasts and publishes."""
+        sent = [self.send(B), self.say(B, Kind.TOPIC)]
+        self.spread()
+        for host in readers:
+            self.ack(host)
+        return sent
+
+    def next_day(self, stations: Sequence[int] = (1, 2)) -> None:
+        self.now += DAY - self.now % DAY
+        for station in stations:
+            position, delivered = len(self.order[station]), list(self.vector[station])
+            self.log(station, "restating", position, delivered)
+            for host in self.base:
+                self._restate(station, host, position)
+            self.log(station, "restated", position, delivered, [])
+        self.now += HOUR
+
+    def _restate(self, station: int, host: int, position: int) -> None:
+        e, home = self.e[host], self.at.get(host, host >> 32)
+        who, passed = ((host, INCARNATION[host]), self.had(host)) if e else ((host, 0), self.base[host])
+        self.log(station, "host", host, NAMES[host])
+        self.log(station, "restated_host", *who, position, 0, 0, e, home, 0, self.number[host], passed)
+        for topic, sub in self.subs[host].items():
+            self.log(station, "restated_sub", *who, position, topic, *sub, 0)
+        if e and home == station:
+            self.log(station, "restated_session", *who, e, self.acked[host], 1, 0, passed, [])
+
+    def skip(self, host: int, station: int) -> None:
+        """The host's next session begins after everything that was pending."""
+        self.base[host] = list(self.vector[station])
+        self.attach(host, station)
+        self.ack(host)
+
+    def omit(self, station: int, event: str, **wanted: Any) -> None:
+        self.logs[station].remove(self.find(station, event, **wanted))
+
+    def nights(self, first: int = 0, without: tuple[int, int] | None = None) -> list[Night]:
+        """Audit the days from `first` on, without older segments and without that of one (station, day)."""
+        count = self.now // DAY - NOON // DAY + 1
+        kept = [s for s in self.days(count) if s.header["seq"] > first and (s.station, s.header["seq"] - 1) != without]
+        made: list[Night] = []
+        for day in range(first, count):
+            made.append(run_night(kept, day_of(NOON + day * DAY), made[-1].state if made else Carried()))
+        return made
+
+
+def received(night: Night) -> list[tuple[str, str]]:
+    """Return the recipient and the topic or kind of each delivery that the night has counted."""
+    rows = night.report.workspace.rows("SELECT d.client, x.kind FROM ${new_claims} d JOIN ${all_entries} x USING (id)")
+    return sorted((night.report.roster.names[row["client"]], Kind(row["kind"]).name) for row in rows)
+
+
+def violations(night: Night) -> list[tuple[object, object]]:
+    return [(row["kind"], row["host"]) for row in of_severity(night.report, "violation")]
+
+
+EVERYBODY = [("ann", "BROADCAST"), ("ann", "TOPIC"), ("bob", "BROADCAST"), ("cid", "BROADCAST")]
+
+
+def test_a_late_start_checks_old_sessions_subscriptions_and_sleepers() -> None:
+    world = Days()
+    world.traffic(A, B, C)
+    world.next_day()
+    world.traffic(B, C)
+    world.next_day()
+    world.attach(A, 2)
+    world.traffic(A, B, C)
+    first, second = world.nights(1)
+    assert (first.report.verdict, second.report.verdict) == (CLEAN, CLEAN)
+    assert received(first) == EVERYBODY[2:]
+    assert received(second) == sorted(EVERYBODY + EVERYBODY[:2])
+    assert not second.state.provisional and {doubt.station for doubt in second.report.doubts} == {1, 2}
+
+
+def test_a_loss_on_the_first_day_of_a_late_start_is_found() -> None:
+    world = Days((A, B))
+    world.enrol(C)
+    world.spread()
+    world.next_day()
+    world.traffic(B)
+    world.skip(A, 2)
+    world.skip(C, 1)
+    (night,) = world.nights(1)
+    assert violations(night) == [("missing", "ann"), ("missing", "ann"), ("missing", "cid")]
+
+
+def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() -> None:
+    world = Days((A, B))
+    world.next_day()
+    world.enrol(C)
+    world.attach(C, 1)
+    world.subscribe(C)
+    world.ended(A, world.subs[A].pop(TOPIC), 1, world.acked[A], world.acked[A])
+    world.next_day()
+    world.traffic(A, B, C)
+    world.next_day()
+    _, gap, after, last = world.nights(without=(1, 1))
+    assert (gap.report.verdict, violations(after), last.report.verdict) == ("undecided", [], CLEAN)
+    assert received(after) == [("ann", "BROADCAST"), ("bob", "BROADCAST"), ("cid", "BROADCAST"), ("cid", "TOPIC")]
+
+
+def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
+    world = Days()
+    world.next_day(())
+    world.next_day()
+    world.omit(2, "restated_sub")
+    world.say(C, Kind.TOPIC)
+    world.spread()
+    world.skip(A, 1)
+    assert ("missing", "ann") in violations(world.nights(without=(2, 1))[-1])
+
+
+def test_an_unfinished_restatement_repairs_nothing() -> None:
+    world = Days()
+    world.next_day()
+    world.omit(1, "restated")
+    world.traffic(A, B, C)
+    (night,) = world.nights(1)
+    assert night.report.verdict == "undecided"
+
+
+def test_a_restatement_may_span_segments_but_not_a_missing_one() -> None:
+    def restating(segments: list[Segment]) -> list[int]:
+        return [each.station for each in audit(segments).roster.restatements]
+
+    world = Days()
+    world.next_day()
+    segments = world.segments(size=3)
+    assert restating(segments) == [1, 2]
+    del segments[-2]
+    assert restating(segments) == [1]
+
+
+def replace_incarnation(world: Days) -> None:
+    for event in ("restated_host", "restated_sub", "restated_session"):
+        world.change(1, event, {"host": A}, incarnation=99)
+
+
+LIES: dict[str, Callable[[Days], None]] = {
+    "at position 6": lambda world: world.change(1, "restated_session", {"host": A}, c=6),
+    "session 5": lambda world: world.change(1, "restated_session", {"host": A}, e=5),
+    "past a message": lambda world: world.change(1, "restated_host", {"host": A}, passed=list(world.vector[1])),
+    "omits host ann": lambda world: world.omit(1, "restated_host", host=A),
+    "omits a subscription": lambda world: world.change(1, "restated_sub", {"host": A}, topic=OTHER),
+    "has expired": lambda world: world.change(1, "restated_host", {"host": A}, what=EXPIRED, life=1),
+    "an incarnation": replace_incarnation,
+}
+
+
+@pytest.mark.parametrize("lie", LIES)
+def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str) -> None:
+    world = Days()
+    world.traffic(B, C)
+    world.next_day()
+    LIES[lie](world)
+    world.next_day(())
+    world.skip(A, 1)
+    _, lied, lost = world.nights()
+    assert set(violations(lied)) == {("restatement_differs", "ann")}
+    assert any(lie in str(row["witness"]) for row in of_severity(lied.report, "violation"))
+    assert violations(lost) == [("missing", "ann")] * 2
