@@ -74,6 +74,11 @@ COMMANDS = {
         ["station"],
         {"--audit": ["audit"]},
     ),
+    "audit": Command(
+        "produce three days of logs with a planted fault, audit them on Spark, and query the tables",
+        ["python examples/audit"],
+        ["station", "audit"],
+    ),
     "chat": Command("chat in the terminal, with rooms, presence and roaming", ["python examples/chat"], ["station"]),
     "positions": Command("show live positions of vehicles in a browser", ["python examples/positions"], ["station"]),
     "webchat": Command("serve a web chat that works offline; needs Node.js", ["python examples/webchat"], ["station"]),

@@ -11,12 +11,13 @@ from typing import Any
 
 import pytest
 
+from examples.audit.query import deliveries_by_day
 from roamcast.analytics import cli
 from roamcast.analytics import spark as api
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.model.days import span
 from roamcast.middleware.model.delivery_log import EVENTS
-from tests.unit.analytics.uploads import DAYS, audit, three_days, upload
+from tests.unit.analytics.uploads import DAYS, audit, rows, three_days, upload
 
 BLOCK = re.compile(r"<!-- test: skip \S*test_guide\.py.*\n```python\n((?s:.*?))```")
 
@@ -49,6 +50,10 @@ def test_the_queries(
     assert topics == [["pos.ann", "2", "80"], ["news", "1", "40"]]
     assert waiting == [["cid", "1"]]
     assert sessions == [["north", DAYS[0], "2"], ["south", DAYS[0], "1"]]
+
+    by_day = deliveries_by_day(session, f"{tmp_path}/out").collect()
+    expected = Counter((row["day"], row["station"]) for row in rows(tmp_path, "deliveries"))
+    assert {(str(row.day), row.station): row.deliveries for row in by_day} == expected
 
     events = scope["events"]
     assert events["order"].count() == sum(row[1] == "order" for log in world.logs.values() for row in log)

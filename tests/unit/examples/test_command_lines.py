@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from examples.audit import __main__ as audit
 from examples.chat import __main__ as chat
 from examples.demo import __main__ as demo
 from examples.positions import __main__ as positions
 
-MAINS = {"chat": chat.main, "demo": demo.main, "positions": positions.main}
+MAINS = {"audit": audit.main, "chat": chat.main, "demo": demo.main, "positions": positions.main}
 
 
 @pytest.mark.parametrize(
     "command",
     [
+        "audit --dir .",
+        "audit --dir nowhere --shell",
         "chat --join nowhere",
         "chat --as bob",
         "chat --dir .",

@@ -1,0 +1,1 @@
+"""Three days of a small fleet with one planted fault, audited on Spark."""

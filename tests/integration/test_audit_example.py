@@ -1,0 +1,73 @@
+"""`dev.py audit`, run as a user runs it. test_guide.py runs its query in the shared Spark session."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import signal
+from collections.abc import Callable
+from pathlib import Path
+from urllib.parse import unquote
+
+import pytest
+
+from roamcast.analytics import cli
+from tests.support.harness import until
+from tests.support.programs import Example
+
+GUIDE = (Path(__file__).resolve().parents[2] / "docs/operations/audit.md").read_text()
+SPARK_S = 900
+
+Start = Callable[..., Example]
+
+
+def checked_deliveries(example: Example) -> int:
+    """Check the output of a whole run, and return the number of deliveries that the applications got."""
+    assert example.finish(timeout=SPARK_S) == 0, example.output
+    output = example.output
+    got = dict(re.findall(r"(\S+)  the applications got (\d+)", output))
+    assert re.findall(r"(?m)^(\w+): On (\S+)", output) == list(zip(("CLEAN", "VIOLATED", "CLEAN"), got, strict=True))
+    assert [got[day] == count for day, count in re.findall(r"CLEAN: On (\S+) .*?(\d+) deliveries", output)] == [
+        True
+    ] * 2
+    assert re.search(r"PLANTED FAULT.*van3 never acknowledged (\S+),.*\nMessage \1:", output, re.S), output
+    assert "2 clean and 1 violated" in Path(unquote(example.lines[-1].partition("file://")[2])).read_text()
+    check_clean_exit(example)
+    return sum(map(int, got.values()))
+
+
+def check_clean_exit(example: Example) -> None:
+    until(lambda: not example.leftover_processes(), "Java to exit")
+    example.assert_clean_exit()
+
+
+def test_the_planted_fault_is_found(start_example: Start, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    example = start_example("audit", "--engine", "local")
+    checked_deliveries(example)
+    [command] = re.findall(r"(?m)^roamcast-audit (--out audit-demo.*)", GUIDE)
+    day = example.wait_for(r"CLEAN: On (\S+)")[1]
+    assert cli.main([*shlex.split(command.replace("audit-demo", f"{tmp_path}/audit-demo")), "--date", day]) == 0
+    assert "Host van3" in capsys.readouterr().out
+
+
+@pytest.mark.long
+@pytest.mark.spark
+def test_on_spark_after_interrupted_runs(start_example: Start) -> None:
+    for moment in ("the applications got", "CLEAN: "):
+        example = start_example("audit")
+        example.wait_for(moment)
+        second = start_example("audit")
+        assert second.finish() == 3 and "another run is using" in second.output
+        assert example.finish(signal.SIGINT) == 130, example.output
+        check_clean_exit(example)
+
+    example = start_example("audit")
+    deliveries = checked_deliveries(example)
+    assert sum(map(int, re.findall(r"\| +s\d\| +(\d+)\|", example.output))) == deliveries
+
+    shell = start_example("audit", "--shell")
+    for code in re.findall(r"test_guide\.py.*\n```python\n((?s:.*?))```", GUIDE):
+        shell.type(code, r"\| *(s1|traffic|van4)\|")
+    shell.process.stdin.close()
+    assert shell.finish() == 0
+    check_clean_exit(shell)
