@@ -130,9 +130,10 @@ class Audit:
         days: list[str] = []
         still_missing = None
         for day in carried.provisional_days(self._output, self._request.day):
-            missing = history.incomplete_stations(day)
+            doubts = carried.load(self._output, day).doubts
+            missing = {(each.station, each.first_segment, each.last_segment) for each in doubts if each.is_awaited}
             if missing == still_missing:
-                continue  # nothing has arrived for the previous day, and this one waits for the same stations
+                continue  # nothing has arrived for the previous day, and this one waits for the same segments
             if self._audit_again(history, day, on_reopened, on_kept):
                 days.append(day)
             still_missing = None if day in days else missing

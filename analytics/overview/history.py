@@ -60,12 +60,6 @@ class History:
             with suppress(*_UNUSABLE):  # the day then counts as not audited
                 self.days[day] = known.get(day) or Day.of(self._read(f"{day}/{JSON}"))
 
-    def incomplete_stations(self, day: str) -> list[Any]:
-        """Return the stations whose logs the present report of `day` lacks."""
-        with suppress(*_UNUSABLE):
-            return list(self._read(f"{day}/{JSON}")["missing"]["stations"])
-        return []
-
     def told_by(self, day: str) -> list[Reopened]:
         """Return the reopened days that the present report of `day` tells of."""
         return self._merged(self.days[day].reopened if day in self.days else [])
