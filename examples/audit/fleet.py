@@ -23,7 +23,7 @@ OFFICE = "office"
 VANS = ("van1", "van2", "van3", "van4")
 VICTIM, SLEEPER = VANS[-2:]
 TOPIC = "traffic"
-JOBS = {6: 2, 8: 7, 10: 5, 12: 3, 14: 4, 16: 8, 18: 3}
+JOBS = {6: 2, 8: 7, 10: 5, 12: 3, 14: 4, 16: 10, 18: 1}
 """The most jobs for each van, by the hour."""
 FAULTY_DAY, FAULTY_HOUR = 1, 12
 
@@ -36,7 +36,7 @@ def produce_logs(home: Path, uploads: Path, days: Sequence[date], say: Callable[
     """
     with following(home / station.CLOCK) as clock:
         clock.set(_at(days[0], min(JOBS) - 1))
-        group = LocalGroup(3, hosts=(OFFICE, *VANS), topics=[TOPIC], directory=home, proxies=False)
+        group = _Group(3, hosts=(OFFICE, *VANS), topics=[TOPIC], directory=home, proxies=False)
         for each in group.stations:
             each.launch = partial(fork_command, program=partial(station.run, home))
         with group:
@@ -60,6 +60,10 @@ def produce_logs(home: Path, uploads: Path, days: Sequence[date], say: Callable[
 
 def _at(day: date, hour: int) -> datetime:
     return datetime.combine(day, time(hour), UTC)
+
+
+class _Group(LocalGroup):
+    name = "planted-fault-demo"  # every report shows it
 
 
 class _Fleet:

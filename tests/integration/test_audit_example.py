@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
+import shutil
 import signal
 from collections.abc import Callable
 from pathlib import Path
@@ -48,6 +50,17 @@ def test_the_planted_fault_is_found(start_example: Start, tmp_path: Path, capsys
     day = example.wait_for(r"CLEAN: On (\S+)")[1]
     assert cli.main([*shlex.split(command.replace("audit-demo", f"{tmp_path}/audit-demo")), "--date", day]) == 0
     assert "Host van3" in capsys.readouterr().out
+
+    # With the stations' restatements, the last day can be audited alone. It would lack the sleeper's deliveries.
+    logs, out = tmp_path / "audit-demo/uploaded", tmp_path / "audit-demo/audit"
+    *_, previous, last = folders = sorted(out.glob("2*"))
+    for name, seq in json.loads((previous / "report.json").read_text())["settled"]["segments"].items():
+        for path in sorted(logs.glob(f"*/{name}/*.rclog"))[:seq]:
+            path.unlink()
+    for folder in folders:
+        shutil.rmtree(folder)
+    assert cli.main([f"--logs={logs}", f"--out={out}", f"--date={last.name}", "--engine=local"]) == 3
+    assert f"{last.name} is kept as it is" in capsys.readouterr().err
 
 
 @pytest.mark.long
