@@ -10,9 +10,15 @@ UNION SELECT slot FROM {{ ref('claimed_streams') }} WHERE claimed > 0
 UNION SELECT slot FROM {{ ref('handoff_events') }}
 
 -- view unknown_entries
--- The highest unsettled entry of each origin that is in no log, although a later one is or a base covers it.
+-- The highest unsettled entry of each origin that is in no log, although a later one is or a base or repair covers it.
 SELECT u.slot, max(u.n) AS n
-FROM (SELECT slot, n - 1 AS n FROM {{ ref('runs') }} UNION SELECT slot, claimed FROM {{ ref('claimed_streams') }}) u
+FROM (
+    SELECT slot, n - 1 AS n FROM {{ ref('runs') }}
+    UNION SELECT slot, claimed FROM {{ ref('claimed_streams') }}
+    {% if repairs %}
+    UNION SELECT k.slot, {{ pick('r.delivered', 'k.slot') }}
+    FROM {{ ref('restatements') }} r CROSS JOIN {{ all_slots('k') }} WHERE r.is_repair
+    {% endif %}) u
 ANTI JOIN {{ ref('entries') }} x ON x.id = {{ id('u.slot', 'u.n') }}
 WHERE u.n >= {{ lookup('u.slot', floor, 1) }}
 GROUP BY u.slot

@@ -26,7 +26,7 @@ SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s
         {% if lost %}
         WHEN v.client IS NOT NULL OR y.wall <= (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
         {% endif %}
-        ELSE {{ weighed('y.wall', *last_unknown) }}
+        ELSE {{ weighed('y.sent_at', *last_unknown) }}
     END AS severity
 FROM {{ ref('sends') }} s JOIN {{ ref('sends') }} b ON b.client = s.client AND b.number = s.previous
 JOIN {{ ref('entries') }} x ON x.id = s.id
@@ -37,6 +37,7 @@ LEFT JOIN (
     SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
     UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL) v ON v.client = s.client
 {% endif %}
+{% if any('unlogged_repeats') %}ANTI JOIN {{ ref('unlogged_repeats') }} r ON r.id = b.id{% endif %}
 WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
 -- check send_lost if floor
@@ -47,4 +48,7 @@ SELECT '{{ 'undecided' if is_in_doubt else 'info' if lost else 'violation' }}' A
     s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
     s.number - 1 AS high, s.number - c.settled_number - 1 AS count
 FROM {{ ref('sends') }} s JOIN {{ ref('clients') }} c ON c.client = s.client JOIN {{ ref('entries') }} x ON x.id = s.id
+{% if repairs and last_unknown %}
+ANTI JOIN {{ ref('restated_numbers') }} r ON r.client = s.client AND s.number <= r.highest + 1
+{% endif %}
 WHERE s.previous IS NULL AND s.number > c.settled_number + 1

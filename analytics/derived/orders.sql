@@ -86,7 +86,7 @@ SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, 
     f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled, f.is_backlog,
     f.n <= {{ lookup('f.slot', cuts, NEVER) }} AS is_within_cut,
     {{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AND NOT f.is_backlog
-        AS repeats_settled,
+        {{ 'OR r.id IS NOT NULL' if any('unlogged_repeats') }} AS repeats_settled,
     CASE WHEN f.kind >= {{ Kind.ONLINE }} THEN f.taken_epoch
         ELSE {{ place('f.taken_epoch', 'f.taken_cursor') }} END AS place,
     CASE
@@ -110,6 +110,7 @@ SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, 
 FROM {{ ref('facts') }} f
 LEFT JOIN {{ ref('clients') }} c ON c.host = f.host AND c.incarnation = f.incarnation AND f.kind < {{ Kind.ONLINE }}
 {% if any('aliases') %}LEFT JOIN {{ ref('aliases') }} a ON a.id = f.id{% endif %}
+{% if any('unlogged_repeats') %}LEFT JOIN {{ ref('unlogged_repeats') }} r ON r.id = f.id{% endif %}
 
 -- view entries
 SELECT * FROM {{ ref('all_entries') }} WHERE NOT is_settled

@@ -152,3 +152,17 @@ FROM (VALUES (0, 0, 0, 0, 0)
     , ({{ r.station }}, {{ r.backdated }}, {{ slot }}, {{ heir }}, {{ cut }})
     {% endfor %}{% endfor %}) AS listed (station, wall, slot, heir, cut)
 WHERE station > 0
+
+-- view restated_numbers
+-- The last message of each client that all repairs know, and that some repair knows. It may be in no log.
+SELECT c.client, min(h.number) AS lowest, max(h.number) AS highest
+FROM {{ ref('repaired_hosts') }} h JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation
+GROUP BY c.client
+
+-- view unlogged_repeats if repairs and any('duplicate_events')
+-- The entries that repeat a message whose first entry is in no log. They count like repetitions of a settled one.
+SELECT f.id
+FROM {{ ref('facts') }} f
+SEMI JOIN {{ ref('suppressed') }} d ON d.id = f.id
+ANTI JOIN {{ ref('aliases') }} a ON a.id = f.id
+SEMI JOIN {{ ref('repaired_hosts') }} h ON h.host = f.host AND h.incarnation = f.incarnation AND f.number <= h.number

@@ -31,6 +31,14 @@ WHERE {{ n_of('id') }} = {{ lookup(slot_of('id'), settled, 0) }} - 1
 SELECT client, max(number) AS number
 FROM {{ ref('entries') }} WHERE is_sent AND is_within_cut AND n < {{ lookup('slot', settled, 0) }}
 GROUP BY client
+{% if repairs and last_unknown %}
+UNION ALL
+SELECT r.client, r.lowest
+FROM {{ ref('restated_numbers') }} r
+ANTI JOIN {{ ref('entries') }} x ON x.client = r.client AND x.is_sent AND NOT x.repeats_settled
+    AND x.number <= r.lowest AND x.n >= {{ lookup('x.slot', settled, 0) }}
+WHERE r.lowest > 0
+{% endif %}
 
 -- query settled_marks
 -- A base may cover a resent message by another of its entries.
@@ -50,7 +58,7 @@ WITH awaited AS (
     JOIN (SELECT max(session) AS session, max_by(station, session) AS station FROM {{ ref('logged_sessions') }} WHERE seen
         GROUP BY client) s ON s.session = p.session
     SEMI JOIN {{ ref('lifetimes') }} l ON l.client = p.client AND l.is_active
-    JOIN {{ ref('messages') }} m ON m.message = p.message AND m.is_within_cut
+    JOIN {{ ref('messages') }} m ON m.message = p.message AND m.is_within_cut AND m.scope = {{ TO_TOPIC }}
     WHERE {{ pick('m.position', 's.station') }} IS NULL AND {{ in_gap('s.station', 'm.first_wall') }}
     {% endif %})
 SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message

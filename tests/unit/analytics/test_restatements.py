@@ -10,6 +10,7 @@ import pytest
 from roamcast.analytics.model.days import DAY, HOUR, day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.nightly import settling
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import EXPIRED
@@ -73,10 +74,12 @@ class Days(TopicWorld):
     def omit(self, station: int, event: str, **wanted: Any) -> None:
         self.logs[station].remove(self.find(station, event, **wanted))
 
-    def nights(self, first: int = 0, without: tuple[int, int] | None = None) -> list[Night]:
-        """Audit the days from `first` on, without older segments and without that of one (station, day)."""
+    def nights(self, first: int = 0, without: Sequence[tuple[int, int]] = ()) -> list[Night]:
+        """Audit the days from `first` on, without older segments and without those of some (station, day)."""
         count = self.now // DAY - NOON // DAY + 1
-        kept = [s for s in self.days(count) if s.header["seq"] > first and (s.station, s.header["seq"] - 1) != without]
+        kept = [
+            s for s in self.days(count) if s.header["seq"] > first and (s.station, s.header["seq"] - 1) not in without
+        ]
         made: list[Night] = []
         for day in range(first, count):
             made.append(run_night(kept, day_of(NOON + day * DAY), made[-1].state if made else Carried()))
@@ -133,9 +136,47 @@ def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() ->
     world.next_day()
     world.traffic(A, B, C)
     world.next_day()
-    _, gap, after, last = world.nights(without=(1, 1))
+    _, gap, after, last = world.nights(without=[(1, 1)])
     assert (gap.report.verdict, violations(after), last.report.verdict) == ("undecided", [], CLEAN)
     assert received(after) == [("ann", "BROADCAST"), ("bob", "BROADCAST"), ("cid", "BROADCAST"), ("cid", "TOPIC")]
+
+
+def test_it_recovers_from_a_day_that_no_log_has(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(settling, "GIVE_UP_DAYS", 2)
+    world = Days()
+    world.subscribe(C)
+    world.traffic(A, B, C)
+    world.next_day()
+    for host in (A, C):
+        world.say(host, Kind.UNSUB)
+        world.subs[host].clear()
+    world.subscribe(A)
+    world.traffic(A, B, C)
+    world.next_day()
+    for _ in range(2):
+        world.next_day()
+        world.traffic(A, B, C)
+    world.send(C, to=A)
+    world.spread()
+    *_, giving_up, last = world.nights(without=[(1, 1), (2, 1)])
+    assert {row["kind"] for row in of_severity(giving_up.report, "violation", "undecided")} <= {"logs_given_up"}
+    assert (of_severity(last.report, "violation", "undecided"), received(last)) == ([], EVERYBODY)
+
+
+def test_a_message_from_before_the_logs_may_be_sent_again() -> None:
+    world = Days()
+    world.send(C)
+    world.everybody()
+    world.next_day()
+    world.number[C] -= 1
+    again = world.send(C)
+    world.spread()
+    for station in (1, 2):
+        world.log(station, "duplicate", len(world.order[station]), *again)
+    world.send(C)
+    world.everybody()
+    (night,) = world.nights(1)
+    assert night.report.verdict == CLEAN
 
 
 def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
@@ -146,7 +187,7 @@ def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
     world.say(C, Kind.TOPIC)
     world.spread()
     world.skip(A, 1)
-    assert ("missing", "ann") in violations(world.nights(without=(2, 1))[-1])
+    assert ("missing", "ann") in violations(world.nights(without=[(2, 1)])[-1])
 
 
 def test_an_unfinished_restatement_repairs_nothing() -> None:
