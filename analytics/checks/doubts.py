@@ -12,7 +12,7 @@ from roamcast.analytics.checks.findings import Finding
 from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.model.days import day_of
+from roamcast.analytics.model.days import day_of, span
 from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, Doubt
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
@@ -28,7 +28,7 @@ _CHECKED_ELSEWHERE = ("journal_ahead", "origin_log_missing")
 
 _DERIVED_NIGHTLY = (*_CHECKED_ELSEWHERE, "session_unknown", "subscription_unknown")
 
-_COPIED = ("station", "first_segment", "epoch", "last_unknown", "restated_at")
+_COPIED = ("station", "first_segment", "epoch", "last_unknown", "next_position", "restated_at")
 _SCHEMA = pa.schema(
     [(name, pa.int64()) for name in ("doubt", "client", "gap_end", *_COPIED)]
     + [("cause", pa.string()), ("affects_day", pa.bool_())]
@@ -40,12 +40,18 @@ def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, opti
     clients = {client: number for number, client in enumerate(roster.clients)}
     known = [*gaps, *(old for old in options.doubts if old.is_final and (old.host, old.incarnation) in clients)]
     ends = {(gap.station, gap.first_segment): gap.until for gap in gaps}
+
+    def gap_end(doubt: Doubt) -> int:
+        if doubt.cause == BELOW_WINDOW:
+            return span(doubt.since)[1] - 1
+        return ends.get((doubt.station, doubt.first_segment), options.since) if doubt.host else doubt.until
+
     rows = (
         {name: getattr(doubt, name) for name in (*_COPIED, "cause", "affects_day")}
         | {
             "doubt": number,
             "client": clients.get((doubt.host, doubt.incarnation)),
-            "gap_end": ends.get((doubt.station, doubt.first_segment), options.since) if doubt.host else doubt.until,
+            "gap_end": gap_end(doubt),
         }
         for number, doubt in enumerate(known)
     )
@@ -55,7 +61,7 @@ def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, opti
     for row in workspace.fetch("listed_host_doubts"):
         source = _source(row, gaps, options) if row["doubt"] is None else known[row["doubt"]]
         if not source.host or source.until >= row["oldest"]:
-            doubt = _of_host(row, source, roster)
+            doubt = _of_host(row, source, roster, options.since)
             reasons[row["client"], doubt.station, doubt.first_segment, doubt.cause].append(doubt)
     return sorted([*gaps, *map(_merged, reasons.values())])
 
@@ -69,9 +75,9 @@ def _source(row: Row, gaps: Sequence[Doubt], options: Options) -> Doubt:
     return max(own or (gaps if row["cause"] == BELOW_WINDOW else ()), key=lambda gap: gap.until, default=unknown)
 
 
-def _of_host(row: Row, source: Doubt, roster: Roster) -> Doubt:
+def _of_host(row: Row, source: Doubt, roster: Roster, since: int) -> Doubt:
     if source.host:
-        has_returned = source.cause == BELOW_WINDOW and row["ends_at"] < NEVER
+        has_returned = source.cause == BELOW_WINDOW and since <= row["ends_at"] < NEVER
         return replace(source, until=min(source.until, row["ends_at"]), affects_day=has_returned)
     host, incarnation = roster.clients[row["client"]]
     return replace(
@@ -105,7 +111,7 @@ def lasting(doubts: Iterable[Doubt]) -> Iterator[Doubt]:
     """Yield the doubts that a settled night passes on. The next night derives the others again, if they still hold."""
     for doubt in doubts:
         if doubt.cause == BELOW_WINDOW:
-            if not doubt.affects_day:
+            if doubt.until == NEVER and not doubt.affects_day:
                 yield doubt
         elif doubt.station and doubt.until and doubt.cause not in _DERIVED_NIGHTLY:
             yield doubt

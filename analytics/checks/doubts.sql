@@ -24,19 +24,26 @@ SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
     END AS horizon
 FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
 
--- view begun_today
--- The sessions whose first delivery from their station's order was acknowledged during the day.
-SELECT s.*
+-- table catching_up if any('doubts')
+-- The sessions that acknowledged positions during the day which may lie in or before a gap of their station's order.
+WITH progress AS (
+    SELECT client, epoch, max(if(wall < {{ since }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high
+    FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation) GROUP BY client, epoch),
+ends AS (
+    SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position
+    FROM {{ ref('log_gaps') }} GROUP BY station)
+SELECT s.session, s.client, s.base
 FROM {{ ref('logged_sessions') }} s
-SEMI JOIN (SELECT client, epoch FROM {{ ref('acks') }} WHERE cursor > 0 GROUP BY client, epoch HAVING min(wall) >= {{ since }}) a
-    ON a.client = s.client AND a.epoch = s.epoch
+JOIN progress p ON p.client = s.client AND p.epoch = s.epoch AND p.low < p.high
+LEFT JOIN ends g ON g.station = s.station
+WHERE p.low < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
 
 -- table doubtful_messages if any('doubts') and any('undelivered')
 -- The undelivered messages that a host may have received all the same: the log of the station that had to deliver one
 -- lacks its position, or a session covers it whose predecessor is in a gap. It `affects_day` if that was during the day.
 WITH candidates AS (
     SELECT u.client, u.message, u.fate, x.slot, x.n, least({{ each('x.wall#') }}, x.sent_at) AS sent_at,
-        {{ each('x.position#') }}
+        x.wall, {{ each('x.position#') }}
     FROM {{ ref('undelivered') }} u JOIN {{ ref('known_entries') }} x ON x.message = u.message
     WHERE u.fate IN ('pending', 'missing', 'unverified')),
 due AS (
@@ -44,11 +51,11 @@ due AS (
         max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, c.slot, c.n) AS last_seen
     FROM candidates c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n),
 explained AS (
-    SELECT d.client, d.message, g.doubt, g.affects_day OR (t.session IS NOT NULL AND NOT g.is_lost)
+    SELECT d.client, d.message, g.doubt, g.affects_day OR t.session IS NOT NULL
         OR (d.fate <> 'pending' AND d.sent_at >= {{ since }}) AS affects_day
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
-    LEFT JOIN {{ ref('begun_today') }} t ON t.session = d.session
+    LEFT JOIN {{ ref('catching_up') }} t ON t.session = d.session
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
     UNION ALL
     SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ since }}
@@ -56,7 +63,12 @@ explained AS (
     JOIN {{ ref('lineage') }} l ON l.client = c.client
     JOIN {{ ref('broken_chains') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
     JOIN {{ ref('bases') }} b ON b.session = k.session AND b.slot = c.slot AND b.seen AND b.final_base >= c.n
-    WHERE c.fate <> 'pending')
+    WHERE c.fate <> 'pending'
+    UNION ALL
+    -- A station that joins may log entries that were in no log on the day of their delivery.
+    SELECT c.client, c.message, g.doubt, g.affects_day
+    FROM candidates c JOIN {{ ref('log_gaps') }} g ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
+    WHERE c.fate <> 'pending' AND {{ pick('c.position', 'c.slot') }} IS NULL)
 SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(doubt)) AS doubt,
     bool_or(affects_day) AS affects_day
 FROM explained
@@ -114,23 +126,31 @@ FROM {{ ref('unknown_sessions') }} u LEFT JOIN {{ ref('unknown_deliveries') }} d
 
 -- view unknown_backlogs
 -- The clients that may have received entries which the night does not have: they are in no log, or they were settled
--- before the audit knew the host or its subscriptions. A base may leave out a station that has ended.
+-- before the audit knew the host, or a session for its subscriptions. A base may leave out a station that has ended.
 WITH known AS (
-    SELECT host FROM {{ ref('logged_sessions') }} WHERE wall < {{ since }}
+    SELECT host FROM {{ ref('session_events') }} WHERE seg = 0
     UNION
-    SELECT host FROM {{ ref('members') }} WHERE what = {{ ENROLLED }} OR wall < {{ since }}),
-subscribers AS (
-    SELECT client FROM {{ ref('logged_sessions') }} SEMI JOIN {{ ref('changes') }} USING (client)
-    GROUP BY client HAVING min(wall) >= {{ since }} AND min(previous_epoch) > 0)
-SELECT s.client, min(k.slot) AS slot
-FROM {{ ref('begun_today') }} s
-CROSS JOIN {{ all_slots('k') }}
-LEFT JOIN known h ON h.host = s.host
-LEFT JOIN subscribers t ON t.client = s.client
-WHERE NOT {{ among('k.slot', cuts) }} AND {{ item('s.base', 'k.slot') }} < greatest(
-    {{ lookup('k.slot', last_unknown, 0) }},
-    if(h.host IS NULL OR t.client IS NOT NULL, {{ lookup('k.slot', floor, 1) }} - 1, 0))
-GROUP BY s.client
+    SELECT m.host FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
+    WHERE m.seg = 0 AND m.what = {{ ENROLLED }}),
+receiving AS (
+    SELECT s.host, min(a.wall) AS wall
+    FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
+    WHERE a.cursor > 0 GROUP BY s.host),
+origins AS (SELECT slot FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }})
+SELECT client, min(slot) AS slot, bool_or(affects_day) AS affects_day
+FROM (
+    SELECT s.client, k.slot, true AS affects_day
+    FROM {{ ref('catching_up') }} s JOIN origins k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+    UNION ALL
+    SELECT l.client, k.slot, r.host IS NOT NULL
+    FROM {{ ref('lifetimes') }} l
+    ANTI JOIN known h ON h.host = l.host
+    LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
+    JOIN origins k
+        ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < {{ lookup('k.slot', floor, 1) }} - 1
+    LEFT JOIN receiving r ON r.host = l.host
+    WHERE coalesce(r.wall >= {{ since }}, l.is_active))
+GROUP BY client
 
 -- view unknown_subscribers
 -- An entry that is in no log may be a SUB. Until a restatement, an older host may therefore have received the day's
@@ -149,17 +169,17 @@ GROUP BY c.client
 -- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unknown_sessions')
 -- All reasons for doubt about clients, each up to the time `ends_at`. `doubt` is the row that one follows from.
 WITH sightings AS (
-    SELECT s.host, s.client, s.epoch, a.wall
+    SELECT s.host, s.client, s.epoch, a.cursor, a.wall
     FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
     UNION ALL
-    SELECT host, client, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
+    SELECT host, client, 0, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
 -- A log may end early although its segments are complete, for example if its station's clock is far ahead.
 short_logs AS (SELECT station FROM {{ ref('disowned') }} WHERE severity <> 'violation' AND NOT {{ among('station', gap_ends) }})
 SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
 FROM {{ ref('interruptions') }} i
 JOIN {{ ref('clients') }} c ON c.client = i.client
-LEFT JOIN sightings s ON s.host = c.host
+LEFT JOIN sightings s ON s.host = c.host AND (s.cursor > 0 OR i.cause <> 'below_window')
     AND (s.wall > i.gap_end OR (s.client = i.client AND i.epoch > 0 AND s.epoch >= i.epoch))
 GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
 UNION ALL
@@ -173,7 +193,8 @@ SELECT m.client, m.doubt, g.station, NULL,
 FROM {{ ref('doubtful_messages') }} m JOIN {{ ref('log_gaps') }} g ON g.doubt = m.doubt
 GROUP BY m.client, m.doubt, g.station, m.affects_day
 UNION ALL
-SELECT client, NULL, slot, 'below_window', 'it may have received older messages than the audit knows', 0, true, 0, 0
+SELECT client, NULL, slot, 'below_window', 'its backlog may have older messages than the audit knows', 0, affects_day, 0,
+    if(affects_day, 0, {{ NEVER }})
 FROM {{ ref('unknown_backlogs') }} WHERE {{ 'true' if gap_ends else 'false' }}
 UNION ALL
 SELECT client, NULL, station, 'subscription_unknown', 'it may have subscriptions that are in no log', 0, true, 0, 0

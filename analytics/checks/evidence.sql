@@ -32,6 +32,9 @@ CROSS JOIN (
     FROM {{ ref('entries') }} WHERE wall < {{ edge }} AND is_within_cut) x
 LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = k.slot
 
+-- query next_position
+SELECT coalesce(min(position), 0) AS position FROM {{ ref('orders') }} WHERE station = {{ station }} AND wall >= {{ time }}
+
 -- check positions_missing if any('position_gaps')
 -- says the order of station {station} has no {positions} in its log
 -- A log begins with the entries that its station has at that moment. Positions may be missing among and after those.

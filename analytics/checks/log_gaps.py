@@ -64,8 +64,14 @@ def measured(workspace: Workspace, gaps: Sequence[Doubt], options: Options) -> l
         until = max(gap.until, extent["last_unplaced"] - options.margin) if gap.affects_day else gap.until
         return replace(gap, until=until, last_unknown=max(gap.last_unknown, extent["last_unknown"]))
 
+    def located(gap: Doubt) -> Doubt:
+        if gap.next_position or gap.cause == LOG_LOST or gap.until == NEVER:
+            return gap
+        [row] = workspace.fetch("next_position", station=gap.station, time=gap.until)
+        return replace(gap, next_position=row["position"])
+
     extents = {row["station"]: row for row in workspace.fetch("gap_extents")} if any(map(is_unmeasured, gaps)) else {}
-    return [widened(gap) if is_unmeasured(gap) and gap.station in extents else gap for gap in gaps]
+    return [widened(gap) if is_unmeasured(gap) and gap.station in extents else gap for gap in map(located, gaps)]
 
 
 @dataclass(frozen=True, slots=True)

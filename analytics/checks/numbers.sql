@@ -9,11 +9,13 @@ WHERE NOT s.is_resent
 
 -- check sent_twice if floor and any('entries', 'repeats_settled')
 -- says station {station} delivered {message}, although an earlier night has settled number {number} of host {host}
--- Every station had ordered the settled entry before this day began, so it must suppress this one.
+-- Every station had ordered the settled entry before this day began, so it must suppress this one. The exception is
+-- an entry from a gap, which a station that joins may be the first to log.
 SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall
 FROM {{ ref('entries') }} x JOIN {{ ref('placements') }} p ON p.id = x.id
 ANTI JOIN {{ ref('suppressed') }} d ON d.station = p.station AND d.id = p.id
 WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
+    AND (x.has_origin OR NOT {{ in_gap('x.slot', 'x.sent_at') }})
 GROUP BY x.client, x.number, x.id
 
 -- check send_lost if any('sends', 'number > previous + 1')

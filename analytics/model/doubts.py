@@ -40,6 +40,8 @@ class Doubt:
     """The host's first session that ends the doubt, once a log shows it."""
     last_unknown: int = 0
     """The highest of the station's own entries that is in no log at all."""
+    next_position: int = 0
+    """The first position of the station's order after the gap, once there is one."""
     restated_at: int = 0
     """The time of the first complete restatement after the gap."""
     is_final: bool = False

@@ -13,6 +13,7 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.ids import split_place
 from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
@@ -100,7 +101,7 @@ def summary(
             "pending": hosts["pending"],
             "findings": {severity: _by_kind(rows, severity) for severity in (VIOLATION, UNDECIDED, INFO)},
         },
-        "missing": _missing(missing, remedies),
+        "missing": _missing(missing, remedies, awaited_stations(report.doubts) if night.state.provisional else ()),
         "findings": _groups(rows, report, remedies),
         "stations": stations,
         "live": live.by_station(report),
@@ -135,10 +136,10 @@ def _by_kind(rows: Iterable[Mapping[str, Any]], severity: str) -> dict[str, int]
     return dict(sorted(counts.items()))
 
 
-def _missing(rows: Sequence[Mapping[str, Any]], remedies: Remedies) -> dict[str, Any]:
+def _missing(rows: Sequence[Mapping[str, Any]], remedies: Remedies, awaited: Iterable[int]) -> dict[str, Any]:
     """Return the evidence that is missing or cannot be trusted. `rows` begins with the root cause."""
     return {
-        "stations": sorted({row["station"] for row in rows} - {0}),
+        "stations": sorted({*awaited, *(row["station"] for row in rows)} - {0}),
         "count": len(rows),
         "remedy": remedies.of([row for row in rows if row["kind"] == rows[0]["kind"]]) if rows else "",
         "list": [
