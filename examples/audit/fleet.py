@@ -123,6 +123,7 @@ class _Fleet:
 
     def _send_job(self, van: str) -> Receipt:
         receipt = self._agents[OFFICE].send(van, f"Collect a parcel at pier {self._random.randint(1, 20)}")
+        assert receipt.key is not None
         self.jobs_on_their_way.add((van, receipt.key[-1]))
         return receipt
 

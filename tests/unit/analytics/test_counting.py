@@ -57,7 +57,7 @@ CLOCKS = {
 }
 
 
-@pytest.mark.full("back", "ahead-and-back")
+@pytest.mark.full("back")
 @pytest.mark.long
 @pytest.mark.parametrize("clocks", CLOCKS.values(), ids=CLOCKS)
 def test_a_wrong_clock(clocks: Mapping[int, Clock]) -> None:

@@ -79,7 +79,7 @@ DELETED = {
 }
 
 
-@pytest.mark.full("report-and-logs", "earlier-states")
+@pytest.mark.full("report-and-logs")
 @pytest.mark.long
 @pytest.mark.parametrize("patterns", DELETED.values(), ids=DELETED)
 def test_a_day_without_its_sources_is_kept(home: Path, refused: Callable[..., str], patterns: tuple[str, ...]) -> None:
@@ -149,6 +149,7 @@ def test_a_violation_does_not_vanish_with_its_journal(tmp_path: Path, refused: C
 # ---- days outside the request ----
 
 
+@pytest.mark.long
 def test_a_reopened_day_is_kept_and_the_night_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     shutil.rmtree(upload(three_days(), tmp_path / "logs")[1])
     assert audit(tmp_path, DAYS[0], "--tables=minimal") == 4 and rows(tmp_path, "deliveries")
