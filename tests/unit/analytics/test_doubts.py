@@ -14,11 +14,12 @@ from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import NOON, A, B, C
+from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.states import as_of_0_3
 from tests.unit.analytics.test_backlog import day, delivered, found
+from tests.unit.analytics.test_restatements import Days
 from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
 
 pytestmark = pytest.mark.usefixtures("without_charts")
@@ -119,6 +120,15 @@ def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: Carri
     assert violations(night) == set(found(night)) == lost
 
 
+@pytest.mark.long
+def test_a_sleeper_of_a_lost_station_may_return_as_a_new_incarnation(after_loss: Carried) -> None:
+    world = station_is_lost()
+    world.log(1, "session", A, INCARNATION[A] - 1, 1, -1, 0, 0, False, world.had(A), [])
+    world.log(1, "ack", A, INCARNATION[A] - 1, 1, len(world.order[1]))
+    [night] = nights(survivors(world), [11], after_loss)
+    assert (found(night), delivered(night)) == ([], 1)
+
+
 def test_a_state_of_an_older_version_gets_its_doubts(after_loss: Carried) -> None:
     state = as_of_0_3(after_loss, mail_unsure=[1])
     world = station_is_lost()
@@ -152,6 +162,27 @@ def test_the_backlog_of_a_host_that_was_enrolled_in_a_lost_segment_is_not_called
     talk(world, 4, B, C)
     *_, back, later = nights(survivors(world), (1, 2, 3, 4))
     assert (found(back), found(later), delivered(later)) == ([("below_window", "bob", (0, 0))], [], 2)
+
+
+# ---- logs with restatements ----
+
+
+def test_nights_after_a_restatement_are_clean_while_the_gap_is_awaited() -> None:
+    world = Days()
+    for _ in range(2):
+        world.next_day()
+        world.traffic(A, B, C)
+    world.next_day()
+    broadcast, _ = world.traffic(A, C)
+    world.skip(B, 2)
+    gap, after, planted = nights(without(world.days(4), (2, 2)), (1, 2, 3))
+
+    report = told(after)
+    assert (gap.report.verdict, report["verdict"], report["provisional"]) == ("undecided", "clean", True)
+    assert (report["missing"]["stations"], listed(report)[0]) == ([2], ("", "segment_missing", day(1), 0))
+    assert violations(planted) == set(found(planted)) == {("missing", "bob", broadcast)}
+    [arrived] = nights(world.days(4), [2], gap.state)
+    assert (found(arrived), arrived.state.provisional, arrived.state.doubts) == ([], False, ())
 
 
 # ---- logs without restatements ----
@@ -228,3 +259,15 @@ def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(gi
     coverage = told(night)["coverage"]
     assert (night.report.verdict, coverage["unchecked_hosts"]) == ("undecided", ["ann"])
     assert coverage["deliveries"] == {"checked": 1, "unchecked": 1}
+
+
+@pytest.mark.long
+def test_station_mail_in_a_log_that_was_given_up_is_excused_and_later_mail_is_not() -> None:
+    world = begun()
+    for number, (days, position) in enumerate([(0, 1), (1, 2), (9, 3), (10, 0), (10, 4)], 1):
+        world.now = max(world.now, NOON + days * DAY)
+        world.log(1, "posted", number, 2, 0, 9, [])
+        if position:
+            world.log(2, "arrived", position, 1, number)
+    *_, after, planted = nights(without(world.days(11), (2, 2)), (1, 8, 9, 10))
+    assert (found(after), violations(planted)) == ([], {("mail_lost", "", (1, 4))})
