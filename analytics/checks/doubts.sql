@@ -184,9 +184,13 @@ LEFT JOIN sightings s ON s.host = c.host AND (s.cursor > 0 OR i.cause <> 'below_
 GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
 UNION ALL
 SELECT client, doubt, station, NULL, concat('it may have had a session that the log of station ', station, ' lacks'),
-    max(epoch), affects_day, 0, max(wall)
-FROM {{ ref('broken_chains') }} WHERE {{ among('station', gap_ends) }}
-GROUP BY client, doubt, station, affects_day
+    epoch, affects_day, 0, wall
+FROM (
+    -- One gap stands for all that could explain a host's sessions, so that the rows do not multiply with the stations.
+    SELECT *, row_number() OVER (
+        PARTITION BY client, affects_day ORDER BY session DESC, station <> session % {{ SLOT_LIMIT }}, doubt) AS turn
+    FROM {{ ref('broken_chains') }} WHERE {{ among('station', gap_ends) }})
+WHERE turn = 1
 UNION ALL
 SELECT m.client, m.doubt, g.station, NULL,
     concat('it may have received messages that the log of station ', g.station, ' lacks'), 0, m.affects_day, count(*), 0

@@ -37,10 +37,11 @@ class Gaps:
 def find_gaps(findings: Sequence[Finding], loaded: Loaded, roster: Roster, options: Options) -> Gaps:
     """Return the carried gaps, and one more for each station with findings about its files."""
     carried = [doubt for doubt in options.doubts if not doubt.host]
+    begin = min((file.header["opened"] for file in loaded.segments if file.station and file.status == OK), default=0)
     gaps = Gaps([], [], [])
     for slot in sorted({*(row["station"] for row in findings), *roster.lost, *(gap.station for gap in carried)}):
         files = [file for file in loaded.segments if slot and file.station == slot and file.status == OK]
-        log = _Log(slot, files, [gap for gap in carried if gap.station == slot], roster, options)
+        log = _Log(slot, files, [gap for gap in carried if gap.station == slot], roster, options, begin)
         found = [row for row in findings if row["station"] == slot and not log.has_given_up(row)]
         for gap in log.gaps(found):
             repairs = [] if gap.restated_at else log.repairs(gap)
@@ -54,10 +55,13 @@ def find_gaps(findings: Sequence[Finding], loaded: Loaded, roster: Roster, optio
 
 def measured(workspace: Workspace, gaps: Sequence[Doubt], options: Options) -> list[Doubt]:
     """Return the gaps with what the other logs show of their extent. Later nights do not widen a gap."""
+    listed = {(gap.station, gap.last_segment) for gap in options.doubts}
 
     def is_unmeasured(gap: Doubt) -> bool:
         has_no_entries = gap.first_segment == 1 and gap.station not in options.floor
-        return gap.cause != LOG_LOST and (gap.affects_day or has_no_entries)
+        return gap.cause != LOG_LOST and (
+            gap.affects_day or has_no_entries or (gap.station, gap.last_segment) not in listed
+        )
 
     def widened(gap: Doubt) -> Doubt:
         extent = extents[gap.station]
@@ -83,6 +87,8 @@ class _Log:
     listed: list[Doubt]
     roster: Roster
     options: Options
+    begin: int
+    """The time of the oldest segment of any station that the night has."""
 
     def has_given_up(self, finding: Finding) -> bool:
         """Return whether a finding is about segments without which an earlier night was settled."""
@@ -123,7 +129,7 @@ class _Log:
         if any(gap.is_final for gap in listed):
             return None
         first = self._first_segment(findings)
-        is_new = not listed and self.slot not in self.options.before.ended
+        is_new = not listed and self.slot not in self.options.before.ended and declared >= self.begin
         is_of_day = is_new or declared >= self.options.since
         ends_early = bool(self.options.until) and all(file.closed < declared for file in self.files)
         affects_day = is_of_day and (bool(findings) or ends_early)
@@ -131,7 +137,8 @@ class _Log:
             station=self.slot,
             first_segment=first,
             cause=LOG_LOST,
-            witness=f"station {self.slot} was lost, and with it its log from segment {first} on",
+            witness=f"station {self.slot} was lost, and "
+            + (f"with it its log from segment {first} on" if first > 1 else "its log is missing"),
             since=self._day_of_segment(first, declared),
             until=declared,
             is_awaited=affects_day and bool(findings),
@@ -159,7 +166,8 @@ class _Log:
         )
         # If the audit itself starts after the beginning of the logs, it does not wait for that.
         is_start = not self.options.before.heads and len(after) == len(self.files)
-        is_over = gap.until <= self.options.since and bool(self.repairs(gap)) and (is_start or bool(listed))
+        was_reported = any(old.first_segment == first and old.last_segment in (0, last) for old in self.listed)
+        is_over = gap.until <= self.options.since and bool(self.repairs(gap)) and (is_start or was_reported)
         return replace(gap, affects_day=not is_over, is_awaited=not (is_over and is_start))
 
     def _untrusted(self, findings: Sequence[Finding]) -> Doubt:

@@ -34,6 +34,7 @@ _EARLIER = (
     "has survived, restore it and audit the days since then again. A station of version 0.3.0 or older does not "
     "restate what the gap has hidden, so upgrade it."
 )
+_LATE_START = "Later days are checked without the first segments. To check this day too, they are needed. "
 _PATH_MAX = 4096
 
 
@@ -73,6 +74,10 @@ class Remedies:
         action, destination = kind_of(first["kind"]).do, self._usual
         if action == FETCH and first["kind"] in CAUSES and {row["station"] for row in rows} <= self._report.roster.lost:
             action = _GONE
+        elif self._report.roster.restatements and {(row["kind"], row["place"]) for row in rows} == {
+            ("segment_missing", 1)
+        }:
+            action = _LATE_START + action
         for path, its_destination in self._destinations.items() if action == REPAIR else ():
             if first["witness"].startswith((f"{path},", f"{path} ")):
                 destination = its_destination or destination
