@@ -25,18 +25,27 @@ SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
 FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
 
 -- table catching_up if any('doubts')
--- The sessions that acknowledged positions during the day which may lie in or before a gap of their station's order.
+-- The sessions that acknowledged positions during the day which may lie in or before a gap of their station's order. If
+-- their earlier acknowledgements are in that gap, a restatement may show how far they had come, also as a `base`.
 WITH progress AS (
-    SELECT client, epoch, max(if(wall < {{ since }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high
+    SELECT client, epoch, max(if(wall < {{ since }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
+        min(if(wall >= {{ since }}, cursor, NULL)) AS first_of_day
     FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation) GROUP BY client, epoch),
+restated AS (
+    SELECT p.client, p.epoch, r.station, max(r.cursor) AS low, max_by(r.base, shiftleft(r.seg, 31) + r.off) AS base
+    FROM {{ ref('restated_session_events') }} r
+    JOIN {{ ref('clients') }} c ON c.host = r.host AND c.incarnation = r.incarnation
+    JOIN progress p ON p.client = c.client AND p.epoch = r.epoch AND r.cursor < p.first_of_day
+    GROUP BY p.client, p.epoch, r.station),
 ends AS (
     SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position
     FROM {{ ref('log_gaps') }} GROUP BY station)
-SELECT s.session, s.client, s.base
+SELECT s.session, s.client, coalesce(r.base, s.base) AS base
 FROM {{ ref('logged_sessions') }} s
 JOIN progress p ON p.client = s.client AND p.epoch = s.epoch AND p.low < p.high
+LEFT JOIN restated r ON r.client = s.client AND r.epoch = s.epoch AND r.station = s.station
 LEFT JOIN ends g ON g.station = s.station
-WHERE p.low < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
+WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
 
 -- table doubtful_messages if any('doubts') and any('undelivered')
 -- The undelivered messages that a host may have received all the same: the log of the station that had to deliver one
@@ -55,7 +64,7 @@ explained AS (
         OR (d.fate <> 'pending' AND d.sent_at >= {{ since }}) AS affects_day
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
-    LEFT JOIN {{ ref('catching_up') }} t ON t.session = d.session
+    LEFT JOIN {{ ref('catching_up') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
     UNION ALL
     SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ since }}
