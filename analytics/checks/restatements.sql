@@ -30,7 +30,8 @@ differences AS (
     FROM histories k CROSS JOIN compared r
     LEFT JOIN hosts h ON h.host = k.host AND h.station = r.station AND h.first_event = r.first_event
     WHERE if(h.host IS NULL,
-        coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0) <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
+        coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0)
+                <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
             AND (k.has_attached OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
         (h.client IS NULL AND h.incarnation <> 0) OR h.what > coalesce(k.what, 0))
     UNION ALL
@@ -44,7 +45,8 @@ differences AS (
         OR (x.epoch > s.epoch AND s.session = s.newest)
     {% if any('pending') %}
     UNION ALL
-    SELECT h.station, min(h.wall), h.client, min(p.message), min(p.hlc), 'has % past a message that it has not acknowledged'
+    SELECT h.station, min(h.wall), h.client, min(p.message), min(p.hlc),
+        'has % past a message that it has not acknowledged'
     FROM hosts h
     JOIN {{ ref('pending') }} p ON p.client = h.client
     ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host AND m.what = {{ EXPIRED }}
@@ -57,7 +59,9 @@ differences AS (
     -- The host's last change on a topic is a SUB. Its end is logged only with the host's next session if it is away.
     SELECT h.station, h.wall, h.client, c.change, NULL, 'omits a subscription of %'
     FROM hosts h
-    JOIN (SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number FROM {{ ref('changes') }}) c
+    JOIN (
+        SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number
+        FROM {{ ref('changes') }}) c
         ON c.client = h.client AND c.is_sub AND coalesce(c.next_number > h.number, true)
     {% if any('ends') %}
     ANTI JOIN {{ ref('ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change

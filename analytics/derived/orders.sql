@@ -168,7 +168,10 @@ FROM origins
 WINDOW whole AS (PARTITION BY station)
 
 -- view unordered
--- The entries that a running station with a complete log has yet to order.
+-- The entries that a running station with a complete log has yet to order. A repair shows where a gap has ended.
 SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled
 FROM {{ ref('entries') }} x JOIN {{ ref('station_progress') }} p ON p.slot = x.slot AND x.n > p.highest
-WHERE x.is_within_cut AND NOT {{ in_gap('p.station', 'x.sent_at') }} AND NOT {{ among('p.station', cuts) }}
+WHERE x.is_within_cut AND NOT {{ among('p.station', cuts) }} AND (NOT {{ in_gap('p.station', 'x.sent_at') }}
+    {% for r in repairs if r.station not in gaps_of_day and r.wall + margin >= gap_ends.get(r.station, NEVER) %}
+    OR (p.station = {{ r.station }} AND x.n > {{ lookup('x.slot', r.ordered, 0) }})
+    {% endfor %})

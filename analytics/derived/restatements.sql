@@ -28,7 +28,8 @@ FROM {{ ref('restated_hosts') }} WHERE is_repair
 -- A session that a successor has taken over keeps the positions of the retired station. No station has a record of a
 -- session at a lost one, so the host's replicated state stands in. A replaced incarnation is dated before the newest.
 WITH restated AS (
-    SELECT x.file, if(h.epoch = x.epoch AND h.incarnation = x.incarnation AND {{ among('h.home', restated_ends) }}, h.home,
+    SELECT x.file,
+        if(h.epoch = x.epoch AND h.incarnation = x.incarnation AND {{ among('h.home', restated_ends) }}, h.home,
             x.station) AS station,
         x.seg, x.off, r.backdated - if(h.incarnation = x.incarnation, 0, 1) AS wall, x.host, x.incarnation, x.epoch,
         x.cursor, x.confirmed, x.tokens, x.base, x.acked
@@ -50,7 +51,8 @@ unlogged AS (
         ON s.host = h.host AND s.incarnation = h.incarnation AND s.epoch <= h.epoch
     WHERE h.turn = 1 AND h.epoch > 0 AND h.what = {{ ENROLLED }} AND {{ among('h.home', restated_ends) }})
 SELECT *
-FROM (SELECT *, row_number() OVER (PARTITION BY host, incarnation, epoch ORDER BY wall, file, off) AS turn FROM unlogged)
+FROM (
+    SELECT *, row_number() OVER (PARTITION BY host, incarnation, epoch ORDER BY wall, file, off) AS turn FROM unlogged)
 WHERE turn = 1
 
 -- table adopted_session

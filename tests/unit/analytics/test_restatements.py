@@ -179,6 +179,17 @@ def test_a_message_from_before_the_logs_may_be_sent_again() -> None:
     assert night.report.verdict == CLEAN
 
 
+def test_what_a_station_has_yet_to_order_after_its_restatement_is_not_settled() -> None:
+    world = Days()
+    world.next_day()
+    world.now -= HOUR
+    world.traffic(A, B, C)
+    world.say(B, Kind.TOPIC)
+    world.next_day(())
+    world.everybody()
+    assert received(world.nights(1)[-1]) == [("ann", "TOPIC")]
+
+
 def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
     world = Days()
     world.next_day(())
@@ -227,15 +238,26 @@ LIES: dict[str, Callable[[Days], None]] = {
 }
 
 
-@pytest.mark.parametrize("lie", LIES)
-def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str) -> None:
+def ann_sleeps() -> Days:
     world = Days()
     world.traffic(B, C)
+    return world
+
+
+@pytest.fixture(scope="module")
+def carried() -> Carried:
+    return ann_sleeps().nights()[0].state
+
+
+@pytest.mark.parametrize("lie", LIES)
+def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried: Carried) -> None:
+    world = ann_sleeps()
     world.next_day()
     LIES[lie](world)
     world.next_day(())
     world.skip(A, 1)
-    _, lied, lost = world.nights()
+    lied = run_night(world.days(3), day_of(NOON + DAY), carried)
+    lost = run_night(world.days(3), day_of(NOON + 2 * DAY), lied.state)
     assert set(violations(lied)) == {("restatement_differs", "ann")}
     assert any(lie in str(row["witness"]) for row in of_severity(lied.report, "violation"))
     assert violations(lost) == [("missing", "ann")] * 2
