@@ -66,7 +66,7 @@ def test_the_planted_fault_is_found(start_example: Start, tmp_path: Path, capsys
 @pytest.mark.long
 @pytest.mark.spark
 def test_on_spark_after_interrupted_runs(start_example: Start) -> None:
-    for moment in ("the applications got", "CLEAN: "):
+    for moment in ("the applications got", "roamcast-audit: computing"):
         example = start_example("audit")
         example.wait_for(moment)
         second = start_example("audit")
