@@ -65,7 +65,7 @@ def test_the_planted_fault_is_found(start_example: Start, tmp_path: Path, capsys
 
 @pytest.mark.long
 @pytest.mark.spark
-def test_on_spark_after_interrupted_runs(start_example: Start) -> None:
+def test_ctrl_c_stops_it_and_it_can_be_started_again(start_example: Start) -> None:
     for moment in ("the applications got", "roamcast-audit: computing"):
         example = start_example("audit")
         example.wait_for(moment)
@@ -74,10 +74,20 @@ def test_on_spark_after_interrupted_runs(start_example: Start) -> None:
         assert example.finish(signal.SIGINT) == 130, example.output
         check_clean_exit(example)
 
+
+@pytest.mark.long
+@pytest.mark.spark
+def test_the_whole_example_on_spark(start_example: Start) -> None:
     example = start_example("audit")
     deliveries = checked_deliveries(example)
     assert sum(map(int, re.findall(r"\| +s\d\| +(\d+)\|", example.output))) == deliveries
 
+
+@pytest.mark.long
+@pytest.mark.spark
+def test_the_guides_queries_in_the_shell_after_two_runs(start_example: Start) -> None:
+    for _ in range(2):
+        checked_deliveries(start_example("audit", "--engine", "local"))
     shell = start_example("audit", "--shell")
     for code in re.findall(r"test_guide\.py.*\n```python\n((?s:.*?))```", GUIDE):
         shell.type(code, r"\| *(s1|traffic|van4)\|")

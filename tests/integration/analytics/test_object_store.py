@@ -76,6 +76,7 @@ def test_two_nights_continue_from_the_state_in_the_bucket(
         f"{FIRST_DAY}",
         f"{SECOND_DAY}",
         "deliveries",
+        "sources",
         "warehouse",
         "index.html",
         "index.json",

@@ -43,7 +43,7 @@ def test_an_interrupted_run_leaves_no_partial_report(tmp_path: Path, number: sig
     assert running.returncode in (-number, 128 + number), errors
     assert b"Traceback" not in errors
     visible = {path.name for path in out.iterdir() if not path.name.startswith(".")}
-    assert visible == {DAY, "warehouse", "index.html", "index.json", "metrics.prom"}
+    assert visible == {DAY, "sources", "warehouse", "index.html", "index.json", "metrics.prom"}
     assert (out / DAY / "report.json").read_bytes() == before
     assert audit(logs, out, "all").wait(60) == 4
     assert not [path.name for path in out.iterdir() if path.name.endswith((".part", ".old"))]
