@@ -46,11 +46,9 @@ WITH neighbours AS (
 SELECT x.station, x.previous + 1 AS message, x.id AS other, x.position AS place, x.wall, x.id - x.previous - 1 AS count,
     x.previous, {{ pick('t.position', 'x.station') }} AS previous_position
 FROM neighbours x JOIN {{ ref('tallies') }} t ON t.id = x.previous
-{% if any('position_gaps') %}
 ANTI JOIN {{ ref('position_gaps') }} g ON g.station = x.station
     AND g.low >= least(x.position, {{ pick('t.position', 'x.station') }})
     AND g.high <= greatest(x.position, {{ pick('t.position', 'x.station') }})
-{% endif %}
 
 -- check beyond_cut if cuts
 -- says {message} was ordered, but the stream of station {station} was cut at {cut}

@@ -47,10 +47,8 @@ GROUP BY client, number
 SELECT slot, pair_slot AS entry, n, pair_value AS value
 FROM {{ pairs('(SELECT slot, n, stamp FROM ' ~ ref('order_events') ~ ' WHERE station = slot)', 'stamp') }}
 WHERE n >= {{ lookup('slot', floor, 0) }}
-{% if any('carried_stamps') %}
 UNION ALL
 SELECT slot, entry, n, value FROM {{ ref('carried_stamps') }}
-{% endif %}
 
 -- table stamps
 -- The vector timestamp stamp# of each entry. A station delivers an origin's entries in order, so no component ever

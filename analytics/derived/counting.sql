@@ -41,7 +41,7 @@ WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 -- time of the acknowledgement decides.
 SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall,
 {% if any('deadlines') and any('journals') %}
-    if(g.client IS NULL, coalesce(c.wall >= x.expires, false), {{ 'k.client IS NOT NULL' if any('skips') else 'false' }})
+    if(g.client IS NULL, coalesce(c.wall >= x.expires, false), k.client IS NOT NULL)
 {% elif any('deadlines') %}
     coalesce(c.wall >= x.expires, false)
 {% else %}
@@ -53,9 +53,7 @@ LEFT JOIN {{ ref('deadlines') }} x ON x.id = c.id
 {% if any('journals') %}
 LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('journal_rows') }}) g ON g.client = c.client
     AND g.message = c.message
-{% if any('skips') %}
 LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('skips') }}) k ON k.client = c.client AND k.message = c.message
-{% endif %}
 {% endif %}
 {% endif %}
 WHERE c.acked AND c.message IS NOT NULL

@@ -27,9 +27,9 @@ WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', gaps_of_day) }} AND NO
 WITH unsettled AS (
     SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
     FROM {{ ref('given_rows') }} g
-    {% if any('reused_ids') %}LEFT JOIN {{ ref('reused_ids') }} r ON r.client = g.client AND r.log = g.log{% endif %}
+    LEFT JOIN {{ ref('reused_ids') }} r ON r.client = g.client AND r.log = g.log
     LEFT JOIN {{ ref('known_entries') }} x
-        ON x.id = {{ id('g.slot', 'g.n') }} {{ 'AND r.id IS NULL' if any('reused_ids') }}
+        ON x.id = {{ id('g.slot', 'g.n') }} AND r.id IS NULL
     {% if any('carried_owed') %}LEFT JOIN {{ ref('backlog') }} b ON b.client = g.client AND b.id = x.id{% endif %}
     WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
         AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_owed') }}))
@@ -115,27 +115,21 @@ WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) A
     GROUP BY client, message)
 SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
     c.place > j.last_place AS is_after_journal,
-    g.log IS NULL AND c.acked AND {{ 'h.client IS NOT NULL' if any('holes') else 'false' }} AS is_in_hole,
+    g.log IS NULL AND c.acked AND h.client IS NOT NULL AS is_in_hole,
     g.log IS NULL AND coalesce(
         (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ edge }}))
-        OR x.kind = {{ Kind.REFUSED }} {% if any('orphans') %}OR r.client IS NOT NULL{% endif %}
+        OR x.kind = {{ Kind.REFUSED }} OR r.client IS NOT NULL
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
-        {% if any('reused_ids') %}OR u.client IS NOT NULL{% endif %}
+        OR u.client IS NOT NULL
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM {{ ref('claims') }} c
 JOIN {{ ref('journals') }} j ON j.client = c.client
 LEFT JOIN journaled g ON g.client = c.client AND g.message = c.message
 LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND c.message IS NOT NULL
-{% if any('holes') %}
 LEFT JOIN (SELECT DISTINCT k.client, k.place FROM {{ ref('claims') }} k JOIN {{ ref('holes') }} o ON o.client = k.client
            WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
-{% endif %}
-{% if any('orphans') %}
 LEFT JOIN {{ ref('orphans') }} r ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
-{% endif %}
-{% if any('reused_ids') %}
 LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('reused_ids') }}) u ON u.client = c.client AND u.id = c.id
-{% endif %}
 {% if any('withheld') %}
 LEFT JOIN (SELECT DISTINCT client, epoch, message FROM {{ ref('withheld') }}) w ON w.client = c.client
     AND w.epoch = c.epoch

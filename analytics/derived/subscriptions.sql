@@ -176,7 +176,7 @@ WHERE x.is_seen AND x.slot = 0 AND x.cursor = {{ BEFORE }}
 WITH pairings AS (
     SELECT s.session, s.client, c.topic, c.change
     FROM {{ ref('logged_sessions') }} s
-    {% if any('busy_sessions') %}ANTI JOIN {{ ref('busy_sessions') }} b ON b.session = s.session{% endif %}
+    ANTI JOIN {{ ref('busy_sessions') }} b ON b.session = s.session
     JOIN {{ ref('changes') }} c ON c.client = s.client
     {% if any('busy_sessions') %}
     UNION
