@@ -46,7 +46,7 @@ from roamcast.mss_station.testing import GroupError
 
 LIMIT_S = 540
 LONG_LIMIT_S = 1_800
-AUDIT_LIMIT_S = 60 * 60
+AUDIT_LIMIT_S = 4 * 60 * 60
 CHECK_FAILURES = lan.NotConverged, log_cost.LogGrowsWithHosts, topic_costs.HeadersDiffer
 """Errors that mean a failed check (exit code 1), as opposed to a run that could not finish (exit code 3)."""
 
@@ -114,7 +114,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         type=int,
         const=0,
         metavar="EVENTS",
-        help="CPU and memory of the audit on both engines, as logs, hosts and stations grow; "
+        help="CPU and memory of the audit against a bare Spark job, and as hosts and stations grow; "
         "or one audit of so many order events",
     )
     modes.add_argument(

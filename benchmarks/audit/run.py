@@ -1,16 +1,18 @@
-"""CPU time and peak memory of `roamcast-audit` as the logs grow, on both engines and against the released version."""
+"""CPU time and peak memory of `roamcast-audit` on both engines, and of a bare Spark job for comparison."""
 
 from __future__ import annotations
 
+import io
 import json
 import os
-import re
+import shlex
 import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import redirect_stdout
 from datetime import date, timedelta
 from itertools import product
 from multiprocessing import get_context
@@ -18,22 +20,22 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 
-from benchmarks.audit import synthetic_logs
+from benchmarks.audit import event_log, synthetic_logs
 from benchmarks.audit.synthetic_logs import Shape
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.cpu import watch
 from benchmarks.rig.plan import Plan
-from benchmarks.rig.release import RELEASE, ROOT, export
+from benchmarks.rig.release import ROOT
+from roamcast.analytics import cli
 
 SPARK = "spark"
 LOCAL = "local"
 ENGINES = (SPARK, LOCAL)
-SUBMIT_ARGUMENTS = "--driver-memory 1g pyspark-shell"
+HEAP = "--driver-memory=1g"
 MASTER = "local[2,4]"
 NO_ROWS = "--no-delivery-rows"
 
-SMALL = "small"
-LARGE = "large"
+LARGE_NIGHT = "large night"
 FEW_HOSTS = "100 hosts"
 MANY_HOSTS = "3,000 hosts"
 WITH_ROWS = "3,000 hosts, with a row per delivery"
@@ -42,44 +44,58 @@ NIGHTS = {2: "night 2", 30: "night 30"}
 BUSY_HOST = "one host has half"
 MANY_STATIONS = "50 stations"
 CHOSEN = "chosen size"
-RELEASED = "large, version 0.1.0"
 
 SMALL_NIGHTS = Shape(400, stations=3, hosts=10, moves=2, direct=0.7, topical=0.1, days=2, sleepers=1)
 """The second of these nights has a carried state and a backlog."""
-JOBS_MAX = 100
 
 
 def shapes(order_events: int) -> dict[str, Shape]:
-    """Return the cases. The largest ones have `order_events`."""
+    """Return the cases of one night with `order_events`."""
+    messages = order_events // 10
     return {
-        FEW_HOSTS: Shape(order_events // 50, hosts=100, direct=0.98, topical=0.01, days=1),
-        MANY_HOSTS: Shape(order_events // 50, hosts=3_000, direct=0.98, topical=0.01, days=1),
-        SMALL: Shape(order_events // 100),
-        LARGE: Shape(order_events // 10),
-        BUSY_HOST: Shape(order_events // 10, busiest=0.5),
-        MANY_STATIONS: Shape(order_events // 50, stations=50),
+        LARGE_NIGHT: Shape(messages, days=1),
+        FEW_HOSTS: Shape(messages, hosts=100, direct=0.98, topical=0.01, days=1),
+        MANY_HOSTS: Shape(messages, hosts=3_000, direct=0.98, topical=0.01, days=1),
+        BUSY_HOST: Shape(messages, busiest=0.5, days=1),
+        MANY_STATIONS: Shape(order_events // 50, stations=50, days=1),
     }
 
 
 def fleet(order_events: int) -> Shape:
     """Return the group whose nights are compared. One host in a hundred is away for weeks."""
     days = max(NIGHTS)
-    return Shape(days * (order_events // 100), hosts=1_000, moves=1, direct=0.98, topical=0.01, days=days, sleepers=10)
+    return Shape(
+        days * (order_events // 200), 3, hosts=1_000, moves=1, direct=0.98, topical=0.01, days=days, sleepers=10
+    )
 
 
-def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", rows: bool = False) -> Json:
+def audit(logs: Path, engine: str, day: str = "all", rows: bool = False, times_tasks: bool = False) -> Json:
     """Run the command on the logs, and return its cost.
 
-    `code` is an export of another version. A `day` continues from the state of the day before. With `rows`,
-    its warehouse gets a row per delivery.
+    A `day` continues from the state of the day before. With `rows`, its warehouse gets a row per delivery.
+    `times_tasks` makes Spark log its events, which costs a little.
     """
     out, printed = _output_of(logs), logs.with_name(f"{logs.name}-{engine}.txt")
-    counts_jobs = engine == SPARK and not code
-    module = "benchmarks.audit.jobs" if counts_jobs else "roamcast.analytics.cli"
-    command = [sys.executable, "-m", module, f"--logs={logs}", f"--out={out}", f"--date={day}"]
-    command += [] if rows or code else [NO_ROWS]
-    command += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
-    variables = {"PYSPARK_SUBMIT_ARGS": SUBMIT_ARGUMENTS} | ({"PYTHONPATH": str(code)} if code else {})
+    arguments = ["roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
+    arguments += [] if rows else [NO_ROWS]
+    arguments += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
+    events = logs.with_name(f"{logs.name}-events")
+    cost = _cost(arguments, printed, event_log.options(events) if times_tasks else ())
+    report = json.loads((out / day / "report.json").read_text())
+    if day == "all":
+        shutil.rmtree(out)
+    return cost | {
+        "deliveries": report["counts"]["deliveries"],
+        "delivery_rows": sum(pq.read_metadata(path).num_rows for path in out.glob(f"warehouse/deliveries/*={day}/*")),
+        "pending": report["counts"]["pending"],
+        "task_shares": event_log.task_shares(events, cost["wall_s"]) if times_tasks else None,
+    }
+
+
+def _cost(arguments: Sequence[str], printed: Path, submit_options: Sequence[str] = ()) -> Json:
+    """Run a Python module, and return the cost of its whole process tree."""
+    command = [sys.executable, "-m", *arguments]
+    variables = {"PYSPARK_SUBMIT_ARGS": shlex.join([HEAP, *submit_options, "pyspark-shell"])}
     begin = time.monotonic()
     with (
         printed.open("wb") as output,
@@ -91,16 +107,9 @@ def audit(logs: Path, engine: str, code: Path | None = None, day: str = "all", r
             process.terminate()
     wall_s = time.monotonic() - begin
     if process.returncode:
-        raise ChildFailed(f"the audit of correct logs exited with {process.returncode}:\n{printed.read_text()}")
-    report = json.loads((out / day / "report.json").read_text())
-    if day == "all":
-        shutil.rmtree(out)
+        raise ChildFailed(f"{arguments[0]} exited with {process.returncode}:\n{printed.read_text()}")
     driver = used.pop(process.pid)
     return {
-        "deliveries": report["counts"]["deliveries"],
-        "delivery_rows": sum(pq.read_metadata(path).num_rows for path in out.glob(f"warehouse/deliveries/*={day}/*")),
-        "pending": report["counts"]["pending"],
-        "jobs": int(re.findall(r"(?m)^\d+$", printed.read_text())[-1]) if counts_jobs else None,
         "wall_s": wall_s,
         "cpu_s": driver.cpu_s + sum(each.cpu_s for each in used.values()),
         "driver_cpu_s": driver.cpu_s,
@@ -138,42 +147,43 @@ def _write(shape: Shape, logs: Path) -> None:
 
 
 def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
-    """Measure every case on both engines, or one with `order_events`."""
+    """Measure every case, or one night with `order_events`. Spark runs only those that show its own costs."""
     logs = workdir / "logs"
     cases: Json = {}
 
-    def run(name: str, shape: Shape, code: Path | None = None, day: str = "all", rows: bool = False) -> None:
-        cases[name] = {"order_events": shape.messages * shape.stations // max(1, shape.days)}
-        for engine in ENGINES:
-            cases[name][engine] = audit(logs, engine, code, day, rows)
-            plan.progress(f"{name} on {engine}: {cases[name][engine]['wall_s']:.0f} s")
+    def run(name: str, shape: Shape, day: str = synthetic_logs.FIRST_DAY) -> None:
+        cases[name] = {"order_events": shape.messages * shape.stations // shape.days}
+        for engine in ENGINES if name in (SMALL_NIGHT, LARGE_NIGHT, WITH_ROWS, CHOSEN) else (LOCAL,):
+            cost = audit(logs, engine, day, name in (SMALL_NIGHT, WITH_ROWS), (name, engine) == (CHOSEN, SPARK))
+            cases[name][engine] = cost
+            plan.progress(f"{name} on {engine}: {cost['cpu_s']:.1f} s of CPU time")
 
-    def run_nights(shape: Shape, names: dict[int, str], rows: bool = False) -> None:
+    def run_nights(shape: Shape, names: dict[int, str]) -> None:
         for number, day in enumerate(uploads(shape, logs), 1):
             if number in names:
-                run(names[number], shape, day=day, rows=rows)
-            else:
-                audit(logs, LOCAL, day=day)
+                run(names[number], shape, day)
+                continue
+            with redirect_stdout(io.StringIO()) as printed:  # starting a process would cost more than the night
+                options = [f"--logs={logs}", f"--out={_output_of(logs)}", f"--date={day}", "--engine=local", NO_ROWS]
+                if code := cli.main(options):
+                    raise ChildFailed(f"the audit of {day} exited with {code}:\n{printed.getvalue()}")
         clear()
 
     def clear() -> None:
         shutil.rmtree(logs)
         shutil.rmtree(_output_of(logs), ignore_errors=True)
 
+    bare = _cost(["benchmarks.audit.bare_job", MASTER], workdir / "bare.txt")
+    plan.progress(f"bare job: {bare['cpu_s']:.1f} s of CPU time")
     if not order_events:
-        run_nights(SMALL_NIGHTS, {2: SMALL_NIGHT}, rows=True)
-        run_nights(fleet(plan.audit_order_events), NIGHTS)
-    chosen = {CHOSEN: shapes(order_events)[LARGE]} if order_events else shapes(plan.audit_order_events)
+        run_nights(SMALL_NIGHTS, {2: SMALL_NIGHT})
+    chosen = {CHOSEN: shapes(order_events)[LARGE_NIGHT]} if order_events else shapes(plan.audit_order_events)
     for name, shape in chosen.items():
         _write(shape, logs)
-        day = synthetic_logs.FIRST_DAY if shape.days else "all"  # only a day has a warehouse
-        run(name, shape, day=day)
+        run(name, shape)
         if name == MANY_HOSTS:
-            run(WITH_ROWS, shape, day=day, rows=True)
-        if name == LARGE:
-            try:
-                run(RELEASED, shape, export(RELEASE, workdir / "release"))
-            except (subprocess.CalledProcessError, FileNotFoundError):
-                plan.progress(f"{RELEASED}: left out, because git does not find commit {RELEASE}")
+            run(WITH_ROWS, shape)
         clear()
-    return {"audit": cases}
+    if not order_events:
+        run_nights(fleet(plan.audit_order_events), NIGHTS)
+    return {"audit": cases, "bare_job": bare}

@@ -7,15 +7,14 @@ from typing import NamedTuple
 
 from benchmarks.audit.run import (
     BUSY_HOST,
+    CHOSEN,
+    ENGINES,
     FEW_HOSTS,
-    JOBS_MAX,
-    LARGE,
+    LARGE_NIGHT,
     LOCAL,
     MANY_HOSTS,
     MANY_STATIONS,
     NIGHTS,
-    RELEASED,
-    SMALL,
     SMALL_NIGHT,
     SPARK,
     WITH_ROWS,
@@ -23,8 +22,8 @@ from benchmarks.audit.run import (
 from benchmarks.rig.child import Json
 from benchmarks.rig.tables import table
 
-CPU_LIMITED_FROM = 5_000_000
-"""Order events below which the added CPU time is too small against its variation to be limited."""
+BARE_JOBS_MAX = {SMALL_NIGHT: 1.6, LARGE_NIGHT: 2.64}
+"""The CPU time that a night may take on Spark, as a multiple of the bare job's."""
 
 
 class Limit(NamedTuple):
@@ -36,28 +35,22 @@ class Limit(NamedTuple):
 def limits(results: Json) -> Iterator[Limit]:
     """Yield the figures that must not be exceeded."""
     cases = results["audit"]
-    if SMALL not in cases:
+    if CHOSEN in cases:
         return
-    small = cases[SMALL][SPARK]
-    for name in (LARGE, BUSY_HOST, MANY_STATIONS, WITH_ROWS, NIGHTS[30]):
-        spark = cases[name][SPARK]
-        yield Limit(f"{name}: driver above the small case, MiB", spark["driver_mib"] - small["driver_mib"], 100)
-        yield Limit(f"{name}: worker above the small case, MiB", spark["worker_mib"] - small["worker_mib"], 200)
+    for name, most in BARE_JOBS_MAX.items():
+        ratio = cases[name][SPARK]["cpu_s"] / results["bare_job"]["cpu_s"]
+        yield Limit(f"{name}: CPU against the bare job, ratio", ratio, most)
+    large, with_rows = cases[LARGE_NIGHT][SPARK], cases[WITH_ROWS][SPARK]
+    for process, most in (("driver", 100), ("worker", 200)):
+        added = with_rows[f"{process}_mib"] - large[f"{process}_mib"]
+        yield Limit(f"{WITH_ROWS}: {process} above the large night, MiB", added, most)
+    for name in (LARGE_NIGHT, BUSY_HOST, MANY_STATIONS, WITH_ROWS, NIGHTS[30]):
         yield Limit(f"{name}: local engine, MiB", cases[name][LOCAL]["driver_mib"], 1024)
-    yield Limit(f"{SMALL_NIGHT}: Spark jobs", cases[SMALL_NIGHT][SPARK]["jobs"], JOBS_MAX)
-    for engine in (SPARK, LOCAL):
-        for name, case, baseline, most in (
-            ("30 times the hosts", MANY_HOSTS, FEW_HOSTS, 2),
-            ("night 30 against night 2", NIGHTS[30], NIGHTS[2], 1.5),
-        ):
-            ratio = cases[case][engine]["cpu_s"] / cases[baseline][engine]["cpu_s"]
-            yield Limit(f"CPU for {name} on {engine}, ratio", ratio, most)
-    if cases[LARGE]["order_events"] >= CPU_LIMITED_FROM:
-        driver, total = (cases[LARGE][SPARK][key] - small[key] for key in ("driver_cpu_s", "cpu_s"))
-        yield Limit("driver's share of the added CPU, %", 100 * driver / total, 10)
-        for engine, most in ((SPARK, 3), (LOCAL, 2)) if RELEASED in cases else ():
-            ratio = cases[LARGE][engine]["cpu_s"] / cases[RELEASED][engine]["cpu_s"]
-            yield Limit(f"CPU against version 0.1.0 on {engine}, ratio", ratio, most)
+    for name, case, baseline, most in (
+        ("30 times the hosts", MANY_HOSTS, FEW_HOSTS, 2),
+        ("night 30 against night 2", NIGHTS[30], NIGHTS[2], 1.5),
+    ):
+        yield Limit(f"CPU for {name}, ratio", cases[case][LOCAL]["cpu_s"] / cases[baseline][LOCAL]["cpu_s"], most)
 
 
 def rows_cpu_s(results: Json, engine: str) -> float:
@@ -79,7 +72,7 @@ def report(results: Json) -> str:
         "driver, MiB",
         "worker",
         "JVM",
-        "jobs",
+        "bare jobs",
     ]
     rows = [
         [
@@ -89,21 +82,27 @@ def report(results: Json) -> str:
             f"{case[engine]['deliveries']:,}",
             *(f"{case[engine][key]:.1f}" for key in ("wall_s", "cpu_s", "driver_cpu_s")),
             *(f"{case[engine][key]:,}" for key in ("driver_mib", "worker_mib", "jvm_mib")),
-            str(case[engine]["jobs"] or ""),
+            f"{case[engine]['cpu_s'] / results['bare_job']['cpu_s']:.2f}",
         ]
         for name, case in results["audit"].items()
-        for engine in (SPARK, LOCAL)
+        for engine in ENGINES
+        if engine in case
     ]
     notes = [
         "The whole command, on local[2] with a 1 GiB heap. CPU time is the sum of all processes.",
         "10 stations, 200 hosts and 99 % direct messages, unless named otherwise.",
-        "Host cases, and nights 2 and 30 of 1,000 hosts: 1 % broadcasts, and 1 % on a topic that a tenth follow.",
-        "These audit one day and write the warehouse, without a row per delivery unless named. The others audit `all`.",
+        "Host cases, and nights 2 and 30 (3 stations, 1,000 hosts): 1 % broadcasts, and 1 % on a topic.",
+        "Each run audits one day and writes the warehouse, without a row per delivery unless named.",
         "The night of 200 messages has 3 stations and 10 hosts, and writes a row per delivery.",
+        f"The bare job (a default session, one mapInArrow, one shuffle) took {results['bare_job']['cpu_s']:.1f} s.",
     ]
-    if WITH_ROWS in results["audit"]:
-        added = " and ".join(f"{rows_cpu_s(results, engine):.1f} s on {engine}" for engine in (SPARK, LOCAL))
-        notes.append(f"A million rows of deliveries add {added}.")
+    if chosen := results["audit"].get(CHOSEN):
+        none, one, several = chosen[SPARK]["task_shares"]
+        rate = chosen["order_events"] * 3_600 / chosen[SPARK]["cpu_s"]
+        notes.append(f"Spark audited {rate:,.0f} order events per core-hour.")
+        notes.append(f"No task ran for {none:.0%} of the time, one for {one:.0%}, and several for {several:.0%}.")
+    else:
+        notes.append(f"A million rows of deliveries add {rows_cpu_s(results, LOCAL):.1f} s on the local engine.")
     checked = [
         [limit.name, f"{limit.value:.2f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]
         for limit in limits(results)

@@ -77,10 +77,11 @@ def tree_usage(root: int | None = None) -> dict[int, Usage]:
 def watch(process: subprocess.Popen[bytes]) -> dict[int, Usage]:
     """Wait for a process, and return the last usage that was seen of it and of each descendant."""
     results: dict[int, Usage] = {}
+    begin = time.monotonic()
     while process.poll() is None:
         # A process that is exiting has released its memory and reports no peak.
         results |= {pid: used for pid, used in tree_usage(process.pid).items() if used.peak_mib}
-        time.sleep(SAMPLE_S)
+        time.sleep(max(SAMPLE_S, (time.monotonic() - begin) / 300))  # sampling itself takes CPU time
     return results
 
 

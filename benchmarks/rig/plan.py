@@ -55,7 +55,7 @@ def default_plan(hosts: tuple[int, ...]) -> Plan:
         moves=160,
         headers_at=(10, 1_000),
         lan_changes=20,
-        audit_order_events=5_000_000,
+        audit_order_events=1_000_000,
     )
 
 

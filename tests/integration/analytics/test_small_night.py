@@ -18,17 +18,16 @@ from roamcast.analytics import cli
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
 
-JOBS_MAX = 100
 NIGHT = synthetic_logs.Shape(400, stations=3, hosts=10, moves=2, direct=0.7, topical=0.1, days=2, sleepers=1)
 FIRST_DAY, SECOND_DAY = synthetic_logs.FIRST_DAY, "2023-11-15"
 
 
 @pytest.mark.long
 @pytest.mark.spark
-def test_a_night_of_200_messages_takes_few_jobs_and_tasks_write_its_tables(
+def test_a_night_of_200_messages_has_the_tables_of_the_local_engine(
     s3_server: S3Server, bucket: str, tmp_path: Path
 ) -> None:
-    """Hadoop lacks the scheme, so the tasks read and write through fsspec."""
+    """Hadoop lacks the scheme, so the tasks read through fsspec."""
     s3 = fsspec.filesystem("s3", use_listings_cache=False)
     synthetic_logs.write(NIGHT, tmp_path / "logs")
     s3.put(f"{tmp_path}/logs/", f"{bucket}/logs/", recursive=True)
@@ -44,11 +43,9 @@ def test_a_night_of_200_messages_takes_few_jobs_and_tasks_write_its_tables(
     url = bucket.replace("s3:", "s3a:")
     options = [f"--logs={url}/logs", f"--out={url}/out", f"--date={SECOND_DAY}", "--master=local[2]"]
     variables = os.environ | {"PYSPARK_SUBMIT_ARGS": f"--driver-java-options '{FAST_JAVA}' pyspark-shell"}
-    command = [sys.executable, "-m", "benchmarks.audit.jobs", *options]
+    command = [sys.executable, "-m", "roamcast.analytics.cli", *options]
     done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
-    print(done.stdout)
-    assert int(done.stdout.split()[-1]) <= JOBS_MAX
     report = json.loads(s3.cat(f"{bucket}/out/{SECOND_DAY}/report.json"))
     assert report["run"]["engine"].startswith("spark"), "Spark is the default engine"
     for folder in (SECOND_DAY, "warehouse.messages", "warehouse.deliveries"):

@@ -1,9 +1,11 @@
 """The audit benchmark measures the real command and applies its limits."""
 
+import json
+
 import pytest
 
+from benchmarks.audit import event_log, synthetic_logs
 from benchmarks.audit import run as audit
-from benchmarks.audit import synthetic_logs
 from benchmarks.audit import tables as audit_tables
 from benchmarks.rig.child import ChildFailed
 
@@ -37,7 +39,6 @@ def test_an_exceeded_limit_fails_the_run_and_is_marked():
     cost = {
         "deliveries": 1,
         "delivery_rows": 1,
-        "jobs": 100,
         "wall_s": 1,
         "cpu_s": 10,
         "driver_cpu_s": 1,
@@ -45,16 +46,21 @@ def test_an_exceeded_limit_fails_the_run_and_is_marked():
         "worker_mib": 1,
         "jvm_mib": 1,
     }
-    names = [*audit.shapes(5_000_000), audit.RELEASED, audit.WITH_ROWS, audit.SMALL_NIGHT, *audit.NIGHTS.values()]
-    cases = {name: {"order_events": 5_000_000, audit.SPARK: cost, audit.LOCAL: cost} for name in names}
-    cases[audit.LARGE][audit.SPARK] = cost | {"cpu_s": 30}
-    assert audit_tables.passed({"audit": cases})
+    names = [*audit.shapes(1_000_000), audit.WITH_ROWS, audit.SMALL_NIGHT, *audit.NIGHTS.values()]
+    cases = {name: {"order_events": 1_000_000, audit.SPARK: cost, audit.LOCAL: cost} for name in names}
+    results = {"audit": cases, "bare_job": cost}
+    for name, cpu_s in ((audit.SMALL_NIGHT, 16), (audit.LARGE_NIGHT, 26)):
+        cases[name][audit.SPARK] = cost | {"cpu_s": cpu_s + 1}
+        assert not audit_tables.passed(results)
+        [marked] = [line for line in audit_tables.report(results).splitlines() if "EXCEEDED" in line]
+        assert f"{name}: CPU against the bare job" in marked
+        cases[name][audit.SPARK] = cost | {"cpu_s": cpu_s}
+        assert audit_tables.passed(results)
 
-    cases[audit.LARGE][audit.SPARK] = cost | {"cpu_s": 31}
-    assert not audit_tables.passed({"audit": cases})
-    [marked] = [line for line in audit_tables.report({"audit": cases}).splitlines() if "EXCEEDED" in line]
-    assert "0.1.0 on spark" in marked
 
-    cases[audit.LARGE][audit.SPARK] = cost | {"cpu_s": 30}
-    cases[audit.SMALL_NIGHT][audit.SPARK] = cost | {"jobs": 101}
-    assert not audit_tables.passed({"audit": cases})
+def test_the_time_is_divided_by_the_number_of_running_tasks(tmp_path):
+    with (tmp_path / "log").open("w") as log:
+        for begin, end in ((1_000, 4_000), (2_000, 3_000), (2_500, 3_000), (6_000, 7_000)):
+            event = {"Event": "SparkListenerTaskEnd", "Task Info": {"Launch Time": begin, "Finish Time": end}}
+            print(json.dumps(event, separators=(",", ":")), file=log)
+    assert event_log.task_shares(tmp_path, 10) == [0.6, 0.3, 0.1]
