@@ -14,7 +14,7 @@ from roamcast.analytics.engines.interface import EngineError, IndexTask, Partiti
 from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.jobs import Jobs
 from roamcast.analytics.engines.spark.session import failing, reason, start
-from roamcast.analytics.engines.spark.settings import Settings, configured, private_copy
+from roamcast.analytics.engines.spark.settings import Settings, configured, moved, private_copy
 from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, Stored, in_driver
 from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import shown
@@ -73,7 +73,7 @@ class SparkEngine:
         self._is_private = copy is not None and not shares_frames
         self._session = copy if copy and self._is_private else session
         self._context = session.sparkContext if copy else None
-        self._is_local = bool(self._context and re.fullmatch(r"local(\[.*)?", self._context.master))
+        self._is_local = bool(self._context and re.fullmatch(r"local(\[.*)?", str(self._context.master)))
         self._frames: dict[str, DataFrame] = {}
         self._sizes: dict[str, int] = {}
         self._in_driver: set[str] = set()
@@ -90,6 +90,9 @@ class SparkEngine:
                 resources.callback(close)
             self._settings.suggest(tuning.EVERYWHERE)
             self._settings.override({tuning.CONSTRAINTS: "false"})
+            self._interpreter = private_copy(self._session) if self._is_private else None
+            if self._interpreter is not None:
+                Settings(self._interpreter).override(tuning.for_size(0, 1))
             self._resources = resources.pop_all()
 
     @classmethod
@@ -203,13 +206,14 @@ class SparkEngine:
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
         with failing("Spark failed"):
-            return [row.asDict() for row in self._session.sql(sql).collect()]
+            frame = self._session.sql(sql)
+            return [row.asDict() for row in (self._interpreted(frame) if self._is_small(sql) else frame).collect()]
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`. The driver holds two compressed partitions at a time."""
         with failing("Spark failed"):
             frame = self._session.sql(sql)
-            if self._is_small(sql) and (few := _collected(frame)) is not None:
+            if self._is_small(sql) and (few := _collected(self._interpreted(frame))) is not None:
                 yield from few
                 return
             for row in frame.mapInArrow(_packed, "batch binary").toLocalIterator(prefetchPartitions=self._is_private):
@@ -242,7 +246,7 @@ class SparkEngine:
 
         with failing("Spark failed"):
             frame = self._session.sql(sql)
-            few = _collected(frame) if self._is_small(sql) else None
+            few = _collected(self._interpreted(frame)) if self._is_small(sql) else None
             done = frame.mapInArrow(run, "result string, rows long").collect() if few is None else []
         if few is not None:
             done = next(run(few)).to_pylist()
@@ -305,6 +309,10 @@ class SparkEngine:
             word in self._in_driver for word in re.findall(r"\w+", sql) if word in self._frames
         )
 
+    def _interpreted(self, frame: DataFrame) -> DataFrame:
+        """Give a query over a few rows the settings of a small night. A large night has many such queries too."""
+        return frame if self._interpreter is None else moved(frame, self._interpreter)
+
     def _store(self, files_from: int = tuning.MANY_EVENTS) -> Store:
         """Return the place for a table. One machine cannot lose an executor, so it uses files only to save memory."""
         is_cheaper = self._is_local and self._events < files_from
@@ -321,7 +329,7 @@ class SparkEngine:
             self._register(name, frame, stored.rows, is_small=False)
 
     def _keep_in_driver(self, name: str, frame: DataFrame) -> bool:
-        if kept := in_driver(frame, tuning.SMALL_ROWS):
+        if kept := in_driver(self._interpreted(frame), tuning.SMALL_ROWS, self._session):
             self._register(name, *kept, is_small=True)
         return kept is not None
 

@@ -28,10 +28,28 @@ WITHOUT_UI = {
     "spark.sql.ui.retainedExecutions": "20",
 }
 
-JAVA_OPTIONS = "-XX:+IgnoreUnrecognizedVMOptions -XX:ReservedCodeCacheSize=256m -XX:NewSize=300m -XX:MetaspaceSize=400m"
-"""With the default sizes, Java discards compiled code, and often collects the whole heap while it loads classes."""
+JAVA_OPTIONS = (
+    "-XX:+IgnoreUnrecognizedVMOptions -XX:ReservedCodeCacheSize=256m -XX:NewSize=300m -XX:MetaspaceSize=400m "
+    "-XX:+UseTransparentHugePages -XX:-DontCompileHugeMethods"
+)
+"""With the default sizes, Java discards compiled code, and often collects the whole heap while it loads classes. It
+also interprets large methods, such as those that Spark generates for a column per station."""
 
-QUICK_COMPILER = "-XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
+ROW_ACCESSORS = (
+    "sql.catalyst.expressions.UnsafeRow::*",
+    "sql.catalyst.expressions.codegen.UnsafeRowWriter::*",
+    "sql.execution.vectorized.OnHeapColumnVector::getLong",
+    "unsafe.bitset.BitSetMethods::*",
+    "unsafe.UnsafeAlignedOffset::*",
+    "unsafe.Platform::get*",
+    "unsafe.Platform::put*",
+)
+"""Methods that tasks call for every value. Java's quick compiler inlines them only if it is told to."""
+
+QUICK_COMPILER = (
+    "-XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -XX:CompileCommand=quiet "
+    + " ".join(f"-XX:CompileCommand=inline,org.apache.spark.{methods}" for methods in ROW_ACCESSORS)
+)
 """For a short run, much of which goes into loading and compiling Spark's own classes."""
 
 OPTIMISING_COMPILER = (
@@ -103,6 +121,7 @@ def for_size(events: int, cores: int) -> dict[str, str]:
         "spark.sql.codegen.factoryMode": "NO_CODEGEN" if is_small else "FALLBACK",  # it breaks `catalog.listTables`
         "spark.sql.autoBroadcastJoinThreshold": "-1" if is_small else "10m",  # each broadcast is a job
         "spark.sql.leafNodeDefaultParallelism": "1",  # of the tables in the driver
+        "spark.sql.execution.arrow.maxBytesPerBatch": str((1 << 31) - 1),  # any other limit is checked for each row
     }
 
 

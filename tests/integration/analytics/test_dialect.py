@@ -37,7 +37,7 @@ class Mirrored(LocalEngine):
 
     def __init__(self, spark: SparkEngine) -> None:
         super().__init__()
-        self._spark = spark.session
+        self._spark = spark.session.newSession()
         self._schemas: dict[str, str] = {}
         self._mirrored: dict[str, str] = {}
 

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from datetime import date
 from functools import partial
@@ -87,13 +88,13 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
 def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
     spark: SparkEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The intermediate tables stay on the executors."""
     monkeypatch.setattr(api, "today", lambda: date(2027, 1, 20))
     session = spark.session.newSession()
     session.conf.set(CONSTRAINTS, "true")  # as by default
     session.range(3).createOrReplaceTempView("orders")
     settings = session.sql("SET").collect()
     upload(tmp_path / "logs")
+    before = cached(spark)
     report = api.audit(session, tmp_path / "logs", tmp_path / "out", date.fromisoformat(DAY), deliveries=True)
     assert (report["verdict"], report["counts"]["deliveries"]) == ("clean", 16)
     assert report == json.loads((tmp_path / "out" / DAY / "report.json").read_text())
@@ -102,6 +103,44 @@ def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
     assert session.read.parquet(str(tmp_path / "out/warehouse/deliveries")).where("recipient = 'ann'").count() == 5
     assert [table.name for table in session.catalog.listTables()] == ["orders"]
     assert session.sql("SET").collect() == settings
+    assert cached(spark) <= before
+
+
+def cached(spark: SparkEngine) -> set[int]:
+    return set(spark.session.sparkContext._jsc.getPersistentRDDs())
+
+
+def test_a_callers_session_is_sized_in_private_and_its_cache_is_released(spark: SparkEngine) -> None:
+    session, before = spark.session.newSession(), cached(spark)
+    session.conf.set("spark.sql.adaptive.enabled", "false")
+    settings = session.sql("SET").collect()
+    with SparkEngine(session) as sized:
+        sized.expect(5 * tuning.EVENTS_PER_PARTITION)
+        sized.keep("many", f"SELECT id FROM range({SMALL_ROWS + 1}) DISTRIBUTE BY id")
+        assert len(sized.rows("SELECT DISTINCT spark_partition_id() FROM many")) == 5
+        assert cached(spark) - before
+        sized.expect(1)
+        assert session.sql("SET").collect() == settings and session.catalog.listTables() == []
+    assert cached(spark) <= before
+
+
+def test_a_staging_directory_that_lacks_a_tasks_rows_is_refused(spark: SparkEngine, tmp_path: Path) -> None:
+    schema = NUMBERS
+
+    def hides_the_first_part(index: int) -> Iterator[pa.RecordBatch]:
+        while index and not (parts := list(tmp_path.glob(".*/lost/part-0.parquet"))):
+            time.sleep(0.05)
+        if index:
+            parts[0].unlink()
+        yield pa.record_batch([[index]], schema=schema)
+
+    with SparkEngine(spark.session, str(tmp_path)) as staged:
+        staged.keep("many", f"SELECT id FROM range({SMALL_ROWS + 1})")
+        assert staged.frame("many").inputFiles() and staged.size("many") == SMALL_ROWS + 1
+        staged.keep("none", "SELECT * FROM many WHERE false")
+        assert staged.size("none") == 0
+        with pytest.raises(EngineError, match="not every executor can write to this staging directory"):
+            staged.generate("lost", 2, hides_the_first_part, NUMBERS)
 
 
 def test_a_small_night_stores_a_table_that_is_too_large_for_the_driver(spark: SparkEngine) -> None:
@@ -175,6 +214,7 @@ def test_a_worker_that_dies_costs_nothing_but_time(spark: SparkEngine, tmp_path:
             return
         os.kill(os.getpid(), signal.SIGKILL)
 
+    spark.expect(tuning.MANY_EVENTS)  # so that the tasks write files
     spark.generate("survivors", 3, dies_once, NUMBERS)
     assert mark.exists()
     assert [row["number"] for row in spark.rows("SELECT * FROM survivors ORDER BY 1")] == [0, 1, 2]

@@ -51,6 +51,23 @@ def test_partitions_grow_with_the_events(events, partitions):
 
 
 @pytest.mark.parametrize(
+    ("sizes", "cores", "tasks"),
+    [([], 4, 1), ([1_000] * 72, 64, 1), ([6 << 20] * 240, 64, 64), ([60 << 20] * 4 + [1 << 20] * 240, 8, 16)],
+)
+def test_files_are_divided_among_tasks_by_their_bytes(sizes, cores, tasks):
+    shares = tuning.shares(sizes, cores)
+    assert len(shares) == tasks
+    assert sorted(index for share in shares for index in share) == list(range(len(sizes)))
+    assert all(len(share) == 1 or sum(sizes[index] for index in share) <= tuning.TASK_BYTES[1] for share in shares)
+
+
+@pytest.mark.parametrize(("events", "is_quick"), [(0, True), (1_000_000, True), (50_000_000, False), (None, False)])
+def test_only_a_run_that_is_known_to_be_short_does_without_the_optimising_compiler(events, is_quick):
+    options = tuning.on_one_machine("", 2, 4_096, events)["spark.driver.defaultJavaOptions"]
+    assert ("TieredStopAtLevel=1" in options) == is_quick
+
+
+@pytest.mark.parametrize(
     ("cores", "memory_mib", "heap", "collector"),
     [(1, 1_024, "1024m", "Serial"), (16, 65_536, "8192m", "Parallel"), (64, 8_192, "4096m", "Parallel")],
 )

@@ -1,0 +1,51 @@
+"""The audit in a session that refuses settings and hides its JVM, as hosted platforms do. The refusals are mocks."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import NoReturn
+
+import pytest
+from pyspark.sql import SparkSession
+
+from roamcast.analytics import spark as api
+from roamcast.analytics.engines.spark import tuning
+from roamcast.analytics.engines.spark.engine import SparkEngine
+from roamcast.analytics.model.days import DAY
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.report.summary import summary
+from tests.integration.analytics.histories import DAYS, eventful
+from tests.unit.analytics.auditing import engine, run_night
+from tests.unit.analytics.reports import about
+from tests.unit.analytics.test_keys import upload
+
+
+@pytest.fixture
+def hosted(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> SparkSession:
+    def refuse(*_: object) -> NoReturn:
+        raise RuntimeError("not available on this platform")
+
+    session = spark.session.newSession()
+    for name, value in tuning.for_size(0, 1).items():
+        session.conf.set(name, value)
+    assert session.conf.get(tuning.CONSTRAINTS) == "true"
+    monkeypatch.setattr(type(session.conf), "set", refuse)
+    monkeypatch.setattr(type(session.conf), "unset", refuse)
+    monkeypatch.setattr(session._jsparkSession, "cloneSession", refuse)
+    return session
+
+
+def test_events_are_read(hosted: SparkSession, tmp_path: Path) -> None:
+    assert api.read_events(hosted, upload(tmp_path))["order"].count() == 18
+
+
+@pytest.mark.long
+def test_an_eventful_night_has_the_same_report(hosted: SparkSession) -> None:
+    segments = eventful()
+    state = run_night(segments, DAYS[0], Carried()).state
+    with SparkEngine(hosted) as refused:
+        refused.explain = print
+        one, other = (run_night(segments, DAYS[1], state, margin=DAY // 2, engine=each) for each in (refused, engine()))
+        assert one.state.text() == other.state.text()
+        assert json.dumps(summary(one, about())) == json.dumps(summary(other, about()))
