@@ -469,7 +469,7 @@ class Station:
         engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
         if uploader is not None:
             loop.every_second(lambda: uploader.poll(log.head and log.head[0]))
-        Restater(engine=engine, log=log, restate_mail=lambda: mail.log.restate(mail.core.sent_number))
+        Restater(engine=engine, log=log, mail=mail)
 
         membership = MembershipService(own=own, registry=registry, engine=engine, metrics=metrics)
         clusters = ClusterMonitor(registry=registry, engine=engine, metrics=metrics)

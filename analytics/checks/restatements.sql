@@ -10,9 +10,10 @@ hosts AS (
     SELECT h.*, c.client
     FROM {{ ref('restated_hosts') }} h
     LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
+-- A host that only lost stations have seen may have vanished with them.
 histories AS (
     SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
-        bool_or(l.first_session IS NOT NULL) AS has_attached,
+        bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
         min(if(m.what = {{ ENROLLED }}, {{ item('m.base', 'shiftright(l.host, 32)') }}, NULL)) AS enrolled_after
     FROM {{ ref('lifetimes') }} l
     LEFT JOIN {{ ref('member_events') }} m ON m.host = l.host
@@ -32,7 +33,7 @@ differences AS (
     WHERE if(h.host IS NULL,
         coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0)
                 <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
-            AND (k.has_attached OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
+            AND (k.has_survived OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
         (h.client IS NULL AND h.incarnation <> 0) OR h.what > coalesce(k.what, 0))
     UNION ALL
     SELECT x.station, x.wall, c.client, NULL, s.wall, concat('has % at position ', x.cursor, ' of session ', x.epoch,

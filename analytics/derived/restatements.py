@@ -13,7 +13,7 @@ from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.ingest.decoding import SEQ_MAX
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import DAMAGED, OK, UNSIGNED, SegmentFile
-from roamcast.middleware.model.delivery_log import RESTATED, RESTATED_MAIL, RESTATING
+from roamcast.middleware.model.delivery_log import RESTATING
 
 ADOPTED_EVENTS = ("session", "resumed", "ack", "member", "subscribed", "ended", "closed")
 
@@ -23,26 +23,20 @@ class Restatement:
     """A restatement whose events are all in the logs. Unless noted, the fields describe the station at its end."""
 
     station: int
-    generation: int
     first_segment: int
-    last_segment: int
     first_event: int
     last_event: int
     """The places of its first and last event in the log, as segment << 31 | row."""
     wall: int
     backdated: int
     """The time of adopted events: just before midnight, or before the restatement if the day's log began earlier."""
-    position: int
     delivered: tuple[int, ...]
     """The last entry of each origin that it had ordered, by slot."""
     first_position: int
     ordered: Mapping[int, int]
-    """`position` and `delivered` when the restatement began."""
+    """The last position of its order, and `delivered`, when the restatement began."""
     closed: Mapping[int, tuple[int, int]]
     """(heir, cut) of the stations that had ended, by slot."""
-    posted: int
-    arrived: int
-    """The last number and the last inbox position of station mail."""
 
 
 @dataclass(frozen=True)
@@ -66,48 +60,42 @@ def adopt(workspace: Workspace, restated: Restated) -> None:
 
 def complete_restatements(segments: Sequence[SegmentFile]) -> Iterator[Restatement]:
     """Yield the restatements that lie in an unbroken run of intact segments. These are sorted by log and number."""
-    marks: dict[str, Mapping[str, Any]] = {}
+    begin = None
     previous = None
     days = set()
     for file in segments:
         if not (file.station and file.readable) or file.status == DAMAGED:
             continue
         if previous is None or not _continues(file, previous):
-            marks = {}
+            begin = None
         previous = file
         day = file.header.get("opened", 0) // DAY
         begins_day = (file.log, day) not in days
         days.add((file.log, day))
         for mark in file.marks:
+            placed = {**mark, "segment": min(file.header["seq"], SEQ_MAX)}
             if mark["event"] == RESTATING:
-                marks = {}
-            began = day * DAY if begins_day else mark["wall"]
-            marks[mark["event"]] = {**mark, "segment": min(file.header["seq"], SEQ_MAX), "began": began}
-            if mark["event"] == RESTATED and RESTATING in marks:
-                yield _restatement(file, marks.pop(RESTATING), marks.get(RESTATED_MAIL, {}), marks[RESTATED])
+                begin = placed | {"began": day * DAY if begins_day else mark["wall"]}
+            elif begin is not None:
+                yield _restatement(file, begin, placed)
+                begin = None
 
 
 def _continues(file: SegmentFile, previous: SegmentFile) -> bool:
     return file.log == previous.log and previous.status in (OK, UNSIGNED) and file.header["prev"] == previous.end
 
 
-def _restatement(
-    file: SegmentFile, begin: Mapping[str, Any], mail: Mapping[str, Any], end: Mapping[str, Any]
-) -> Restatement:
+def _restatement(file: SegmentFile, begin: Mapping[str, Any], end: Mapping[str, Any]) -> Restatement:
     closed = end["closed"]
     return Restatement(
-        *file.log,
+        station=file.station,
         first_segment=begin["segment"],
-        last_segment=end["segment"],
         first_event=begin["segment"] << 31 | begin["row"],
         last_event=end["segment"] << 31 | end["row"],
         wall=end["wall"],
         backdated=min(begin["began"], begin["wall"]) - 1,
-        position=end["position"],
         delivered=tuple(end["delivered"]),
         first_position=begin["position"],
         ordered=dict(enumerate(begin["delivered"])),
         closed={closed[at]: (closed[at + 1], closed[at + 2]) for at in range(0, len(closed), 3)},
-        posted=mail.get("number", 0),
-        arrived=mail.get("position", 0),
     )

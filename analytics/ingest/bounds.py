@@ -50,7 +50,6 @@ BY_EVENT = {
     ("posted", "addressee"): _slot,
     ("posted", "number"): _n,
     ("arrived", "number"): _n,
-    ("restated_mail", "number"): _n,
     ("heard", "after"): _time,
 }
 """The bounds that replace `BOUNDS` for a column of one event."""

@@ -19,7 +19,7 @@ from roamcast.analytics.ingest.bounds import chosen, only_possible
 from roamcast.analytics.ingest.day_ends import Journal, journal_of
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, LIVE_EVENTS, RESTATED, RESTATED_MAIL, RESTATING, TEXT
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, LIVE_EVENTS, RESTATED, RESTATING, TEXT
 from roamcast.transport.segment.format import MAGIC
 
 SKIP, READ, PEEK, VERIFY = range(4)
@@ -247,7 +247,7 @@ def _summary(segment: Segment) -> str:
 
 def _marks(segment: Segment) -> Iterator[dict[str, Any]]:
     """Yield `SegmentFile.marks`. Of an excess of restatements, only the last are used."""
-    for event in {RESTATING, RESTATED_MAIL, RESTATED} & segment.events.keys():
+    for event in {RESTATING, RESTATED} & segment.events.keys():
         columns = segment.events[event]
         last = chosen(columns, np.arange(rows(columns)) >= rows(columns) - MARKS_MAX)
         names = {"row": "off", "wall": "wall", **LAYOUTS[event]}

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.model.evidence import DAMAGED, Segment
+from roamcast.analytics.model.evidence import DAMAGED, Segment, rows
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment import CLOSED, UNSIGNED, SegmentHeader, read_header, read_segment
 
@@ -63,7 +63,7 @@ def decode(data: bytes, path: str, keys: Keys | None = None) -> Segment:
         path,
         found.end,
         found.trailer.closed if found.trailer else 0,
-        found.events,
+        sum(map(rows, events.values())) if vouched else found.events,
     )
 
 

@@ -35,7 +35,7 @@ class Segment:
     closed: int = 0
     """When it was closed, us; 0: it was not."""
     count: int = field(default=0)
-    """Events in it."""
+    """Events in it, without those of kinds that only a later release knows."""
 
     @property
     def station(self) -> int:
@@ -69,7 +69,7 @@ class SegmentFile(Segment):
     wall_first: int = 0
     wall_last: int = 0
     marks: Sequence[Mapping[str, Any]] = ()
-    """The events that occur once per restatement, in order: their columns, with `event`, `row` and `wall`."""
+    """The events that begin and end restatements, in order: their columns, with `event`, `row` and `wall`."""
 
 
 def rows(columns: Columns) -> int:

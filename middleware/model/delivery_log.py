@@ -76,8 +76,6 @@ RESTATED_SUB = "restated_sub"
 """A subscription of that host: one in force, or one that has `ended` without the host having confirmed it."""
 RESTATED_SESSION = "restated_session"
 """A session that is open at this station, or from which its host may yet continue."""
-RESTATED_MAIL = "restated_mail"
-"""The last number and the last inbox position of station mail."""
 RESTATED = "restated"
 """The restatement is complete."""
 
@@ -198,7 +196,6 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
         "base": INTS,
         "acked": INTS,
     },
-    RESTATED_MAIL: {"number": INT, "position": INT},
     RESTATED: {"position": INT, "delivered": INTS, "closed": INTS},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""

@@ -14,7 +14,7 @@ from roamcast.middleware.causal_unicast.effects import Arrived, MailLost, MailPe
 from roamcast.middleware.causal_unicast.errors import MailRefused
 from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.causal_unicast.station import MailStation
-from roamcast.middleware.model.delivery_log import ARRIVED, POSTED, RESTATED_MAIL, Logged
+from roamcast.middleware.model.delivery_log import ARRIVED, POSTED, Logged
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.middleware.model.mail_frames import MailBatch, MailLinkFrame, MailNone, MailQuery
 from roamcast.middleware.model.mail_records import (
@@ -91,10 +91,9 @@ class MailLog:
                 case PutRetired(slot):
                     self._since.pop(slot, None)
 
-    def restate(self, number: int) -> Logged:
-        """Return the event for a restatement, given the last mail's number. The next mail logs its vector in full."""
+    def restate(self) -> None:
+        """Make the next mail log its vector in full, so that it can be read without older segments."""
         self._vector = {}
-        return Logged(RESTATED_MAIL, (number, self.last))
 
     def _arrived(self, item: InboxItem) -> Iterator[Logged]:
         if item.src == self._own:

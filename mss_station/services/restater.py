@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final
 
-from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.settings import DAY, MS
 from roamcast.middleware.state.restatement import Restatement
 from roamcast.mss_station.log.writer import DeliveryLog
+from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.runtime.engine import Engine
 
 STEP_EVENTS: Final = 256
@@ -16,17 +15,13 @@ STEP_PAUSE: Final = 10 * MS
 
 
 class Restater:
-    """Writes restatements in steps between ticks. Nothing about them is stored: a start always begins a new one.
+    """Writes restatements in steps between ticks. Nothing about them is stored: a start always begins a new one."""
 
-    Args:
-        restate_mail: Returns the event for station mail.
-    """
-
-    def __init__(self, *, engine: Engine, log: DeliveryLog, restate_mail: Callable[[], Logged]) -> None:
+    def __init__(self, *, engine: Engine, log: DeliveryLog, mail: MailService) -> None:
         self._engine = engine
         self._clock = engine.clock
         self._log = log
-        self._restate_mail = restate_mail
+        self._mail = mail
         self._day: int | None = None
         """The UTC day of the last restatement that was begun."""
         self._current: Restatement | None = None
@@ -51,7 +46,7 @@ class Restater:
         core = self._engine.core
         events = self._current.step(core.station, STEP_EVENTS)
         if self._current.is_complete:
-            events.insert(-1, self._restate_mail())
+            self._mail.log.restate()
             self._current = None
         self._log.write(events, core.host_name)
         self._step_at = self._clock.now() + STEP_PAUSE

@@ -77,7 +77,6 @@ def test_an_idle_station_restates_whenever_its_clock_enters_another_day(group: L
         ("restated_session", "ada"),
         ("restated_host", "bob"),
         ("restated_host", "cid"),
-        ("restated_mail", None),
         ("restated", None),
     ]
     newest = segment_path(station.directory, segments(station.directory)[-1])

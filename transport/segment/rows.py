@@ -98,7 +98,6 @@ CODES_OF_EVENTS: Final = (
     log.RESTATED_HOST,
     log.RESTATED_SUB,
     log.RESTATED_SESSION,
-    log.RESTATED_MAIL,
     log.RESTATED,
 )
 """An event's index here is its code in stored log tails: append only."""

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from benchmarks.audit import synthetic_logs
 from roamcast.analytics.model.days import DAY, HOUR, day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly import settling
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
-from roamcast.middleware.model.delivery_log import EXPIRED
+from roamcast.middleware.model.delivery_log import EVENTS, EXPIRED
 from roamcast.middleware.model.rows import Kind
+from roamcast.transport.segment import contents
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.topic_world import OTHER, TOPIC, TopicWorld
@@ -141,6 +144,7 @@ def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() ->
     assert received(after) == [("ann", "BROADCAST"), ("bob", "BROADCAST"), ("cid", "BROADCAST"), ("cid", "TOPIC")]
 
 
+@pytest.mark.long
 def test_it_recovers_from_a_day_that_no_log_has(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(settling, "GIVE_UP_DAYS", 2)
     world = Days()
@@ -179,6 +183,7 @@ def test_a_message_from_before_the_logs_may_be_sent_again() -> None:
     assert night.report.verdict == CLEAN
 
 
+@pytest.mark.long
 def test_what_a_station_has_yet_to_order_after_its_restatement_is_not_settled() -> None:
     world = Days()
     world.next_day()
@@ -190,6 +195,7 @@ def test_what_a_station_has_yet_to_order_after_its_restatement_is_not_settled() 
     assert received(world.nights(1)[-1]) == [("ann", "TOPIC")]
 
 
+@pytest.mark.long
 def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
     world = Days()
     world.next_day(())
@@ -249,6 +255,8 @@ def carried() -> Carried:
     return ann_sleeps().nights()[0].state
 
 
+@pytest.mark.full("past a message", "omits host ann", "omits a subscription", "an incarnation", "at position 6")
+@pytest.mark.long
 @pytest.mark.parametrize("lie", LIES)
 def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried: Carried) -> None:
     world = ann_sleeps()
@@ -261,3 +269,11 @@ def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried:
     assert set(violations(lied)) == {("restatement_differs", "ann")}
     assert any(lie in str(row["witness"]) for row in of_severity(lied.report, "violation"))
     assert violations(lost) == [("missing", "ann")] * 2
+
+
+def test_events_of_a_later_release_do_not_keep_a_segment_unsettled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synthetic_logs.write(synthetic_logs.Shape(20, stations=1, hosts=2, moves=0, days=1), tmp_path)
+    monkeypatch.setattr(contents, "EVENTS", EVENTS.keys() - {"restating"})
+    assert run_night(tmp_path, synthetic_logs.FIRST_DAY, Carried()).state.read_from == {(1, 1): 24}

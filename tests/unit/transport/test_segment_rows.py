@@ -133,7 +133,6 @@ def test_event_codes_are_stable() -> None:
         "restated_host",
         "restated_sub",
         "restated_session",
-        "restated_mail",
         "restated",
     ]
     assert codes == {event: code for code, event in enumerate(events)}

@@ -145,6 +145,9 @@ def test_the_log_records_sends_with_their_dependencies_and_deliveries(station: A
     station.start()
     station.send("s3", b"")
     assert station.logged(POSTED) == [(5, 3, 3, 0, [2, 2])], "the first mail after a start logs the full vector"
+    station.mail.log.restate()
+    station.send("s3", b"")
+    assert station.logged(POSTED)[-1] == (6, 3, 3, 0, [2, 2]), "so does the first after a restatement"
 
 
 # ---- the group ----
