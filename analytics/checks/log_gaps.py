@@ -37,7 +37,9 @@ class Gaps:
 def find_gaps(findings: Sequence[Finding], loaded: Loaded, roster: Roster, options: Options) -> Gaps:
     """Return the carried gaps, and one more for each station with findings about its files."""
     carried = [doubt for doubt in options.doubts if not doubt.host]
-    begin = min((file.header["opened"] for file in loaded.segments if file.station and file.status == OK), default=0)
+    begin = min(
+        (file.header.get("opened", 0) for file in loaded.segments if file.station and file.status == OK), default=0
+    )
     gaps = Gaps([], [], [])
     for slot in sorted({*(row["station"] for row in findings), *roster.lost, *(gap.station for gap in carried)}):
         files = [file for file in loaded.segments if slot and file.station == slot and file.status == OK]
@@ -150,7 +152,7 @@ class _Log:
         first = self._first_segment(findings)
         last = max(_last_of(row) if row["kind"] in _OF_SEGMENTS else NEVER for row in findings)
         after = [file for file in self.files if file.header["seq"] > last]
-        last, until = (last, after[0].header["opened"]) if after else (0, NEVER)
+        last, until = (last, after[0].header.get("opened", NEVER)) if after else (0, NEVER)
         listed = [gap for gap in self.listed if (gap.first_segment, gap.last_segment) == (first, last)]
         part = f"segment {first}" if first == last else f"segments {first} to {last}"
         gap = Doubt(
