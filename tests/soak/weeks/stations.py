@@ -11,12 +11,12 @@ from pathlib import Path
 from examples.support.cluster import Cluster, Station
 from examples.support.commands import station_command
 from roamcast.middleware.custody.sessions import Sessions
+from roamcast.mss_station import Error
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.testing import wait_for
 from roamcast.transport.segment.files import end_of
 from tests.soak.small import clocks
-from tests.soak.small.group import SKEW_S_MAX
 
 TOPICS = ("news", "road")
 SETTINGS = {"failover": "on", "heartbeat": "1s", "attach-interval": "100ms"}
@@ -45,7 +45,15 @@ class Stations(Cluster):
     def wait_in_step(self) -> None:
         """Wait until the stations have compared their clocks again. Until then, they refuse the operator's changes."""
         for station in self.members:
-            wait_for(lambda s=station: abs(s.status()["configuration"]["skew_s"] or 0) < SKEW_S_MAX, "equal clocks")
+            wait_for(partial(self._accepts_change, station), f"{station.id} to trust its clock")
+
+    def _accepts_change(self, station: Station) -> bool:
+        try:
+            station.admin.topics.add(f"unused-{len(station.admin.topics.list())}-{station.id}")
+        except Error as error:
+            assert "clock" in str(error), error
+            return False
+        return True
 
     def close_segments_at(self, moment: float) -> None:
         """Set all clocks to a time at which the open segments are due, and wait until those are closed."""
