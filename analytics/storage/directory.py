@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
@@ -45,6 +46,7 @@ class SharedDirectory:
         self.is_reached = True
         self.incoming = path.with_name(f"{path.stem}-tasks{PART}").absolute()
         self._path = path
+        self._lock = threading.Lock()
 
     def __call__(self, name: str, /) -> AbstractContextManager[BinaryIO]:
         """See `Create`."""
@@ -52,7 +54,10 @@ class SharedDirectory:
 
     def remote(self) -> _Remote:
         """See `SharedFolder`."""
-        self.incoming.mkdir(exist_ok=True)
+        with self._lock:
+            if not self.incoming.exists():  # created inside, it inherits the table's group and default ACL
+                (inside := self._path / self.incoming.name).mkdir()
+                os.rename(inside, self.incoming)
         return _Remote(self.incoming)
 
     def adopt(self, paths: Mapping[str, str]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import signal
+import stat
 import subprocess
 import sys
 from pathlib import Path
@@ -54,6 +55,14 @@ def test_what_a_killed_run_of_a_release_left_inside_a_table_is_recovered(tmp_pat
         (folder / "part.parquet").write_text(suffix)
     with DirectoryOutput(tmp_path).locked():
         assert files(tmp_path) == {tmp_path / PARTITION: b"old"}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems pass a folder's group on without that bit")
+def test_the_files_of_tasks_inherit_the_group_of_their_table(tmp_path: Path) -> None:
+    (tmp_path / "warehouse").mkdir()
+    (tmp_path / "warehouse").chmod(0o750 | stat.S_ISGID)
+    with DirectoryOutput(tmp_path).replacing(PARTITION, "run") as create, create.remote().create("part") as file:
+        assert Path(file.name).parent.stat().st_mode & stat.S_ISGID
 
 
 def test_the_warehouse_may_be_a_file_system_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
