@@ -31,7 +31,7 @@ from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.warehouse.partitions import Partitions
 from roamcast.analytics.warehouse.replacing import NotRebuildable, check_group, check_replaceable
-from roamcast.analytics.warehouse.sources import Sources
+from roamcast.analytics.warehouse.sources import Sources, is_outdated
 
 _log = logging.getLogger(__name__)
 
@@ -111,13 +111,13 @@ class Audit:
         try:
             reopened = self._reopen(history, on_reopened, on_kept)
             for day in days_from(request.day, request.last_day or request.day):
-                start = carried.load_before(self._output, day)
+                start = self._start_of(day)
                 night, about = self._audit(day, start)
                 with closing(night.report.workspace):
                     content = self._publish(history, night, replace(about, reopened=reopened), start)
                 reopened = ()
                 yield content
-            self._continue_from(night.state, history, on_reopened, on_kept)
+            self._continue_from(night.state.day, history, on_reopened, on_kept)
         except FAILURES:
             with suppress(*FAILURES):  # a day that was published before the failure may have a violation
                 if self._has_published:
@@ -132,28 +132,34 @@ class Audit:
         for day in carried.provisional_days(self._output, self._request.day):
             doubts = carried.load(self._output, day).doubts
             missing = {(each.station, each.first_segment, each.last_segment) for each in doubts if each.is_awaited}
-            if missing == still_missing:
+            if missing == still_missing and not is_outdated(self._output, day):
                 continue  # nothing has arrived for the previous day, and this one waits for the same segments
             if self._audit_again(history, day, on_reopened, on_kept):
                 days.append(day)
             still_missing = None if day in days else missing
         return tuple(days)
 
-    def _continue_from(
-        self, state: Carried, history: History, on_reopened: Callable[[str, str], None], on_kept: Say
-    ) -> None:
-        """Audit the published days after a backfill again, until one begins where the day before it ends."""
-        while (day := day_after(state.day)) in history.days:
-            sources = Sources.read(self._output, day)
-            if sources is None or sources.start == state.counted.digest:
+    def _continue_from(self, day: str, history: History, on_reopened: Callable[[str, str], None], on_kept: Say) -> None:
+        """Audit the outdated days after a backfill again. An interrupted run may have updated the first of them."""
+        while (day := day_after(day)) in history.days:
+            if is_outdated(self._output, day) and not self._audit_again(history, day, on_reopened, on_kept):
                 return
-            if not self._audit_again(history, day, on_reopened, on_kept):
-                return
-            state = carried.load(self._output, day)
+
+    def _start_of(self, day: str) -> Carried:
+        """Return the state from which a night begins.
+
+        A provisional day that could not be rebuilt does not know the rows that earlier days have gained since. The
+        night would count those again, so it counts from midnight.
+        """
+        start = carried.load_before(self._output, day)
+        held = days_from(start.held_since, start.day) if start.held_since else ()
+        if any(is_outdated(self._output, each) for each in held):
+            return replace(start, counted=replace(start.counted, until=0))
+        return start
 
     def _audit_again(self, history: History, day: str, on_reopened: Callable[[str, str], None], on_kept: Say) -> bool:
         """Audit a published day outside the request, and return whether it was replaced."""
-        start, previous = carried.load_before(self._output, day), carried.load(self._output, day)
+        start, previous = self._start_of(day), carried.load(self._output, day)
         night, about = self._audit(day, start)
         with closing(night.report.workspace):
             if night.state.text() == previous.text() and Sources.of(night) == Sources.read(self._output, day):

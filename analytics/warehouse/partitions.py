@@ -51,6 +51,20 @@ def row_count(output: Output, table: str, day: str) -> int:
     return sum(footer.num_rows for footer in _footers(output, table, day))
 
 
+def findings_of(output: Output, day: str) -> list[dict[str, Any]]:
+    """Return the rows that a day has in the table `findings` now. Raises PublishError and OSError."""
+    return _read(output, f"{folder_of('findings', day)}/{PART}")
+
+
+def _read(output: Output, path: str) -> list[dict[str, Any]]:
+    try:
+        with output.open(path) as file:
+            content = file.read()
+    except FileNotFoundError:
+        return []
+    return list(pq.ParquetFile(pa.BufferReader(content)).read().to_pylist())
+
+
 def _footers(output: Output, table: str, day: str) -> Iterator[pq.FileMetaData]:
     folder = folder_of(table, day)
     for name in output.files_in(folder):
@@ -85,10 +99,10 @@ class Partitions:
         days = list(filter(is_day, self._output.folders_with(JSON)))
         earlier = max((day for day in days if day < self._day), default=None)
         later = min((day for day in days if day > self._day), default=None)
-        repeated = set(map(_identity, self._read(f"{earlier}/{TABLES}/findings.parquet"))) if earlier else set()
+        repeated = set(map(_identity, _read(self._output, f"{earlier}/{TABLES}/findings.parquet") if earlier else ()))
         for day in self._days_of("findings"):
             if start.day < day < self._day:  # its state has been deleted, so this night has checked it again
-                repeated |= {row["finding"] for row in self._read(f"{folder_of('findings', day)}/{PART}")}
+                repeated |= {row["finding"] for row in findings_of(self._output, day)}
         found = report.findings.to_pylist()
         rows = [
             _finding(row, names)
@@ -98,7 +112,7 @@ class Partitions:
         self._replace_rows("findings", rows, schemas.FINDINGS)
         if later and found:  # a day that was audited before this one may have been the first to see them
             ours = set(map(_identity, found))
-            theirs = self._read(f"{folder_of('findings', later)}/{PART}")
+            theirs = findings_of(self._output, later)
             if len(kept := [row for row in theirs if row["finding"] not in ours]) < len(theirs):
                 Partitions(self._output, later, self._run)._replace_rows("findings", kept, schemas.FINDINGS)
 
@@ -132,14 +146,6 @@ class Partitions:
         with self._output.replacing(folder_of(table, self._day), self._run) as create:
             if not written_by_tasks(create, workspace, step, schema, lambda parts: list(map(part_name, range(parts)))):
                 write_table(create, PART, row_groups(workspace.stream(step, schema)), schema)
-
-    def _read(self, path: str) -> list[dict[str, Any]]:
-        try:
-            with self._output.open(path) as file:
-                content = file.read()
-        except FileNotFoundError:
-            return []
-        return list(pq.ParquetFile(pa.BufferReader(content)).read().to_pylist())
 
 
 def define_labels(report: Report, names: Names) -> None:

@@ -12,8 +12,11 @@ from roamcast.analytics.derived.counting import intact
 from roamcast.analytics.ingest.decoding import SEQ_MAX
 from roamcast.analytics.model.counted import first_lacking, joined
 from roamcast.analytics.model.days import is_day
+from roamcast.analytics.model.doubts import BELOW_WINDOW
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK
+from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.nightly.overtaking import ORDER_KINDS
 from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import DELIVERIES, TABLES
 from roamcast.analytics.storage.interface import Output, PublishError
@@ -60,14 +63,29 @@ def _losses(output: Output, night: Night) -> Iterator[str]:
     old = recorded or _listed_in_report(output, day)
     if old:
         yield from _lacking_sources(night, old)
+    yield from _unproved_violations(output, night)
+    has_gaps = any(doubt.affects_day for doubt in report.doubts)
     of_day = intact(file for file in report.loaded.segments if file.closed > report.options.since)
     has_late_logs = old is not None and first_lacking(of_day, old.segments) is not None
-    if has_late_logs or (recorded and new.start):  # rows may rightly merge, or move to the previous day
-        return
+    if (has_late_logs and (recorded or not has_gaps)) or (recorded and new.start):
+        return  # rows may rightly merge, or move to the previous day
     for table, count in report.workspace.fetch("warehouse_sizes")[0].items():
         before = partitions.row_count(output, table, day)
         if count < before or (0 < before < count and recorded and recorded.start):
             yield f"its table {table} has {before:,} rows, and this run finds {count:,}"
+    if has_gaps and not old:
+        yield "logs are missing, and nothing records whether it was built from them"
+
+
+def _unproved_violations(output: Output, night: Night) -> Iterator[str]:
+    """Only settled segments prove that a backlog was received out of order. The state is no substitute for them."""
+    found = night.report.findings.to_pylist()
+    hosts = {row["host"] for row in found if row["kind"] == BELOW_WINDOW}
+    proved = {(row["host"], f"{row['slot']}:{row['n']}") for row in found if row["severity"] == VIOLATION}
+    for row in partitions.findings_of(output, night.state.day) if hosts else ():
+        is_of_order = row["severity"] == VIOLATION and row["kind"] in ORDER_KINDS
+        if is_of_order and row["host"] in hosts and (row["host"], row["message"]) not in proved:
+            yield f"its violation at {row['host']} rests on settled segments that are missing now"
 
 
 def _lacking_sources(night: Night, old: Sources) -> Iterator[str]:

@@ -6,6 +6,8 @@ import json
 from dataclasses import asdict, dataclass
 
 from roamcast.analytics.model.counted import Stretch, joined
+from roamcast.analytics.model.days import day_of, span
+from roamcast.analytics.model.evidence import JOURNAL_STATUSES
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.storage.interface import Output, PublishError
@@ -26,9 +28,11 @@ class Sources:
     segments: tuple[Stretch, ...]
     """Including those that reached the day through the carried state."""
     journals: tuple[JournalSegment, ...] = ()
-    """Those on which rows can depend: of hosts with a violation or with expired messages."""
+    """The undamaged ones on which rows can depend: of hosts with a violation or with expired messages."""
     start: str = ""
     """The digest of the previous day's positions, if the rows are known to continue from them."""
+    end: str = ""
+    """The digest of the day's own positions."""
 
     @classmethod
     def of(cls, night: Night) -> Sources:
@@ -38,11 +42,12 @@ class Sources:
         journals = (
             (file.header["id"], file.header["incarnation"], file.header["seq"])
             for file in report.loaded.segments
-            if not file.is_station and file.wall_last >= options.since
+            if not file.is_station and file.status in JOURNAL_STATUSES and file.wall_last >= options.since
             if file.header["id"] in harmed or file.used.get(SKIPPED)
         )
         start = options.counted.digest if options.counted.until == options.since else ""
-        return cls(report.loaded.group, night.state.counted.segments, tuple(journals), start)
+        counted = night.state.counted
+        return cls(report.loaded.group, counted.segments, tuple(journals), start, counted.digest)
 
     @classmethod
     def read(cls, output: Output, day: str) -> Sources | None:
@@ -52,7 +57,7 @@ class Sources:
             with output.open(path) as file:
                 plain = json.loads(file.read())
             journals = tuple((str(host), int(incarnation), int(seq)) for host, incarnation, seq in plain["journals"])
-            return cls(str(plain["group"]), joined(plain["segments"]), journals, str(plain["start"]))
+            return cls(str(plain["group"]), joined(plain["segments"]), journals, str(plain["start"]), str(plain["end"]))
         except FileNotFoundError:
             return None
         except (ValueError, KeyError, TypeError) as error:
@@ -62,3 +67,9 @@ class Sources:
         """Replace the record of a day. Raises PublishError."""
         with output.replacing(f"{FOLDER}/{day}", run) as create, create(FILE) as file:
             file.write(json.dumps(asdict(self)).encode() + b"\n")
+
+
+def is_outdated(output: Output, day: str) -> bool:
+    """Return whether the records show that a day does not begin where the previous one ends. See `Sources.read`."""
+    own, previous = Sources.read(output, day), Sources.read(output, day_of(span(day)[0] - 1))
+    return own is not None and previous is not None and own.start != previous.end

@@ -6,16 +6,18 @@ import shutil
 from collections.abc import Callable
 from datetime import date
 from pathlib import Path
+from typing import Any
 
 import duckdb
 import fsspec
 import pyarrow.parquet as pq
 import pytest
 
-from roamcast.analytics import cli
+from roamcast.analytics import cli, command
 from roamcast.analytics.model.days import span
 from roamcast.transport.segment.format import SegmentHeader
 from tests.compat.releases import RECORDED_AT, V0_3
+from tests.unit.analytics import test_backlog as backlog
 from tests.unit.analytics.audit_world import INCARNATION, NOON, STEP, B
 from tests.unit.analytics.test_files import encode
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
@@ -132,21 +134,89 @@ def test_turning_delivery_rows_off_keeps_those_that_exist(home: Path) -> None:
     assert rows(home, "deliveries") == before
 
 
-@pytest.mark.long
-def test_a_violation_does_not_vanish_with_its_journal(tmp_path: Path, refused: Callable[..., str]) -> None:
-    world = three_days()
-    upload(world, tmp_path / "logs")
+def upload_with_a_journal(home: Path, loses_on: int | None = None) -> Path:
+    """Upload three days, and return a journal by which bob got a message twice on the first."""
+    world = three_days(loses_on=loses_on)
+    upload(world, home / "logs")
     events = [row for row in world.journal[B] if row[0] < NOON + 3_600 * STEP]
     header = SegmentHeader(
         writer="journal", group="fleet", id="bob", seq=1, prev=b"", opened=NOON, incarnation=INCARNATION[B]
     )
-    (tmp_path / "logs/bob.rclog").write_bytes(encode([*events, events[-1]], header, events[-1][0]))
+    (journal := home / "logs/bob.rclog").write_bytes(encode([*events, events[-1]], header, events[-1][0]))
+    return journal
+
+
+@pytest.mark.long
+def test_a_violation_does_not_vanish_with_its_journal(tmp_path: Path, refused: Callable[..., str]) -> None:
+    upload_with_a_journal(tmp_path)
     assert audit(tmp_path, DAYS[0]) == 1
     delete(tmp_path, "logs/bob.rclog")
     assert "the journal of bob" in refused(tmp_path, DAYS[0])
 
 
+def test_a_journal_that_was_always_damaged_does_not_prevent_a_repetition(tmp_path: Path) -> None:
+    journal = upload_with_a_journal(tmp_path, loses_on=0)
+    journal.write_bytes(journal.read_bytes() + b"noise" * 20)
+    assert audit(tmp_path, DAYS[0], "--tables=minimal") == 1
+    assert "damaged" in pq.read_table(tmp_path / "out" / DAYS[0] / "tables/segments.parquet")["status"].to_pylist()
+    assert audit(tmp_path, DAYS[0], "--tables=minimal") == 1
+
+
+def test_a_violation_does_not_vanish_with_the_settled_logs_that_proved_it(
+    tmp_path: Path, refused: Callable[..., str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cli, "today", lambda: date.max)
+    world, day = backlog.bob_sleeps(), backlog.day(backlog.AWAY)
+    backlog.replay(world, backlog.MAIL, backlog.EFFECT, backlog.CAUSE, backlog.ON_TOPIC)
+    upload(world, tmp_path / "logs", backlog.AWAY + 1)
+    assert [audit(tmp_path, each, "--tables=minimal") for each in (DAYS[1], day)] == [0, 1]
+    delete(tmp_path, "logs/*/*/00000001.rclog")
+    assert "violation at bob" in refused(tmp_path, day)
+
+
 # ---- days outside the request ----
+
+
+def interrupt(home: Path, day: str, before: str) -> None:
+    """Audit a day, and press Ctrl-C when the run turns to another."""
+    audit_night = command.audit_night
+
+    def interrupted(source: Any, each: str, start: Any) -> Any:
+        if each == before:
+            raise KeyboardInterrupt
+        return audit_night(source, each, start)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(command, "audit_night", interrupted)
+        assert audit(home, day, "--tables=minimal") == 130
+
+
+@pytest.mark.long
+def test_repeating_an_interrupted_backfill_completes_it(home: Path) -> None:
+    expected = rows(home, "deliveries")
+    delete(home, "out", "logs/*/south*")
+    audit(home, f"{DAYS[0]}..{DAYS[2]}", "--tables=minimal")
+    upload(three_days(loses_on=0), home / "logs")
+    interrupt(home, DAYS[0], before=DAYS[2])
+    audit(home, DAYS[0], "--tables=minimal")
+    assert rows(home, "deliveries") == expected
+
+
+@pytest.mark.long
+def test_an_interruption_between_reopened_days_doubles_no_row(home: Path) -> None:
+    """An unsigned segment keeps south's log in the same doubt, whichever of its segments have arrived."""
+    expected = rows(home, "deliveries")
+    delete(home, "out", "logs/*/south*/*.rclog")
+    header = SegmentHeader(
+        writer="station", group="fleet", id="south", seq=1, prev=b"", opened=NOON, slot=2, generation=2
+    )
+    (home / "logs/unsigned.rclog").write_bytes(encode([], header, NOON))
+    audit(home, f"{DAYS[0]}..{DAYS[1]}", "--tables=minimal")
+    upload(three_days(loses_on=0), home / "logs")
+    interrupt(home, DAYS[2], before=DAYS[1])
+    audit(home, DAYS[2], "--tables=minimal")
+    assert len(rows(home, "deliveries")) == len(expected)
+    assert rows(home, "deliveries") == expected
 
 
 @pytest.mark.long
@@ -158,6 +228,17 @@ def test_a_reopened_day_is_kept_and_the_night_goes_on(tmp_path: Path, capsys: py
     assert audit(tmp_path, DAYS[1], "--tables=minimal") == 4
     assert f"{DAYS[0]} is kept as it is" in capsys.readouterr().err
     assert contents(tmp_path / "out/warehouse").items() >= before.items()
+
+
+def test_the_night_after_a_kept_day_does_not_repeat_the_rows_of_a_reopened_one(tmp_path: Path) -> None:
+    shutil.rmtree(upload(three_days(), tmp_path / "logs")[2])
+    audit(tmp_path, f"{DAYS[0]}..{DAYS[1]}", "--tables=minimal")
+    (upload(three_days(), tmp_path / "logs")[1] / "00000002.rclog").unlink()
+    audit(tmp_path, DAYS[2], "--tables=minimal")
+    assert report(tmp_path, DAYS[2])["run"]["reopened"] == [DAYS[0]]
+    of_bob = [row for row in rows(tmp_path, "deliveries") if row["recipient"] == "bob"]
+    assert len(of_bob) == len({row["message"] for row in of_bob})
+    assert {row["day"] for row in of_bob} == {DAYS[0], DAYS[2]}
 
 
 @pytest.mark.long
@@ -190,6 +271,20 @@ def test_a_backfill_also_corrects_the_start_of_the_next_day(tmp_path: Path) -> N
 def test_the_partitions_of_a_release_are_kept(released: Path, refused: Callable[..., str]) -> None:
     delete(released, f"out/{RELEASED_DAYS[0]}", "logs/*/*/*.rclog")
     assert "rows, and this run finds 0" in refused(released, RELEASED_DAYS[0])
+
+
+def test_the_totals_of_a_release_outlive_its_larger_tables(released: Path, refused: Callable[..., str]) -> None:
+    delete(released, "out/20*", "out/warehouse/messages", "out/warehouse/deliveries", "logs/*/*/*.rclog")
+    assert "is kept as it is" in refused(released, RELEASED_DAYS[0])
+
+
+@pytest.mark.long
+def test_late_logs_do_not_make_up_for_the_state_that_a_release_had(home: Path, refused: Callable[..., str]) -> None:
+    delete(home, f"out/{DAYS[2]}", f"out/warehouse/*/day={DAYS[2]}", "logs/*/south*/*3.rclog")
+    assert audit(home, DAYS[2], "--tables=minimal") == 4
+    upload(three_days(loses_on=0), home / "logs")
+    delete(home, "out/sources", "out/2027-01-1[56]", "logs/*/*/*1.rclog")
+    assert "rows, and this run finds" in refused(home, DAYS[2])
 
 
 @pytest.mark.long
