@@ -33,11 +33,21 @@ FROM {{ ref('entries') }} WHERE is_sent AND is_within_cut AND n < {{ lookup('slo
 GROUP BY client
 {% if repairs and last_unknown %}
 UNION ALL
-SELECT r.client, r.lowest
-FROM {{ ref('restated_numbers') }} r
+-- A restated number is settled unless an entry up to it is unsettled, or a station may yet order such an entry.
+SELECT r.client, r.number
+FROM (
+    SELECT client, lowest AS number FROM {{ ref('restated_numbers') }}
+    UNION
+    SELECT c.client, h.number
+    FROM {{ ref('restated_hosts') }} h
+    JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation
+    CROSS JOIN (SELECT {{ each('min(delivered#) AS delivered#') }} FROM {{ ref('restatements') }} WHERE is_repair)
+        common
+    WHERE h.is_repair
+        AND {{ each('h.delivered# < greatest(common.delivered# + 1, ' ~ lookup('#', settled, 0) ~ ')', ' AND ') }}) r
 ANTI JOIN {{ ref('entries') }} x ON x.client = r.client AND x.is_sent AND NOT x.repeats_settled
-    AND x.number <= r.lowest AND x.n >= {{ lookup('x.slot', settled, 0) }}
-WHERE r.lowest > 0
+    AND x.number <= r.number AND x.n >= {{ lookup('x.slot', settled, 0) }}
+WHERE r.number > 0
 {% endif %}
 
 -- query settled_marks
