@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 ArrowTask = Callable[[Iterable[pa.RecordBatch]], Iterator[pa.RecordBatch]]
 
+SPARE = "spare_column"
 WRITING = {"parquet.block.size": 16 << 20, "parquet.enable.dictionary": False}
 READING = {"__globPaths__": False, "ignoreMissingFiles": False, "ignoreCorruptFiles": False}
 
@@ -138,10 +139,14 @@ class ExecutorStore:
     def save(self, name: str, frame: DataFrame) -> Stored:
         """See `Store`."""
         # Renaming gives the columns new identities. Spark 3.5 confuses them with those of the source tables otherwise.
-        kept = frame.toDF(*frame.columns).localCheckpoint(eager=not self._has_jvm)
+        # A checkpoint's constraints can name columns that it lacks, on which the optimiser fails if a union reads it
+        # directly. The spare column forces a projection in between, which discards them.
+        padded = frame.selectExpr(*(f"`{column}` AS `{column}`" for column in frame.columns), f"0 AS {SPARE}")
+        checkpoint = padded.localCheckpoint(eager=not self._has_jvm)
+        kept = checkpoint.drop(SPARE)
         if not self._has_jvm:
             return Stored(kept, kept.count())
-        self._blocks[name] = kept._jdf.queryExecution().logical().rdd()
+        self._blocks[name] = checkpoint._jdf.queryExecution().logical().rdd()
         try:
             return Stored(kept, self._blocks[name].count())
         except BaseException:

@@ -40,12 +40,23 @@ def test_events_are_read(hosted: SparkSession, tmp_path: Path) -> None:
     assert api.read_events(hosted, upload(tmp_path))["order"].count() == 18
 
 
+def test_a_union_reads_a_stored_table_although_spark_propagates_constraints(hosted: SparkSession) -> None:
+    """This is the shape of `sender_links` and `links`."""
+    causes = "SELECT id, min(id % 7) AS cause FROM range(9) GROUP BY id"
+    links = "SELECT id, id + 1 AS cause FROM range(3) UNION ALL SELECT id, cause FROM stored"
+    with SparkEngine(hosted) as refused:
+        refused.keep(
+            "stored", f"SELECT * FROM ({causes}) WHERE cause > id OR shiftright(cause, 1) <> shiftright(id, 1)"
+        )
+        joins = "JOIN range(9) x ON x.id = l.id JOIN range(9) y ON y.id = l.cause"
+        assert refused.rows(f"SELECT count(*) AS count FROM ({links}) l {joins}") == [{"count": 5}]
+
+
 @pytest.mark.long
 def test_an_eventful_night_has_the_same_report(hosted: SparkSession) -> None:
     segments = eventful()
     state = run_night(segments, DAYS[0], Carried()).state
     with SparkEngine(hosted) as refused:
-        refused.explain = print
         one, other = (run_night(segments, DAYS[1], state, margin=DAY // 2, engine=each) for each in (refused, engine()))
         assert one.state.text() == other.state.text()
         assert json.dumps(summary(one, about())) == json.dumps(summary(other, about()))
