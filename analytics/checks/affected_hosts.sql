@@ -10,7 +10,7 @@ LEFT JOIN {{ ref('order_ends') }} x ON x.station = s.station
 LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client) oldest
     ON oldest.client = g.client
 WHERE if(s.epoch IS NULL, g.epoch > coalesce(oldest.epoch, 0), g.cursor > coalesce(x.highest, 0))
-    AND (g.wall >= {{ since }} OR {{ weighed('g.wall', *gap_ends) }} <> 'earlier')
+    AND (g.wall >= {{ unjudged_from }} OR {{ weighed('g.wall', *gap_ends) }} <> 'earlier')
 GROUP BY g.client
 
 -- check journal_ahead if any('clients_ahead')

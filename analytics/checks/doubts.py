@@ -13,7 +13,7 @@ from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import day_of, span
-from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, Doubt
+from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, Doubt, awaited_stations
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
 from roamcast.analytics.model.tables import UNDECIDED
@@ -61,7 +61,7 @@ def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, opti
     for row in workspace.fetch("listed_host_doubts"):
         source = _source(row, gaps, options) if row["doubt"] is None else known[row["doubt"]]
         if not source.host or source.until >= row["oldest"]:
-            doubt = _of_host(row, source, roster, options.since)
+            doubt = _of_host(row, source, roster, options.unjudged_from)
             reasons[row["client"], doubt.station, doubt.first_segment, doubt.cause].append(doubt)
     return sorted([*gaps, *map(_merged, reasons.values())])
 
@@ -140,14 +140,15 @@ def weighed(
     by_host: dict[int, list[Doubt]] = defaultdict(list)
     for doubt in doubts:
         by_host[doubt.host].append(doubt)
+    open_logs = awaited_stations(gap for gap in by_host[0] if gap.affects_day)
     for finding in findings:
         if finding.get("severity") == EARLIER:
             continue
         own = by_host[roster.clients[finding["client"]][0]] if "client" in finding else []
-        causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin)]
+        causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin, open_logs)]
         if not causes:
             yield finding
-        elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.since:
+        elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.unjudged_from:
             yield finding | {"severity": UNDECIDED}
 
 
@@ -155,8 +156,9 @@ def _is_of_day(doubt: Doubt) -> bool:
     return doubt.affects_day or doubt.cause in _CHECKED_ELSEWHERE
 
 
-def _may_explain(doubt: Doubt, finding: Finding, margin: int) -> bool:
+def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequence[int]) -> bool:
     is_in_time = bool(finding.get("wall", 0) <= doubt.until + margin)
     if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
-        return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or (doubt.affects_day and doubt.is_awaited))
+        is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
+        return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)

@@ -1,6 +1,7 @@
 -- What the gaps in the stations' logs leave in doubt about hosts.
 --
 -- `doubts` has the night's gaps, whose `client` is null, and the rows about hosts that were carried (see doubts.py).
+-- "The day" includes the days before it whose nights were skipped.
 
 -- view log_gaps
 -- Only a message that was sent up to `horizon` can have been delivered in the gap. The margin allows for the clocks.
@@ -8,13 +9,14 @@ SELECT *, least(gap_end, {{ NEVER - margin }}) + {{ margin }} AS horizon, cause 
 FROM {{ ref('doubts') }} WHERE client IS NULL
 
 -- table broken_chains if any('doubts')
--- The sessions whose predecessor may be in a gap. If that gap's station is still running, the predecessor may have gone on
--- until the next restatement.
+-- The sessions whose predecessor may be in a gap. If that gap's station is still running, the predecessor may have gone
+-- on until the next restatement.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, max(p.wall) AS last_known
     FROM {{ ref('logged_sessions') }} s
     SEMI JOIN {{ ref('orphaned_sessions') }} o ON o.session = s.session AND o.former IS NULL
-    LEFT JOIN {{ ref('logged_sessions') }} p ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
+    LEFT JOIN {{ ref('logged_sessions') }} p
+        ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
     GROUP BY s.session, s.client, s.epoch, s.previous_epoch, s.wall)
 SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
     CASE
@@ -28,8 +30,8 @@ FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.hor
 -- The sessions that acknowledged positions during the day which may lie in or before a gap of their station's order. If
 -- their earlier acknowledgements are in that gap, a restatement may show how far they had come, also as a `base`.
 WITH progress AS (
-    SELECT client, epoch, max(if(wall < {{ since }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
-        min(if(wall >= {{ since }}, cursor, NULL)) AS first_of_day
+    SELECT client, epoch, max(if(wall < {{ unjudged_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
+        min(if(wall >= {{ unjudged_from }}, cursor, NULL)) AS first_of_day
     FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation) GROUP BY client, epoch),
 restated AS (
     SELECT p.client, p.epoch, r.station, max(r.cursor) AS low, max_by(r.base, shiftleft(r.seg, 31) + r.off) AS base
@@ -47,40 +49,86 @@ LEFT JOIN restated r ON r.client = s.client AND r.epoch = s.epoch AND r.station 
 LEFT JOIN ends g ON g.station = s.station
 WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
 
--- table doubtful_messages if any('doubts') and any('undelivered')
+-- view last_reports
+-- What a host reported of a session when it began the next one. The session has delivered nothing that was sent after
+-- `idle_from`, unless the host's `token` covers it. The acknowledgement of an adopted session has no true time.
+WITH chain AS (
+    SELECT *, lead(session) OVER (PARTITION BY client ORDER BY session) AS successor
+    FROM {{ ref('logged_sessions') }} WHERE seen)
+SELECT s.session, t.wall, if(s.given > 0, a.wall + {{ margin }}, 0) AS idle_from,
+    if(r.client IS NULL, NULL, coalesce(r.given, t.base)) AS token
+FROM chain s
+JOIN {{ ref('logged_sessions') }} t ON t.session = s.successor AND t.previous_epoch = s.epoch AND t.cursor = s.given
+JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.cursor = s.given
+LEFT JOIN {{ ref('resumptions') }} r ON r.client = t.client AND r.epoch = t.epoch AND r.station = t.station
+WHERE NOT t.gap AND (s.given <= 0 OR s.previous_epoch <> {{ UNKNOWN_EPOCH }} OR a.wall > s.wall)
+
+-- view unplaced_passings if any('passings')
+-- The topic messages that a host passes as a possible subscriber, and whose position its station's log lacks.
+SELECT DISTINCT p.client, p.message
+FROM {{ ref('passings') }} p
+JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
+JOIN {{ ref('spans') }} v ON v.session = p.session AND v.topic = m.via AND v.depth = 0 AND v.allowed > v.low
+WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.station') }} IS NULL
+    AND {{ in_gap('v.station', 'm.first_wall') }} AND NOT {{ among('v.station', lost) }}
+
+-- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_passings'))
 -- The undelivered messages that a host may have received all the same: the log of the station that had to deliver one
--- lacks its position, or a session covers it whose predecessor is in a gap. It `affects_day` if that was during the day.
-WITH candidates AS (
-    SELECT u.client, u.message, u.fate, x.slot, x.n, least({{ each('x.wall#') }}, x.sent_at) AS sent_at,
+-- lacks its position, or a session covers it whose predecessor is in a gap. It `affects_day` if that was during the
+-- day.
+--
+-- A gap does not excuse a message that `is_denied` by the host's own report. A topic message is only in doubt even
+-- then, because the gap may also hide a change of the subscription.
+WITH unproved AS (
+    SELECT client, message, fate FROM {{ ref('undelivered') }} WHERE fate IN ('pending', 'missing', 'unverified')
+    UNION ALL
+    SELECT client, message, 'unplaced'
+    FROM {{ ref('unplaced_passings') }} ANTI JOIN {{ ref('undelivered') }} USING (client, message)),
+candidates AS (
+    SELECT u.client, u.message, u.fate, u.fate IN ('missing', 'unverified') AS is_passed,
+        x.scope IN ({{ TO_ALL }}, {{ TO_HOST }}) AS is_unconditional,
+        x.slot, x.n, least({{ each('x.wall#') }}, x.sent_at) AS sent_at,
         x.wall, {{ each('x.position#') }}
-    FROM {{ ref('undelivered') }} u JOIN {{ ref('known_entries') }} x ON x.message = u.message
-    WHERE u.fate IN ('pending', 'missing', 'unverified')),
+    FROM unproved u JOIN {{ ref('known_entries') }} x ON x.message = u.message),
 due AS (
-    SELECT c.*, b.session, b.station,
+    SELECT c.*, b.session, b.station, r.wall AS left_at,
+        coalesce(c.fate <> 'pending' AND c.sent_at > r.idle_from AND c.n > {{ item('r.token', 'c.slot') }}, false)
+            AS is_denied,
         max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, c.slot, c.n) AS last_seen
-    FROM candidates c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n),
+    FROM candidates c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n
+    LEFT JOIN {{ ref('last_reports') }} r ON r.session = b.session),
 explained AS (
     SELECT d.client, d.message, g.doubt, g.affects_day OR t.session IS NOT NULL
-        OR (d.fate <> 'pending' AND d.sent_at >= {{ since }}) AS affects_day
+        OR (d.is_passed AND d.sent_at >= {{ unjudged_from }})
+        OR (d.is_denied AND d.left_at >= {{ unjudged_from }}) AS affects_day, d.fate
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
     LEFT JOIN {{ ref('catching_up') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
+        AND NOT (d.is_denied AND d.is_unconditional)
     UNION ALL
-    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ since }}
+    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unjudged_from }}, c.fate
     FROM candidates c
     JOIN {{ ref('lineage') }} l ON l.client = c.client
     JOIN {{ ref('broken_chains') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
     JOIN {{ ref('bases') }} b ON b.session = k.session AND b.slot = c.slot AND b.seen AND b.final_base >= c.n
-    WHERE c.fate <> 'pending'
+    WHERE c.is_passed
+    UNION ALL
+    -- Until a restatement, a gap may hide the end of any subscription.
+    SELECT c.client, c.message, g.doubt, true, c.fate
+    FROM candidates c
+    JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0 AND NOT g.is_lost AND NOT g.affects_day AND g.first_segment <> 1
+    WHERE c.is_passed AND NOT c.is_unconditional AND c.sent_at > g.horizon
     UNION ALL
     -- A station that joins may log entries that were in no log on the day of their delivery.
-    SELECT c.client, c.message, g.doubt, g.affects_day
-    FROM candidates c JOIN {{ ref('log_gaps') }} g ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
-    WHERE c.fate <> 'pending' AND {{ pick('c.position', 'c.slot') }} IS NULL)
+    SELECT c.client, c.message, g.doubt, g.affects_day, c.fate
+    FROM candidates c JOIN {{ ref('log_gaps') }} g
+        ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
+    WHERE c.is_passed AND {{ pick('c.position', 'c.slot') }} IS NULL)
 SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(doubt)) AS doubt,
     bool_or(affects_day) AS affects_day
 FROM explained
+WHERE affects_day OR fate <> 'unplaced'
 GROUP BY client, message
 
 -- table unknown_sessions
@@ -88,7 +136,7 @@ GROUP BY client, message
 -- Sessions before a client's first logged one may have been settled.
 WITH oldest AS (
     SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
-SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ since }}, greatest(a.cursor, 0), 0)) AS low,
+SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unjudged_from }}, greatest(a.cursor, 0), 0)) AS low,
     max(a.cursor) AS high, max(a.wall) AS wall
 FROM {{ ref('ack_events') }} a
 JOIN {{ ref('clients') }} c ON c.host = a.host AND c.incarnation = a.incarnation
@@ -111,7 +159,8 @@ ANTI JOIN {{ ref('doubtful_messages') }} d ON d.client = a.client AND d.message 
 GROUP BY a.client, a.epoch
 
 -- view interruptions
--- The hosts of which a gap may hide something. That ends when one acknowledges after `gap_end`, or from session `epoch` on.
+-- The hosts of which a gap may hide something. That ends when one acknowledges after `gap_end`, or from session
+-- `epoch` on.
 WITH visits AS (
     SELECT client, station, epoch + 1 AS epoch, wall, 'it had a session at' AS what FROM {{ ref('logged_sessions') }}
     UNION ALL
@@ -120,7 +169,8 @@ WITH visits AS (
     SELECT client, shiftright(host, 32), 0, NULL, 'it was enrolled at'
     FROM {{ ref('clients') }} ANTI JOIN {{ ref('logged_sessions') }} USING (host))
 SELECT v.client, g.doubt, g.station, g.cause,
-    concat(min(v.what), ' station ', g.station, if(g.is_lost, ', which was lost', ', whose log is incomplete')) AS witness,
+    concat(min(v.what), ' station ', g.station, if(g.is_lost, ', which was lost', ', whose log is incomplete'))
+        AS witness,
     max(v.epoch) AS epoch, g.gap_end, g.affects_day, 0 AS deliveries
 FROM visits v JOIN {{ ref('log_gaps') }} g ON g.station = v.station AND coalesce(v.wall <= g.gap_end, g.affects_day)
 WHERE {{ among('g.station', gap_ends) }}
@@ -131,7 +181,8 @@ UNION ALL
 SELECT u.client, NULL, u.station, 'session_unknown',
     concat('the start of its session ', u.epoch, ' at station ', u.station, ' is in no log'),
     u.epoch, u.wall, u.high > u.low, coalesce(d.count, 0)
-FROM {{ ref('unknown_sessions') }} u LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch = u.epoch
+FROM {{ ref('unknown_sessions') }} u
+LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch = u.epoch
 
 -- view unknown_backlogs
 -- The clients that may have received entries which the night does not have: they are in no log, or they were settled
@@ -139,7 +190,8 @@ FROM {{ ref('unknown_sessions') }} u LEFT JOIN {{ ref('unknown_deliveries') }} d
 WITH known AS (
     SELECT host FROM {{ ref('session_events') }} WHERE seg = 0
     UNION
-    SELECT m.host FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
+    SELECT m.host
+    FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
     WHERE m.seg = 0 AND m.what = {{ ENROLLED }}),
 receiving AS (
     SELECT s.host, min(a.wall) AS wall
@@ -149,26 +201,32 @@ origins AS (SELECT slot FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cut
 SELECT client, min(slot) AS slot, bool_or(affects_day) AS affects_day
 FROM (
     SELECT s.client, k.slot, true AS affects_day
-    FROM {{ ref('catching_up') }} s JOIN origins k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+    FROM {{ ref('catching_up') }} s JOIN origins k
+        ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
     UNION ALL
     SELECT l.client, k.slot, r.host IS NOT NULL
     FROM {{ ref('lifetimes') }} l
     ANTI JOIN known h ON h.host = l.host
     LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
     JOIN origins k
-        ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < {{ lookup('k.slot', floor, 1) }} - 1
+        ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }})
+            < {{ lookup('k.slot', floor, 1) }} - 1
     LEFT JOIN receiving r ON r.host = l.host
-    WHERE coalesce(r.wall >= {{ since }}, l.is_active))
+    WHERE coalesce(r.wall >= {{ unjudged_from }}, l.is_active))
 GROUP BY client
 
 -- view unknown_subscribers
 -- An entry that is in no log may be a SUB. Until a restatement, an older host may therefore have received the day's
 -- messages on any topic that it has not changed since.
-WITH used AS (SELECT DISTINCT target AS topic FROM {{ ref('entries') }} WHERE scope = {{ TO_TOPIC }} AND wall >= {{ since }}),
-changed AS (SELECT client, count(DISTINCT topic) AS topics FROM {{ ref('changes') }} SEMI JOIN used USING (topic) GROUP BY client)
+WITH used AS (
+    SELECT DISTINCT target AS topic
+    FROM {{ ref('entries') }} WHERE scope = {{ TO_TOPIC }} AND wall >= {{ unjudged_from }}),
+changed AS (
+    SELECT client, count(DISTINCT topic) AS topics
+    FROM {{ ref('changes') }} SEMI JOIN used USING (topic) GROUP BY client)
 SELECT c.client, min(g.station) AS station
 FROM {{ ref('clients') }} c
-SEMI JOIN {{ ref('acks') }} a ON a.client = c.client AND a.wall >= {{ since }} AND a.cursor > 0
+SEMI JOIN {{ ref('acks') }} a ON a.client = c.client AND a.wall >= {{ unjudged_from }} AND a.cursor > 0
 JOIN {{ ref('log_gaps') }} g ON g.last_unknown > 0 AND g.restated_at = 0
 ANTI JOIN {{ ref('members') }} m ON m.host = c.host AND m.what = {{ ENROLLED }} AND m.wall > g.gap_end
 LEFT JOIN changed k ON k.client = c.client
@@ -183,7 +241,9 @@ WITH sightings AS (
     UNION ALL
     SELECT host, client, 0, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
 -- A log may end early although its segments are complete, for example if its station's clock is far ahead.
-short_logs AS (SELECT station FROM {{ ref('disowned') }} WHERE severity <> 'violation' AND NOT {{ among('station', gap_ends) }})
+short_logs AS (
+    SELECT station
+    FROM {{ ref('disowned') }} WHERE severity <> 'violation' AND NOT {{ among('station', gap_ends) }})
 SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
 FROM {{ ref('interruptions') }} i
@@ -206,8 +266,8 @@ SELECT m.client, m.doubt, g.station, NULL,
 FROM {{ ref('doubtful_messages') }} m JOIN {{ ref('log_gaps') }} g ON g.doubt = m.doubt
 GROUP BY m.client, m.doubt, g.station, m.affects_day
 UNION ALL
-SELECT client, NULL, slot, 'below_window', 'its backlog may have older messages than the audit knows', 0, affects_day, 0,
-    if(affects_day, 0, {{ NEVER }})
+SELECT client, NULL, slot, 'below_window', 'its backlog may have older messages than the audit knows', 0,
+    affects_day, 0, if(affects_day, 0, {{ NEVER }})
 FROM {{ ref('unknown_backlogs') }} WHERE {{ 'true' if gap_ends else 'false' }}
 UNION ALL
 SELECT client, NULL, station, 'subscription_unknown', 'it may have subscriptions that are in no log', 0, true, 0, 0
@@ -227,7 +287,8 @@ JOIN short_logs l ON coalesce(s.station = l.station, true)
 -- No finding about a client can be older than its `oldest` session.
 SELECT d.*, coalesce(s.oldest, 0) AS oldest
 FROM {{ ref('host_doubts') }} d
-LEFT JOIN (SELECT client, min(wall) AS oldest FROM {{ ref('logged_sessions') }} GROUP BY client) s ON s.client = d.client
+LEFT JOIN (SELECT client, min(wall) AS oldest FROM {{ ref('logged_sessions') }} GROUP BY client) s
+    ON s.client = d.client
 ORDER BY d.client, NOT d.affects_day, coalesce(d.witness, ''), coalesce(d.doubt, -1)
 
 -- view surely_pending

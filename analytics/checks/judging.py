@@ -61,6 +61,7 @@ def _period(workspace: Workspace, options: Options) -> Period:
         hash_function=workspace.engine.hash_function,
         salt=secrets.randbits(62),
         since=options.since,
+        unjudged_from=options.unjudged_from,
         until=options.until,
         edge=options.until - options.margin if options.until else NEVER,
         margin=options.margin,
@@ -73,11 +74,15 @@ def _period(workspace: Workspace, options: Options) -> Period:
 def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> Roster:
     """Take what missing segments have hidden from the restatements that follow them, and return the new roster."""
     before = completeness.with_ends(options.before, roster.closures, options.since)
-    repairs = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options).repairs
-    if not repairs:
+    gaps = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options)
+    if not gaps.repairs:
         return roster
-    adopt(workspace, Restated(roster.restatements, repairs))
-    return enlist(workspace, loaded, options, repairs)
+    unrepaired = [gap for gap in gaps.rows if not (gap.is_final and gap.restated_at and gap in options.doubts)]
+    intact = {each.station for each in roster.restatements} - {gap.station for gap in unrepaired}
+    if any(gap.is_final for gap in unrepaired):  # the sessions of that time are no longer known
+        intact = set()
+    adopt(workspace, Restated(roster.restatements, gaps.repairs, intact))
+    return enlist(workspace, loaded, options, gaps.repairs)
 
 
 def _check_logs(

@@ -169,7 +169,7 @@ class _Log:
         # If the audit itself starts after the beginning of the logs, it does not wait for that.
         is_start = not self.options.before.heads and len(after) == len(self.files)
         was_reported = any(old.first_segment == first and old.last_segment in (0, last) for old in self.listed)
-        is_over = gap.until <= self.options.since and bool(self.repairs(gap)) and (is_start or was_reported)
+        is_over = gap.until <= self.options.unjudged_from and bool(self.repairs(gap)) and (is_start or was_reported)
         return replace(gap, affects_day=not is_over, is_awaited=not (is_over and is_start))
 
     def _untrusted(self, findings: Sequence[Finding]) -> Doubt:

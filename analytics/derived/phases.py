@@ -16,6 +16,7 @@ class Period(Phase):
     """What is known once the segments are decoded. `Options` describes the fields of the same names."""
 
     since: int
+    unjudged_from: int
     until: int
     margin: int
     grace: int

@@ -5,7 +5,7 @@ See docs/reference/delivery-log.md, "Restatements". checks/restatements.sql comp
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -46,6 +46,8 @@ class Restated(Phase):
     restatements: Sequence[Restatement]
     repairs: Sequence[Restatement]
     """The first ones after gaps."""
+    intact: Collection[int] = ()
+    """The stations of which the run has every session since before those gaps."""
 
     def variables(self) -> dict[str, Any]:
         """Return the fields, and as `restated_ends` the stations that have ended according to the repairs."""

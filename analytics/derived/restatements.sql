@@ -74,7 +74,8 @@ WHERE s.confirmed <> 0
 
 -- table adopted_member
 -- A host with a session needs no enrolment: its messages are those beyond that session's base. An expiry from which
--- the host has returned is dated before all its sessions; it only explains the notice of a gap.
+-- the host has returned is dated before all its sessions; it only explains the notice of a gap. A logged expiry that a
+-- session has followed is not the one that is restated.
 WITH latest AS (SELECT * FROM {{ ref('repaired_hosts') }} WHERE turn = 1),
 attended AS (
     SELECT host, incarnation, epoch, wall FROM {{ ref('session_events') }}
@@ -87,11 +88,14 @@ ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host AND m.what = {{ ENROLL
 ANTI JOIN attended s ON s.host = h.host AND (s.wall <= h.wall OR (s.incarnation = h.incarnation AND s.epoch <= h.epoch))
 WHERE h.what = {{ ENROLLED }}
 UNION ALL
-SELECT h.file, h.station, h.seg, h.off, if(h.what = {{ ENROLLED }}, 0, h.backdated), h.host, h.incarnation,
+SELECT DISTINCT h.file, h.station, h.seg, h.off, if(h.what = {{ ENROLLED }}, 0, h.backdated), h.host, h.incarnation,
     greatest(h.what, {{ EXPIRED }}), h.passed
 FROM latest h
+LEFT JOIN attended s
+    ON s.host = h.host AND s.incarnation = h.incarnation AND s.epoch = h.epoch AND h.what = {{ EXPIRED }}
 ANTI JOIN {{ ref('member_events') }} m
     ON m.host = h.host AND m.incarnation = h.incarnation AND m.what = greatest(h.what, {{ EXPIRED }})
+    AND m.wall >= coalesce(s.wall, 0)
 WHERE h.what <> {{ ENROLLED }} OR h.life > 0
 
 -- table named_changes
@@ -125,8 +129,16 @@ SELECT file, station, seg, off, wall, host, incarnation, topic, slot, n FROM {{ 
 
 -- table adopted_ended
 -- A SUB that a repair lacks has ended in the gap, at an unknown position. That station's word does not count against
--- that of the host's own station, which would log the end.
-WITH known AS (
+-- that of the host's own station, which would log the end. Nor can a gap hide the end if all the host's sessions are in
+-- intact logs.
+WITH witnessed AS (
+    SELECT s.host, s.incarnation, max(s.epoch) AS epoch
+    FROM {{ ref('session_events') }} s
+    LEFT JOIN {{ ref('session_events') }} p
+        ON p.host = s.host AND p.incarnation = s.incarnation AND p.epoch = s.previous_epoch
+    GROUP BY s.host, s.incarnation
+    HAVING bool_and({{ among('s.station', intact) }} AND (s.previous_epoch = 0 OR s.seg = 0 OR p.epoch IS NOT NULL))),
+known AS (
     SELECT * FROM {{ ref('named_changes') }}
     UNION ALL
     SELECT host, incarnation, topic, slot, n, number, true FROM {{ ref('unlogged_subs') }}),
@@ -135,6 +147,8 @@ lapsed AS (
         row_number() OVER (PARTITION BY h.host, h.incarnation, c.slot, c.n ORDER BY h.turn DESC) AS turn
     FROM {{ ref('repaired_hosts') }} h
     JOIN known c ON c.host = h.host AND c.incarnation = h.incarnation AND c.is_sub
+    ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
+        AND h.what = {{ ENROLLED }} AND h.wiped <= h.epoch
     ANTI JOIN known later ON later.host = c.host AND later.incarnation = c.incarnation AND later.topic = c.topic
         AND later.number > c.number AND later.number <= h.number
     ANTI JOIN {{ ref('ended_events') }} e

@@ -85,3 +85,8 @@ class Options:
     counted: Counted = field(default_factory=Counted)
     """What earlier nights have counted."""
     sizes: Sizes = field(default_factory=Sizes)
+
+    @property
+    def unjudged_from(self) -> int:
+        """The start of the time that the verdict covers. It precedes `since` if nights were skipped."""
+        return min(self.counted.until or self.since, self.since)

@@ -19,8 +19,9 @@ from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.states import as_of_0_3
 from tests.unit.analytics.test_backlog import day, delivered, found
+from tests.unit.analytics.test_failover import resume
 from tests.unit.analytics.test_restatements import Days
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
+from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld, begun
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
@@ -185,6 +186,71 @@ def test_nights_after_a_restatement_are_clean_while_the_gap_is_awaited() -> None
     assert (found(arrived), arrived.state.provisional, arrived.state.doubts) == ([], False, ())
 
 
+def ann_sleeps_through_a_gap(*, broadcasts: bool = True) -> Days:
+    """Station 1's segment of day 1 will be missing. Ann, who is there, last acknowledged on day 0. It is day 2."""
+    world = Days()
+    world.subscribe(A, FAMILY)
+    world.next_day()
+    world.say(B, Kind.TOPIC, FAMILY | B)
+    if broadcasts:
+        world.send(B)
+    world.spread()
+    world.ack(B)
+    world.next_day()
+    return world
+
+
+@pytest.fixture(scope="module")
+def awaiting() -> Carried:
+    return nights(without(ann_sleeps_through_a_gap().days(2), (1, 2)), [1])[0].state
+
+
+def after_gap(world: Days, state: Carried, *numbers: int) -> list[Night]:
+    return nights(without(world.days(4), (1, 2)), numbers, state)
+
+
+def test_a_gap_excuses_nothing_that_the_host_reports_not_to_have(awaiting: Carried) -> None:
+    world = ann_sleeps_through_a_gap()
+    world.skip(A, 2)
+    [night] = after_gap(world, awaiting, 2)
+    assert violations(night) == {("missing", "ann", (2, 3))}
+    assert told(night)["coverage"]["deliveries"]["unchecked"] == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_received", [True, False])
+def test_a_token_shows_whether_a_lost_station_had_delivered_a_message(has_received: bool) -> None:
+    world = begun()
+    talk(world, 0, A, B, C)
+    acked, message = world.had(B), talk(world, 1, A, C)
+    world.log(1, "closed", 2, 0, world.vector[1][2])
+    world.now += 2 * DAY
+    world.log(1, "token", B, INCARNATION[B], 2, list(world.vector[1]) if has_received else acked)
+    resume(world, B, 1, world.vector[1], acked)
+    night = nights(survivors(world), (1, 2, 3))[-1]
+    assert violations(night) == set(found(night)) == (set() if has_received else {("missing", "bob", message)})
+
+
+def test_a_topic_message_from_the_missing_part_of_an_order_is_undecided_on_its_day(awaiting: Carried) -> None:
+    world = ann_sleeps_through_a_gap(broadcasts=False)
+    world.attach(A, 1)
+    world.ack(A)
+    back, later = after_gap(world, awaiting, 2, 3)
+    coverage = told(back)["coverage"]
+    assert (coverage["unchecked_hosts"], coverage["deliveries"]["unchecked"], found(later)) == (["ann"], 1, [])
+
+
+@pytest.mark.parametrize(("is_notified", "kind"), [(False, "evidence"), (True, "gap_unexplained")])
+def test_the_doubts_of_a_skipped_night_fall_to_the_next(awaiting: Carried, is_notified: bool, kind: str) -> None:
+    world = ann_sleeps_through_a_gap()
+    if is_notified:
+        world.base[A] = list(world.vector[1])
+    world.attach(A, 1, gap=is_notified)
+    world.ack(A)
+    [night] = after_gap(world, awaiting, 3)
+    assert (night.report.verdict, found(night)) == ("undecided", [(kind, "ann", (0, 0))])
+
+
 # ---- logs without restatements ----
 
 
@@ -249,6 +315,21 @@ def test_a_log_that_was_given_up_excuses_only_its_own_messages(given_up: Carried
     skip_ahead(world, B, 2)
     [night] = nights(without(world.days(10), (2, 2)), [9], given_up)
     assert violations(night) == set(found(night)) == {("missing", "bob", (1, 5))}
+
+
+@pytest.mark.long
+def test_a_log_that_was_given_up_may_have_held_the_end_of_a_subscription() -> None:
+    world = begun()
+    subscription = world.say(B, Kind.SUB)
+    world.everybody()
+    world.now += DAY
+    world.ended(B, subscription, 1, world.acked[B], world.acked[B])
+    world.now += 8 * DAY
+    world.say(C, Kind.TOPIC)
+    world.spread()
+    skip_ahead(world, B, 1)
+    night = nights(without(world.days(10), (2, 2)), (1, 8, 9))[-1]
+    assert (night.report.verdict, told(night)["coverage"]["unchecked_hosts"]) == ("undecided", ["bob"])
 
 
 def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(given_up: Carried) -> None:

@@ -207,6 +207,30 @@ def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
     assert ("missing", "ann") in violations(world.nights(without=[(2, 1)])[-1])
 
 
+def test_a_gap_cannot_hide_the_end_of_a_subscription_at_an_intact_station() -> None:
+    world = Days()
+    world.next_day()
+    world.subs[A].clear()
+    world.next_day()
+    world.say(C, Kind.TOPIC)
+    world.spread()
+    world.skip(A, 1)
+    assert violations(world.nights(without=[(2, 1)])[-1]) == [("missing", "ann")]
+
+
+def test_nothing_is_kept_for_a_host_that_has_expired_again_in_a_gap() -> None:
+    world = Days()
+    world.log(1, "member", C, INCARNATION[C], EXPIRED, list(world.vector[1]))
+    world.attach(C, 1, gap=True)
+    world.next_day(())
+    world.next_day()
+    for station in (1, 2):
+        world.change(station, "restated_host", {"host": C}, what=EXPIRED, life=3)
+    world.traffic(A, B)
+    report = world.nights(without=[(1, 1)])[-1].report
+    assert (report.verdict, report.table("pending").to_pylist()) == (CLEAN, [])
+
+
 def test_an_unfinished_restatement_repairs_nothing() -> None:
     world = Days()
     world.next_day()
