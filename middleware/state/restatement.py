@@ -6,6 +6,7 @@ log, and the ordinary events in between keep that description current. See docs/
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 
 from roamcast.middleware.model.delivery_log import (
@@ -19,7 +20,7 @@ from roamcast.middleware.model.delivery_log import (
     RESTATING,
     Logged,
 )
-from roamcast.middleware.model.host_state import HostState
+from roamcast.middleware.model.host_state import HostState, Stage
 from roamcast.middleware.state.host_rules import applied
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of
@@ -30,21 +31,30 @@ class Restatement:
 
     def __init__(self) -> None:
         self.is_complete = False
-        self._hosts: Iterator[int] | None = None
+        self._hosts: deque[int] | None = None
 
     def step(self, station: StationState, size: int) -> list[Logged]:
         """Return the next events: whole hosts, until there are `size` events. The station's state must be durable."""
         events = []
         if self._hosts is None:
-            self._hosts = iter(list(station.registry.states))
+            self._hosts = deque(station.registry.states)
             events.append(Logged(RESTATING, (station.table.last_position, station.vector())))
-        for host in self._hosts:
+        while self._hosts:
+            if _is_migrating(station, self._hosts[0]):
+                return events
+            host = self._hosts.popleft()
             events += _membership(station, station.registry.state(host))
             events += _sessions(station, host)
             if len(events) >= size:
                 return events
         self.is_complete = True
         return [*events, _end(station)]
+
+
+def _is_migrating(station: StationState, host: int) -> bool:
+    """Return whether the restatement must wait, because only a custody record has the host's subscriptions."""
+    state = station.registry.state(host)
+    return state.stage is Stage.PROVISIONAL and not (state.has_expired or station.has_left(host))
 
 
 def _membership(station: StationState, state: HostState) -> Iterator[Logged]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from roamcast.middleware.model.settings import DAY, MS
+from roamcast.middleware.model.settings import DAY, MS, SECOND
 from roamcast.middleware.state.restatement import Restatement
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.service import MailService
@@ -48,5 +48,6 @@ class Restater:
         if self._current.is_complete:
             self._mail.log.restate()
             self._current = None
-        self._log.write(events, core.host_name)
-        self._step_at = self._clock.now() + STEP_PAUSE
+        if events:
+            self._log.write(events, core.host_name)
+        self._step_at = self._clock.now() + (STEP_PAUSE if events else SECOND)
