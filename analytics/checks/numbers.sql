@@ -44,9 +44,19 @@ WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
 -- check send_lost if floor
 -- says host {host}: nothing is known of sequence numbers {low} to {high}
--- The state does not say when the settled number was sent, so any gap after a log's beginning may have the others.
-{% set is_in_doubt = gaps_of_day or any('doubts', 'last_unknown > 0 AND first_segment <> 1') %}
-SELECT '{{ 'undecided' if is_in_doubt else 'info' if lost else 'violation' }}' AS severity,
+-- They were sent after the settled one, so only a later gap or loss may have them.
+SELECT
+    CASE
+        WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
+        {% if any('doubts') %}
+        WHEN c.settled_at <= (SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown > 0 AND first_segment <> 1)
+            THEN 'undecided'
+        {% endif %}
+        {% if lost %}
+        WHEN c.settled_at <= (SELECT max(wall) + {{ margin }} FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
+        {% endif %}
+        ELSE 'violation'
+    END AS severity,
     s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
     s.number - 1 AS high, s.number - c.settled_number - 1 AS count
 FROM {{ ref('sends') }} s JOIN {{ ref('clients') }} c ON c.client = s.client JOIN {{ ref('entries') }} x ON x.id = s.id

@@ -28,7 +28,7 @@ def _schema(*numbers: str, **others: pa.DataType) -> pa.Schema:
     return pa.schema([*((name, pa.int64()) for name in numbers), *others.items()])
 
 
-CLIENTS = _schema("client", "host", "incarnation", "settled_number", name=pa.string())
+CLIENTS = _schema("client", "host", "incarnation", "settled_number", "settled_at", name=pa.string())
 FILES = _schema("file", "log", "client", path=pa.string(), is_usable=pa.bool_(), is_cut_short=pa.bool_())
 """`log` + the index of an event orders the events of each writer. The other columns are about journals."""
 SUCCESSION = _schema("slot", "station", "depth")
@@ -124,11 +124,13 @@ def _broken(journals: Sequence[SegmentFile], owners: Mapping[int, int]) -> set[i
 
 def _client_rows(roster: Roster, options: Options) -> Iterator[dict[str, Any]]:
     for number, (host, incarnation) in enumerate(roster.clients):
+        settled_number, settled_at = options.numbers.get((host, incarnation), (None, None))
         yield {
             "client": number,
             "host": host,
             "incarnation": incarnation - _WORD if incarnation >= _WORD // 2 else incarnation,
-            "settled_number": options.numbers.get((host, incarnation)),
+            "settled_number": settled_number,
+            "settled_at": settled_at,
             "name": roster.names[number],
         }
 

@@ -16,6 +16,9 @@ GRACE = DAY
 Head = tuple[int, str]
 """(seq, chain end in hex) of a segment."""
 
+LastSend = tuple[int, int]
+"""(sequence number, the time at which it was sent or 0 if that is unknown)"""
+
 Mark = tuple[int, int]
 """(n, e): an entry of some origin, and the session that delivered it."""
 
@@ -72,8 +75,8 @@ class Options:
     """Slot -> the first n that is not settled."""
     stamps: Mapping[int, Mapping[int, int]] = field(default_factory=dict)
     """Slot -> the vector timestamp of its last settled entry."""
-    numbers: Mapping[tuple[int, int], int] = field(default_factory=dict)
-    """(host, incarnation) -> its last settled sequence number."""
+    numbers: Mapping[tuple[int, int], LastSend] = field(default_factory=dict)
+    """(host, incarnation) -> its last settled message."""
     acknowledged: Mapping[tuple[int, int], Mapping[int, Mark]] = field(default_factory=dict)
     """(host, incarnation) -> slot -> the last settled entry that it has acknowledged."""
     backlog: Backlog | None = None

@@ -19,7 +19,7 @@ from roamcast.analytics.model.backlog import Backlog, Packed
 from roamcast.analytics.model.counted import Counted
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.options import Before, Mark
+from roamcast.analytics.model.options import Before, LastSend, Mark
 from roamcast.analytics.nightly import old_states, state_tables
 from roamcast.analytics.nightly.state_tables import Events, Row
 from roamcast.analytics.storage.interface import Output
@@ -60,8 +60,8 @@ class Carried:
     """The first unsettled entry of each origin, by slot."""
     stamps: dict[int, dict[int, int]] = field(default_factory=dict)
     """The vector timestamp of each origin's last settled message, by slot."""
-    numbers: dict[tuple[int, int], int] = field(default_factory=dict)
-    """The last settled sequence number of each sender, by (host, incarnation)."""
+    numbers: dict[tuple[int, int], LastSend] = field(default_factory=dict)
+    """The last settled message of each sender, by (host, incarnation)."""
     ended: frozenset[int] = frozenset()
     """The slots of the stations that were retired or lost."""
     events: Events = field(default_factory=dict)

@@ -16,7 +16,7 @@ def host_fields(plain: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of `Carried` that are now stored as Parquet."""
     return {
         "counted": Counted.before({(slot, generation): seq for slot, generation, seq in plain["read_from"]}),
-        "numbers": {(host, incarnation): number for host, incarnation, number in plain["numbers"]},
+        "numbers": {(host, incarnation): (number, 0) for host, incarnation, number in plain["numbers"]},
         "events": {
             slot: {event: [(wall, tuple(values)) for wall, values in rows] for event, rows in logged.items() if rows}
             for slot, logged in plain["events"]

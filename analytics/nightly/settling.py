@@ -54,7 +54,8 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
 
     numbers = dict(carried.numbers)
     for row in workspace.fetch("settled_numbers"):
-        numbers[clients[row["client"]]] = max(row["number"], numbers.get(clients[row["client"]], 0))
+        client = clients[row["client"]]
+        numbers[client] = max((row["number"], row["sent_at"]), numbers.get(client, (0, 0)))
     heads = _heads(report, carried)
     read_from = _read_from(report, heads)
     return Carried(

@@ -28,13 +28,13 @@ FROM {{ ref('stamps') }} SEMI JOIN {{ ref('entries') }} USING (id)
 WHERE {{ n_of('id') }} = {{ lookup(slot_of('id'), settled, 0) }} - 1
 
 -- query settled_numbers
-SELECT client, max(number) AS number
+SELECT client, max(number) AS number, max(sent_at) AS sent_at
 FROM {{ ref('entries') }} WHERE is_sent AND is_within_cut AND n < {{ lookup('slot', settled, 0) }}
 GROUP BY client
 {% if repairs and last_unknown %}
 UNION ALL
 -- A restated number is settled unless an entry up to it is unsettled, or a station may yet order such an entry.
-SELECT r.client, r.number
+SELECT r.client, r.number, 0
 FROM (
     SELECT client, lowest AS number FROM {{ ref('restated_numbers') }}
     UNION

@@ -11,7 +11,7 @@ import pyarrow as pa
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import Packed
 from roamcast.analytics.model.doubts import Doubt
-from roamcast.analytics.model.options import Mark
+from roamcast.analytics.model.options import LastSend, Mark
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 Row = tuple[int, tuple[Any, ...]]
@@ -24,8 +24,9 @@ _EVENT_TYPES = {INTS: pa.list_(pa.int64()), TEXT: pa.string(), WORD: pa.uint64()
 _FIELD_TYPES = {"int": pa.int64(), "str": pa.string(), "bool": pa.bool_()}
 
 _MARK = pa.struct([(name, pa.int64()) for name in ("slot", "n", "epoch")])
+_SEND = pa.struct([(name, pa.int64()) for name in ("number", "wall")])
 _HOSTS = pa.schema(
-    [("host", pa.int64()), ("incarnation", pa.uint64()), ("number", pa.int64()), ("acknowledged", pa.list_(_MARK))]
+    [("host", pa.int64()), ("incarnation", pa.uint64()), ("sent", _SEND), ("acknowledged", pa.list_(_MARK))]
 )
 _DOUBTS = pa.schema(
     (field.name, pa.uint64() if field.name == "incarnation" else _FIELD_TYPES[str(field.type)])
@@ -59,13 +60,13 @@ def unpack_events(table: Packed | None) -> Events:
     return events
 
 
-def pack_hosts(numbers: Mapping[Client, int], acknowledged: Mapping[Client, Mapping[int, Mark]]) -> Packed:
+def pack_hosts(numbers: Mapping[Client, LastSend], acknowledged: Mapping[Client, Mapping[int, Mark]]) -> Packed:
     """Return one row per client, with the last settled number that it sent and the entries that it acknowledged."""
     rows = (
         {
             "host": client[0],
             "incarnation": client[1],
-            "number": numbers.get(client),
+            "sent": numbers.get(client),
             "acknowledged": [(slot, *mark) for slot, mark in sorted(acknowledged.get(client, {}).items())],
         }
         for client in sorted({*numbers, *acknowledged})
@@ -73,13 +74,13 @@ def pack_hosts(numbers: Mapping[Client, int], acknowledged: Mapping[Client, Mapp
     return _packed(rows, _HOSTS)
 
 
-def unpack_hosts(table: Packed | None) -> tuple[dict[Client, int], dict[Client, dict[int, Mark]]]:
+def unpack_hosts(table: Packed | None) -> tuple[dict[Client, LastSend], dict[Client, dict[int, Mark]]]:
     """Reverse `pack_hosts`."""
     numbers, acknowledged = {}, {}
     for row in _rows(table):
         client = row["host"], row["incarnation"]
-        if row["number"] is not None:
-            numbers[client] = row["number"]
+        if row["sent"] is not None:
+            numbers[client] = row["sent"]["number"], row["sent"]["wall"]
         if row["acknowledged"]:
             acknowledged[client] = {mark["slot"]: (mark["n"], mark["epoch"]) for mark in row["acknowledged"]}
     return numbers, acknowledged

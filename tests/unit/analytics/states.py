@@ -29,7 +29,7 @@ def as_of_0_3(state: Carried, **keys: Any) -> Carried:
         "schema": 1,
         "backlog": {name: digest for name, digest in plain.pop("tables").items() if name in carried.BACKLOG_FILES},
         "events": list(state.events.items()),
-        "numbers": [[*client, number] for client, number in state.numbers.items()],
+        "numbers": [[*client, number] for client, (number, _) in state.numbers.items()],
         "left_behind": [],
     }
     return Carried.parsed((state.files() | {carried.STATE: json.dumps(plain | keys).encode()}).__getitem__)

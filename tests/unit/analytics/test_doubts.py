@@ -130,6 +130,16 @@ def test_a_sleeper_of_a_lost_station_may_return_as_a_new_incarnation(after_loss:
     assert (found(night), delivered(night)) == ([], 1)
 
 
+@pytest.mark.parametrize(("host", "severity"), [(C, "violation"), (B, "info")], ids=["sent since", "silent since"])
+def test_a_lost_station_excuses_no_send_that_follows_a_later_one(after_loss: Carried, host: int, severity: str) -> None:
+    world = station_is_lost()
+    world.attach(host, 1)
+    world.number[host] += 1
+    world.send(host)
+    [night] = nights(survivors(world), [11], after_loss)
+    assert [(row["kind"], row["severity"]) for row in night.report.findings.to_pylist()] == [("send_lost", severity)]
+
+
 def test_a_state_of_an_older_version_gets_its_doubts(after_loss: Carried) -> None:
     state = as_of_0_3(after_loss, mail_unsure=[1])
     world = station_is_lost()
