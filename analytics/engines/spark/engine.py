@@ -169,10 +169,13 @@ class SparkEngine:
     def put(self, name: str, table: pa.Table) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            if len(table) > tuning.SMALL_ROWS or self._session.version.startswith("3."):  # it takes no Arrow table
-                self.generate(name, 1, lambda _: table.to_batches(), table.schema)
-            else:
-                self._register(name, self._session.createDataFrame(table.combine_chunks()), len(table), is_small=True)
+            if len(table) <= tuning.SMALL_ROWS and not self.session.version.startswith("3."):  # 3 takes no Arrow table
+                frame = self.session.createDataFrame(table.combine_chunks())  # this makes its session the active one
+                frame = moved(frame, self._session) if self._is_private else frame
+                if frame.sparkSession is self._session:
+                    self._register(name, frame, len(table), is_small=True)
+                    return
+        self.generate(name, 1, lambda _: table.to_batches(), table.schema)
 
     def size(self, name: str) -> int | None:
         """See `Engine`."""

@@ -55,8 +55,17 @@ class Jobs:
                 context = self._context._jsc
                 undo.callback(context.setLocalProperty, DESCRIPTION, context.getLocalProperty(DESCRIPTION))
                 context.setLocalProperty(DESCRIPTION, f"roamcast-audit: {step}")
+                if not getattr(self._thread, "has_tag", False):
+                    context.addJobTag(self._tag)
+                    undo.callback(context.removeJobTag, self._tag)
         try:
             yield
+        except (KeyboardInterrupt, SystemExit):
+            # This thread's connection to the JVM may still be waiting for the job.
+            canceller = threading.Thread(target=self._cancel_jobs)
+            canceller.start()
+            canceller.join()
+            raise
         finally:
             with suppress(Exception):
                 undo.close()
@@ -86,7 +95,7 @@ class Jobs:
     def _in_thread(self, call: Callable[[], T]) -> T:
         assert self._context is not None
         if not getattr(self._thread, "is_busy", False):
-            self._thread.is_busy = True
+            self._thread.is_busy = self._thread.has_tag = True
             with suppress(Exception):  # a dead JVM is reported by the call
                 self._context._jsc.sc().setLocalProperties(self._properties.clone())
                 self._context.addJobTag(self._tag)
@@ -98,8 +107,11 @@ class Jobs:
 
     def _cancel(self, futures: Sequence[Future[Any]]) -> None:
         """Wait for the calls that have begun. A query may submit further jobs, so they are cancelled repeatedly."""
-        assert self._context is not None
         running = {future for future in futures if not future.cancel()}
         while running := wait(running, timeout=0.2).not_done:
+            self._cancel_jobs()
+
+    def _cancel_jobs(self) -> None:
+        if self._context is not None:
             with suppress(Exception):  # the JVM may have died
                 self._context.cancelJobsWithTag(self._tag)

@@ -121,6 +121,7 @@ def for_size(events: int, cores: int) -> dict[str, str]:
         "spark.sql.codegen.factoryMode": "NO_CODEGEN" if is_small else "FALLBACK",  # it breaks `catalog.listTables`
         "spark.sql.autoBroadcastJoinThreshold": "-1" if is_small else "10m",  # each broadcast is a job
         "spark.sql.leafNodeDefaultParallelism": "1",  # of the tables in the driver
+        "spark.sql.files.minPartitionNum": str(1 if is_small else cores),
         "spark.sql.execution.arrow.maxBytesPerBatch": str((1 << 31) - 1),  # any other limit is checked for each row
     }
 

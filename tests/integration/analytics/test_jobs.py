@@ -35,6 +35,16 @@ def test_jobs_of_all_threads_have_their_steps_name_and_the_callers_group(spark: 
     assert {job.description().get() for job in jobs} == {"roamcast-audit: check one", "roamcast-audit: check two"}
 
 
+def test_an_interrupted_step_cancels_its_job(spark: SparkEngine) -> None:
+    active = spark.session.sparkContext.statusTracker().getActiveJobsIds
+    endless = spark.session.range(1 << 50)
+    with pytest.raises(SystemExit), spark.labelled("endless"):
+        endless._jdf.queryExecution().toRdd().toJavaRDD().countAsync()
+        until(active, "the job runs", WAIT_S)
+        raise SystemExit
+    until(lambda: not active(), "the job has ended", WAIT_S)
+
+
 def test_nested_calls_outnumber_the_threads(spark: SparkEngine) -> None:
     def leaves(path: str) -> list[str]:
         if len(path) == 3:

@@ -34,11 +34,11 @@ from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.model.days import DAY as ONE_DAY
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.report.names import Names
-from roamcast.analytics.report.parquet import file_or_parts, part_name, written_by_tasks
+from roamcast.analytics.report.parquet import file_or_parts, part_name, read_table, written_by_tasks
 from roamcast.analytics.report.summary import summary
 from roamcast.analytics.storage.locations import UnsupportedLocation
 from roamcast.analytics.storage.outputs import open_output
-from roamcast.analytics.warehouse.partitions import define_labels
+from roamcast.analytics.warehouse.partitions import Columns, define_labels
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.audit_world import story
@@ -67,6 +67,7 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
         assert one.report.table(name).to_pylist() == other.report.table(name).to_pylist(), name
     for night in (one, other):
         define_labels(night.report, Names.of(night.report, TOPICS))
+        night.report.workspace.enter(Columns(has_offline=True))
     for name in ("warehouse_messages", "warehouse_deliveries"):
         rows, expected = (sorted(night.report.workspace.fetch(name), key=repr) for night in (one, other))
         assert rows == expected and rows, name
@@ -120,6 +121,8 @@ def test_a_callers_session_is_sized_in_private_and_its_cache_is_released(spark: 
         assert len(sized.rows("SELECT DISTINCT spark_partition_id() FROM many")) == 5
         assert cached(spark) - before
         sized.expect(1)
+        sized.put("few", pa.table({"number": [1]}))
+        assert sized.frame("few").isLocal() and session.getActiveSession() is session
         assert session.sql("SET").collect() == settings and session.catalog.listTables() == []
     assert cached(spark) <= before
 
@@ -149,6 +152,25 @@ def test_a_small_night_stores_a_table_that_is_too_large_for_the_driver(spark: Sp
         spark.keep(name, f"SELECT id FROM range({count})")
         assert spark.rows(f"SELECT count(*) AS count FROM {name}") == [{"count": count}]
         assert (spark.size(name), spark.frame(name).isLocal()) == (count, name == "few")
+
+
+def test_tasks_write_a_large_table_to_a_bucket(
+    spark: SparkEngine, bucket: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    variables = {name: value for name, value in os.environ.items() if name.startswith(("AWS_", "FSSPEC_"))}
+    for name, value in (variables | {"no_proxy": "*"}).items():
+        monkeypatch.setitem(spark.session.sparkContext.environment, name, value)
+    count = SMALL_ROWS + 1
+    numbers = f"SELECT id FROM range(0, {count}, 1, 2)"
+    seen, _ = spark.in_tasks(numbers, lambda _: os.environ.get("AWS_ENDPOINT_URL"))
+    assert seen == [variables["AWS_ENDPOINT_URL"]] * 2, "the tasks must reach only the test's server"
+
+    workspace = Workspace(spark)
+    workspace.declare("numbers", numbers, count)
+    with open_output(bucket).replacing("day", "run") as create:
+        assert written_by_tasks(create, workspace, "numbers", NUMBERS, "numbers.parquet")
+    parts = [part.read()["number"].to_pylist() for part in read_table(open_output(bucket), "day/numbers.parquet")]
+    assert len(parts) == 2 and parts[0] + parts[1] == list(range(count))
 
 
 # ---- reading ----
