@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout
 from datetime import date, timedelta
 from itertools import product
 from multiprocessing import get_context
@@ -163,7 +163,7 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
             if number in names:
                 run(names[number], shape, day)
                 continue
-            with redirect_stdout(io.StringIO()) as printed:  # starting a process would cost more than the night
+            with redirect_stdout(io.StringIO()) as printed, redirect_stderr(printed):  # a new process costs more
                 options = [f"--logs={logs}", f"--out={_output_of(logs)}", f"--date={day}", "--engine=local", NO_ROWS]
                 if code := cli.main(options):
                     raise ChildFailed(f"the audit of {day} exited with {code}:\n{printed.getvalue()}")

@@ -80,10 +80,10 @@ def serve(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
 def audit(server: S3Server, bucket: str, *command: object, meanwhile: Callable[[], bool] = lambda: True) -> None:
     """Run the command, and compare its results with the local engine's. `meanwhile` is called until it succeeds."""
     options = ["--logs", f"{bucket}/logs", "--out", f"{bucket}/audit", "--date", DAY]
-    log = Path("audit.log")
+    limited, log = ["timeout", str(LIFETIME_S), *map(str, command), *options], Path("audit.log")
     with (
         log.open("wb") as output,
-        subprocess.Popen([*map(str, command), *options], stdout=output, stderr=output) as run,
+        subprocess.Popen(limited, stdout=output, stderr=output) as run,
     ):
         try:
             until(lambda: run.poll() is not None or meanwhile(), "the audit is under way", LIFETIME_S)
