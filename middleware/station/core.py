@@ -38,6 +38,7 @@ from roamcast.middleware.membership.reservation import Reservation
 from roamcast.middleware.membership.snapshot import JoiningStation, Sponsor
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.config_records import LanFrame
+from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, Effect, Halt
 from roamcast.middleware.model.host_frames import Hello, Move, Seen, UpFrame
 from roamcast.middleware.model.host_state import HostProgress, pack_progress
@@ -53,6 +54,7 @@ from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.restatement import Restatement
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream_state import StreamState
 from roamcast.middleware.station.absence import Absences
@@ -604,6 +606,10 @@ class StationCore:
     def attached_channels(self) -> Collection[Channel]:
         """The channels that have a session."""
         return self.station.channels.keys()
+
+    def restate(self, restatement: Restatement, size: int) -> list[Logged]:
+        """Return the next events of a restatement. See `Restatement.step`."""
+        return restatement.step(self.station, size)
 
     def host_name(self, number: int) -> str | None:
         """Return the name of a host, or None if it is unknown."""

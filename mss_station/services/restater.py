@@ -44,7 +44,7 @@ class Restater:
         if self._current is None or self._clock.now() < self._step_at or not self._may_step:
             return
         core = self._engine.core
-        events = self._current.step(core.station, STEP_EVENTS)
+        events = core.restate(self._current, STEP_EVENTS)
         if self._current.is_complete:
             self._mail.log.restate()
             self._current = None

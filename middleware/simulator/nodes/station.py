@@ -265,7 +265,7 @@ class StationNode:
             return
         if self.log and self.frozen_until <= self._world.now:
             self.disk.sync()
-            for event in restatement.step(self.core.station, 1):
+            for event in self.core.restate(restatement, 1):
                 self._perform(event)
             self.log += self._unlogged
             self._unlogged = []
