@@ -156,7 +156,7 @@ def test_logs_that_a_task_does_not_see_are_not_taken_for_deleted(out: str, capsy
 
 def test_a_failed_job_leaves_no_parts(out: str) -> None:
     assert audit(out, Failing) == 3
-    assert files(out) == ["index.json"]
+    assert files(out) == ["index.json", f"sources/{DAY}/sources.json"]
 
 
 def test_the_parts_of_a_committed_upload_are_listed(out: str, monkeypatch: pytest.MonkeyPatch) -> None:
