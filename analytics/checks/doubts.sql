@@ -39,14 +39,14 @@ restated AS (
     JOIN {{ ref('clients') }} c ON c.host = r.host AND c.incarnation = r.incarnation
     JOIN progress p ON p.client = c.client AND p.epoch = r.epoch AND r.cursor < p.first_of_day
     GROUP BY p.client, p.epoch, r.station),
-ends AS (
+gap_ends AS (
     SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position
     FROM {{ ref('log_gaps') }} GROUP BY station)
 SELECT s.session, s.client, coalesce(r.base, s.base) AS base
 FROM {{ ref('logged_sessions') }} s
 JOIN progress p ON p.client = s.client AND p.epoch = s.epoch AND p.low < p.high
 LEFT JOIN restated r ON r.client = s.client AND r.epoch = s.epoch AND r.station = s.station
-LEFT JOIN ends g ON g.station = s.station
+LEFT JOIN gap_ends g ON g.station = s.station
 WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
 
 -- view last_reports
@@ -84,7 +84,7 @@ WITH unproved AS (
     UNION ALL
     SELECT client, message, 'unplaced'
     FROM {{ ref('unplaced_passings') }} ANTI JOIN {{ ref('undelivered') }} USING (client, message)),
-candidates AS (
+placed AS (
     SELECT u.client, u.message, u.fate, u.fate IN ('missing', 'unverified') AS is_passed,
         x.scope IN ({{ TO_ALL }}, {{ TO_HOST }}) AS is_unconditional,
         x.slot, x.n, least({{ each('x.wall#') }}, x.sent_at) AS sent_at,
@@ -95,7 +95,7 @@ due AS (
         coalesce(c.fate <> 'pending' AND c.sent_at > r.idle_from AND c.n > {{ item('r.token', 'c.slot') }}, false)
             AS is_denied,
         max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, c.slot, c.n) AS last_seen
-    FROM candidates c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n
+    FROM placed c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n
     LEFT JOIN {{ ref('last_reports') }} r ON r.session = b.session),
 explained AS (
     SELECT d.client, d.message, g.doubt, g.affects_day OR t.session IS NOT NULL
@@ -108,7 +108,7 @@ explained AS (
         AND NOT (d.is_denied AND d.is_unconditional)
     UNION ALL
     SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unjudged_from }}, c.fate
-    FROM candidates c
+    FROM placed c
     JOIN {{ ref('lineage') }} l ON l.client = c.client
     JOIN {{ ref('broken_chains') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
     JOIN {{ ref('bases') }} b ON b.session = k.session AND b.slot = c.slot AND b.seen AND b.final_base >= c.n
@@ -116,13 +116,13 @@ explained AS (
     UNION ALL
     -- Until a restatement, a gap may hide the end of any subscription.
     SELECT c.client, c.message, g.doubt, true, c.fate
-    FROM candidates c
+    FROM placed c
     JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0 AND NOT g.is_lost AND NOT g.affects_day AND g.first_segment <> 1
     WHERE c.is_passed AND NOT c.is_unconditional AND c.sent_at > g.horizon
     UNION ALL
     -- A station that joins may log entries that were in no log on the day of their delivery.
     SELECT c.client, c.message, g.doubt, g.affects_day, c.fate
-    FROM candidates c JOIN {{ ref('log_gaps') }} g
+    FROM placed c JOIN {{ ref('log_gaps') }} g
         ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
     WHERE c.is_passed AND {{ pick('c.position', 'c.slot') }} IS NULL)
 SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(doubt)) AS doubt,
