@@ -12,7 +12,7 @@ from roamcast.analytics.checks.findings import Finding
 from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.model.days import day_of, span
+from roamcast.analytics.model.days import day_of
 from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, Doubt, awaited_stations
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
@@ -42,8 +42,6 @@ def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, opti
     ends = {(gap.station, gap.first_segment): gap.until for gap in gaps}
 
     def gap_end(doubt: Doubt) -> int:
-        if doubt.cause == BELOW_WINDOW:
-            return span(doubt.since)[1] - 1
         return ends.get((doubt.station, doubt.first_segment), options.since) if doubt.host else doubt.until
 
     rows = (
@@ -61,7 +59,7 @@ def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, opti
     for row in workspace.fetch("listed_host_doubts"):
         source = _source(row, gaps, options) if row["doubt"] is None else known[row["doubt"]]
         if not source.host or source.until >= row["oldest"]:
-            doubt = _of_host(row, source, roster, options.unjudged_from)
+            doubt = _of_host(row, source, roster)
             reasons[row["client"], doubt.station, doubt.first_segment, doubt.cause].append(doubt)
     return sorted([*gaps, *map(_merged, reasons.values())])
 
@@ -72,13 +70,13 @@ def _source(row: Row, gaps: Sequence[Doubt], options: Options) -> Doubt:
     if row["cause"] in _CHECKED_ELSEWHERE:
         return unknown
     own = [gap for gap in gaps if gap.station == row["station"]]
-    return max(own or (gaps if row["cause"] == BELOW_WINDOW else ()), key=lambda gap: gap.until, default=unknown)
+    others = gaps if row["cause"] == BELOW_WINDOW and row["station"] else ()
+    return max(own or others, key=lambda gap: gap.until, default=unknown)
 
 
-def _of_host(row: Row, source: Doubt, roster: Roster, since: int) -> Doubt:
+def _of_host(row: Row, source: Doubt, roster: Roster) -> Doubt:
     if source.host:
-        has_returned = source.cause == BELOW_WINDOW and since <= row["ends_at"] < NEVER
-        return replace(source, until=min(source.until, row["ends_at"]), affects_day=has_returned)
+        return replace(source, until=min(source.until, row["ends_at"]), affects_day=row["affects_day"])
     host, incarnation = roster.clients[row["client"]]
     return replace(
         source,
@@ -111,7 +109,7 @@ def lasting(doubts: Iterable[Doubt]) -> Iterator[Doubt]:
     """Yield the doubts that a settled night passes on. The next night derives the others again, if they still hold."""
     for doubt in doubts:
         if doubt.cause == BELOW_WINDOW:
-            if doubt.until == NEVER and not doubt.affects_day:
+            if doubt.until == NEVER:
                 yield doubt
         elif doubt.station and doubt.until and doubt.cause not in _DERIVED_NIGHTLY:
             yield doubt

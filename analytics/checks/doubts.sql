@@ -114,36 +114,63 @@ explained AS (
     JOIN {{ ref('bases') }} b ON b.session = k.session AND b.slot = c.slot AND b.seen AND b.final_base >= c.n
     WHERE c.is_passed
     UNION ALL
-    -- Until a restatement, a gap may hide the end of any subscription.
-    SELECT c.client, c.message, g.doubt, true, c.fate
+    -- Until a restatement, a gap may hide the end of a subscription. Only its own night knows who was at that station.
+    -- For a message from the time of the gap, any other explanation takes precedence.
+    SELECT c.client, c.message, g.doubt, if(c.sent_at > g.horizon, true, NULL), c.fate
     FROM placed c
-    JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0 AND NOT g.is_lost AND NOT g.affects_day AND g.first_segment <> 1
-    WHERE c.is_passed AND NOT c.is_unconditional AND c.sent_at > g.horizon
+    JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0
+    LEFT JOIN (
+        SELECT client, station FROM {{ ref('logged_sessions') }}
+        UNION SELECT client, station FROM {{ ref('broken_chains') }}) v ON v.client = c.client AND v.station = g.station
+    WHERE c.is_passed AND NOT c.is_unconditional
+        AND (v.client IS NOT NULL OR (NOT g.affects_day AND g.gap_end <= {{ since }}))
     UNION ALL
     -- A station that joins may log entries that were in no log on the day of their delivery.
     SELECT c.client, c.message, g.doubt, g.affects_day, c.fate
     FROM placed c JOIN {{ ref('log_gaps') }} g
         ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
     WHERE c.is_passed AND {{ pick('c.position', 'c.slot') }} IS NULL)
-SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(doubt)) AS doubt,
-    bool_or(affects_day) AS affects_day
+SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(if(NOT affects_day, doubt, NULL)), max(doubt))
+    AS doubt, coalesce(bool_or(affects_day), true) AS affects_day
 FROM explained
 WHERE affects_day OR fate <> 'unplaced'
 GROUP BY client, message
 
--- table unknown_sessions
+-- table unfollowed_sessions
 -- The sessions of which the logs have only acknowledgements, those of the day for the positions in (`low`, `high`].
 -- Sessions before a client's first logged one may have been settled.
+--
+-- A session `is_revived` if it goes on without the notice of a gap, although an earlier night has dropped its host's
+-- backlog after an expiry or a departure. A correct station may have admitted the host before it learned of that.
 WITH oldest AS (
-    SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
+    SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client),
+carried AS (
+    SELECT host, max_by(incarnation, wall) AS incarnation, max(wall) AS wall
+    FROM {{ ref('session_events') }} WHERE seg = 0 GROUP BY host),
+dropped AS (
+    SELECT m.host, max(m.wall) AS wall
+    FROM {{ ref('member_events') }} m LEFT JOIN carried k ON k.host = m.host
+    WHERE m.seg = 0 AND m.what <> {{ ENROLLED }}
+        AND (m.what = {{ LEFT }} OR k.host IS NULL OR (m.incarnation IN (0, k.incarnation) AND m.wall >= k.wall))
+    GROUP BY m.host)
 SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unjudged_from }}, greatest(a.cursor, 0), 0)) AS low,
-    max(a.cursor) AS high, max(a.wall) AS wall
+    max(a.cursor) AS high, max(a.wall) AS wall, false AS is_revived
 FROM {{ ref('ack_events') }} a
 JOIN {{ ref('clients') }} c ON c.host = a.host AND c.incarnation = a.incarnation
 ANTI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch = a.epoch
 LEFT JOIN oldest o ON o.client = c.client
 WHERE a.epoch > coalesce(o.epoch, 0)
 GROUP BY c.client, c.host, a.epoch, a.station
+{% if floor %}
+UNION ALL
+SELECT max_by(s.client, s.last_wall), s.host, NULL, NULL, NULL, NULL, NULL, true
+FROM {{ ref('logged_sessions') }} s JOIN dropped d ON d.host = s.host AND s.last_wall > d.wall
+GROUP BY s.host
+HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
+{% endif %}
+
+-- view unknown_sessions
+SELECT * FROM {{ ref('unfollowed_sessions') }} WHERE NOT is_revived
 
 -- view unknown_deliveries
 -- The broadcasts and direct messages at those positions, unless `doubtful_messages` counts them.
@@ -176,7 +203,8 @@ FROM visits v JOIN {{ ref('log_gaps') }} g ON g.station = v.station AND coalesce
 WHERE {{ among('g.station', gap_ends) }}
 GROUP BY v.client, g.doubt, g.station, g.cause, g.is_lost, g.gap_end, g.affects_day
 UNION ALL
-SELECT client, doubt, station, cause, NULL, epoch, gap_end, false, 0 FROM {{ ref('doubts') }} WHERE client IS NOT NULL
+SELECT client, doubt, station, cause, NULL, epoch, gap_end, false, 0
+FROM {{ ref('doubts') }} WHERE client IS NOT NULL AND cause <> 'below_window'
 UNION ALL
 SELECT u.client, NULL, u.station, 'session_unknown',
     concat('the start of its session ', u.epoch, ' at station ', u.station, ' is in no log'),
@@ -184,36 +212,71 @@ SELECT u.client, NULL, u.station, 'session_unknown',
 FROM {{ ref('unknown_sessions') }} u
 LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch = u.epoch
 
--- view unknown_backlogs
--- The clients that may have received entries which the night does not have: they are in no log, or they were settled
--- before the audit knew the host, or a session for its subscriptions. A base may leave out a station that has ended.
+-- view running_origins
+-- A base may leave out a station that has ended.
+SELECT slot, {{ lookup('slot', floor, 1) }} - 1 AS last_settled
+FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }}
+
+-- table uncarried_clients
+-- The clients that may await settled entries which were not carried for them. That includes entries which were settled
+-- before the audit knew the host, or a session for its subscriptions.
 WITH known AS (
     SELECT host FROM {{ ref('session_events') }} WHERE seg = 0
     UNION
     SELECT m.host
     FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
-    WHERE m.seg = 0 AND m.what = {{ ENROLLED }}),
-receiving AS (
-    SELECT s.host, min(a.wall) AS wall
-    FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
-    WHERE a.cursor > 0 GROUP BY s.host),
-origins AS (SELECT slot FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }})
-SELECT client, min(slot) AS slot, bool_or(affects_day) AS affects_day
-FROM (
-    SELECT s.client, k.slot, true AS affects_day
-    FROM {{ ref('catching_up') }} s JOIN origins k
-        ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+    WHERE m.seg = 0 AND m.what = {{ ENROLLED }})
+SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_window'
+UNION ALL
+SELECT client, NULL, 0 FROM {{ ref('unfollowed_sessions') }} WHERE is_revived
+UNION ALL
+SELECT l.client, NULL, min(k.slot)
+FROM {{ ref('lifetimes') }} l
+ANTI JOIN known h ON h.host = l.host
+LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
+JOIN {{ ref('running_origins') }} k
+    ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
+WHERE {{ 'true' if gap_ends else 'false' }}
+GROUP BY l.client
+
+-- view uncarried_backlogs if any('uncarried_clients')
+-- Such a backlog affects every day on which the host advances, until it `is_past` the settled entries: by a delivery
+-- that the night has, by its position, or by a base.
+WITH affected AS (
+    SELECT u.*, c.host FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client),
+attended AS (SELECT * FROM {{ ref('logged_sessions') }} SEMI JOIN affected USING (host) WHERE seen),
+unsettled AS (SELECT station, min(position) AS position FROM {{ ref('placements') }} GROUP BY station),
+advances AS (
+    SELECT s.host, a.wall, coalesce(a.cursor >= x.position - 1, false) AS is_past, false AS is_notified
+    FROM attended s
+    JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.cursor > 0
+    LEFT JOIN unsettled x ON x.station = s.station
     UNION ALL
-    SELECT l.client, k.slot, r.host IS NOT NULL
-    FROM {{ ref('lifetimes') }} l
-    ANTI JOIN known h ON h.host = l.host
-    LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
-    JOIN origins k
-        ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }})
-            < {{ lookup('k.slot', floor, 1) }} - 1
-    LEFT JOIN receiving r ON r.host = l.host
-    WHERE coalesce(r.wall >= {{ unjudged_from }}, l.is_active))
-GROUP BY client
+    SELECT s.host, min(d.wall), true, false
+    FROM attended s JOIN {{ ref('claims') }} d ON d.client = s.client AND d.epoch = s.epoch
+    WHERE d.acked AND d.position > 0 GROUP BY s.host
+    UNION ALL
+    SELECT s.host, s.wall, true, s.gap
+    FROM attended s ANTI JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),
+progress AS (
+    SELECT host, coalesce(min(if(is_past, wall, NULL)), {{ NEVER }}) AS ends_at,
+        min(if(wall >= {{ unjudged_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
+    FROM advances GROUP BY host)
+SELECT u.client, u.doubt, u.station, coalesce(p.first_of_day <= p.ends_at, false) AS affects_day,
+    if(coalesce(l.is_active, true), coalesce(p.ends_at, {{ NEVER }}), 0) AS ends_at
+FROM affected u
+LEFT JOIN progress p ON p.host = u.host
+LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('lifetimes') }} GROUP BY host) l ON l.host = u.host
+
+-- view unknown_backlogs
+-- The clients that may receive entries which the night does not have: they were not carried, or are in no log.
+SELECT client, doubt, station, affects_day, ends_at FROM {{ ref('uncarried_backlogs') }}
+UNION ALL
+SELECT s.client, NULL, min(k.slot), true, 0
+FROM {{ ref('catching_up') }} s
+JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+WHERE {{ 'true' if gap_ends else 'false' }}
+GROUP BY s.client
 
 -- view unknown_subscribers
 -- An entry that is in no log may be a SUB. Until a restatement, an older host may therefore have received the day's
@@ -233,13 +296,13 @@ LEFT JOIN changed k ON k.client = c.client
 WHERE coalesce(k.topics, 0) < (SELECT count(*) FROM used)
 GROUP BY c.client
 
--- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unknown_sessions')
+-- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unfollowed_sessions')
 -- All reasons for doubt about clients, each up to the time `ends_at`. `doubt` is the row that one follows from.
 WITH sightings AS (
-    SELECT s.host, s.client, s.epoch, a.cursor, a.wall
+    SELECT s.host, s.client, s.epoch, a.wall
     FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
     UNION ALL
-    SELECT host, client, 0, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
+    SELECT host, client, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
 -- A log may end early although its segments are complete, for example if its station's clock is far ahead.
 short_logs AS (
     SELECT station
@@ -248,7 +311,7 @@ SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
 FROM {{ ref('interruptions') }} i
 JOIN {{ ref('clients') }} c ON c.client = i.client
-LEFT JOIN sightings s ON s.host = c.host AND (s.cursor > 0 OR i.cause <> 'below_window')
+LEFT JOIN sightings s ON s.host = c.host
     AND (s.wall > i.gap_end OR (s.client = i.client AND i.epoch > 0 AND s.epoch >= i.epoch))
 GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
 UNION ALL
@@ -266,9 +329,9 @@ SELECT m.client, m.doubt, g.station, NULL,
 FROM {{ ref('doubtful_messages') }} m JOIN {{ ref('log_gaps') }} g ON g.doubt = m.doubt
 GROUP BY m.client, m.doubt, g.station, m.affects_day
 UNION ALL
-SELECT client, NULL, slot, 'below_window', 'its backlog may have older messages than the audit knows', 0,
-    affects_day, 0, if(affects_day, 0, {{ NEVER }})
-FROM {{ ref('unknown_backlogs') }} WHERE {{ 'true' if gap_ends else 'false' }}
+SELECT client, doubt, station, 'below_window', 'its backlog may have older messages than the audit knows', 0,
+    affects_day, 0, ends_at
+FROM {{ ref('unknown_backlogs') }}
 UNION ALL
 SELECT client, NULL, station, 'subscription_unknown', 'it may have subscriptions that are in no log', 0, true, 0, 0
 FROM {{ ref('unknown_subscribers') }}

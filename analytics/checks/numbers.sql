@@ -18,6 +18,11 @@ WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
     AND (x.has_origin OR NOT {{ in_gap('x.slot', 'x.sent_at') }})
 GROUP BY x.client, x.number, x.id
 
+-- table clients_of_lost if lost
+-- The clients that may have had a session at a lost station, even after it was declared lost.
+SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
+UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL
+
 -- check send_lost if any('sends', 'number > previous + 1')
 -- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between
 -- A lost station takes its last entries with it. That explains nothing that was sent later by a host whose sessions were
@@ -25,8 +30,9 @@ GROUP BY x.client, x.number, x.id
 SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s.number - s.previous - 1 AS count,
     CASE
         WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
+        {% if any('clients_of_lost') %}WHEN v.client IS NOT NULL THEN 'info'{% endif %}
         {% if lost %}
-        WHEN v.client IS NOT NULL OR y.wall <= (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
+        WHEN y.wall <= (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
         {% endif %}
         ELSE {{ weighed('y.sent_at', *last_unknown) }}
     END AS severity
@@ -34,11 +40,7 @@ FROM {{ ref('sends') }} s JOIN {{ ref('sends') }} b ON b.client = s.client AND b
 JOIN {{ ref('entries') }} x ON x.id = s.id
 JOIN {{ ref('entries') }} y ON y.id = b.id
 JOIN {{ ref('clients') }} c ON c.client = s.client
-{% if lost %}
-LEFT JOIN (
-    SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
-    UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL) v ON v.client = s.client
-{% endif %}
+{% if any('clients_of_lost') %}LEFT JOIN {{ ref('clients_of_lost') }} v ON v.client = s.client{% endif %}
 {% if any('unlogged_repeats') %}ANTI JOIN {{ ref('unlogged_repeats') }} r ON r.id = b.id{% endif %}
 WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
@@ -52,6 +54,7 @@ SELECT
         WHEN c.settled_at <= (SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown > 0 AND first_segment <> 1)
             THEN 'undecided'
         {% endif %}
+        {% if any('clients_of_lost') %}WHEN v.client IS NOT NULL THEN 'info'{% endif %}
         {% if lost %}
         WHEN c.settled_at <= (SELECT max(wall) + {{ margin }} FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
         {% endif %}
@@ -60,6 +63,7 @@ SELECT
     s.client, s.id AS message, x.wall, c.settled_number + 1 AS low,
     s.number - 1 AS high, s.number - c.settled_number - 1 AS count
 FROM {{ ref('sends') }} s JOIN {{ ref('clients') }} c ON c.client = s.client JOIN {{ ref('entries') }} x ON x.id = s.id
+{% if any('clients_of_lost') %}LEFT JOIN {{ ref('clients_of_lost') }} v ON v.client = s.client{% endif %}
 {% if repairs and last_unknown %}
 ANTI JOIN {{ ref('restated_numbers') }} r ON r.client = s.client AND s.number <= r.highest + 1
 {% endif %}

@@ -75,8 +75,15 @@ WHERE s.confirmed <> 0
 -- table adopted_member
 -- A host with a session needs no enrolment: its messages are those beyond that session's base. An expiry from which
 -- the host has returned is dated before all its sessions; it only explains the notice of a gap. A logged expiry that a
--- session has followed is not the one that is restated.
+-- session has followed is not the one that is restated. The station of a host's last session decides its expiry, so a
+-- gap cannot hide that if intact logs have `witnessed` every attempt of the host to attach.
 WITH latest AS (SELECT * FROM {{ ref('repaired_hosts') }} WHERE turn = 1),
+witnessed AS (
+    SELECT host, min(incarnation) AS incarnation, max(epoch) AS epoch
+    FROM {{ ref('session_events') }}
+    GROUP BY host
+    HAVING bool_and({{ among('station', intact) }}) AND min(incarnation) = max(incarnation)
+        AND bool_or(seg = 0 OR (epoch = 1 AND gap = 0)) AND count(DISTINCT epoch) > max(epoch) - min(epoch)),
 attended AS (
     SELECT host, incarnation, epoch, wall FROM {{ ref('session_events') }}
     UNION ALL
@@ -96,6 +103,8 @@ LEFT JOIN attended s
 ANTI JOIN {{ ref('member_events') }} m
     ON m.host = h.host AND m.incarnation = h.incarnation AND m.what = greatest(h.what, {{ EXPIRED }})
     AND m.wall >= coalesce(s.wall, 0)
+ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
+    AND h.what <> {{ LEFT }} AND {{ among('h.home', intact) }}
 WHERE h.what <> {{ ENROLLED }} OR h.life > 0
 
 -- table named_changes

@@ -2,7 +2,7 @@
 
 -- table acks
 -- The earliest event for each position. A HELLO acknowledges the position that it reports for the previous session.
-SELECT client, epoch, cursor, station, wall, seg, off
+SELECT client, epoch, cursor, station, wall, seg, off, is_hello
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, cursor ORDER BY wall, is_hello, seg > 0, station, seg, off)
         AS turn
@@ -16,20 +16,22 @@ WHERE turn = 1
 
 -- table logged_sessions
 -- `session` sorts by (client, epoch). `reported` is the acknowledged position; `given` is higher if a send says so.
--- A session that the host has not `seen` never got its WELCOME through, and its base claims nothing.
+-- A session that the host has not `seen` never got its WELCOME through, and its base claims nothing. `last_wall` is
+-- the time of its start or of its last `ack` event.
 WITH progress AS (
-    SELECT client, epoch, max(acked) AS acked, max(taken) AS taken
+    SELECT client, epoch, max(acked) AS acked, max(taken) AS taken, max(wall) AS wall
     FROM (
-        SELECT client, epoch, cursor AS acked, CAST(NULL AS BIGINT) AS taken FROM {{ ref('acks') }}
+        SELECT client, epoch, cursor AS acked, CAST(NULL AS BIGINT) AS taken, if(is_hello, NULL, wall) AS wall
+        FROM {{ ref('acks') }}
         UNION ALL
-        SELECT client, {{ epoch_of('place') }}, NULL, {{ position_of('place') }}
+        SELECT client, {{ epoch_of('place') }}, NULL, {{ position_of('place') }}, NULL
         FROM {{ ref('entries') }} WHERE is_sent)
     GROUP BY client, epoch)
 SELECT (s.client * {{ E_LIMIT }} + s.epoch) * {{ SLOT_LIMIT }} + s.station AS session,
     s.client, s.host, s.epoch, s.station, s.opening, s.previous_epoch, s.cursor, s.gap <> 0 AS gap, s.base, s.spool,
     s.wall, s.seg, s.off,
     greatest(s.opening, p.acked) AS reported, greatest(s.opening, p.acked, p.taken) AS given,
-    p.epoch IS NOT NULL AS seen
+    p.epoch IS NOT NULL AS seen, greatest(s.wall, p.wall) AS last_wall
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, station ORDER BY wall, previous_epoch DESC, seg, off)
         AS turn

@@ -66,6 +66,8 @@ class Options:
     """Earlier nights have counted the handoffs and live messages before this time."""
     until: int = 0
     """The end of the period, or 0 for none."""
+    judged_until: int = 0
+    """The end of the day whose state is carried, or 0 for none."""
     margin: int = MARGIN
     """The time before `until` in which an entry need not be in its origin's log yet."""
     grace: int = GRACE
@@ -92,4 +94,4 @@ class Options:
     @property
     def unjudged_from(self) -> int:
         """The start of the time that the verdict covers. It precedes `since` if nights were skipped."""
-        return min(self.counted.until or self.since, self.since)
+        return min(self.judged_until or self.since, self.since)

@@ -137,6 +137,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
     options = Options(
         since=since,
         until=until,
+        judged_until=span(carried.day)[1] if carried.day else 0,
         margin=margin,
         grace=grace,
         before=replace(carried.before(), followed=_followed(loaded.later, is_verified=source.keys is not None)),

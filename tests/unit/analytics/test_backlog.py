@@ -14,7 +14,7 @@ from roamcast.analytics.model import backlog
 from roamcast.analytics.nightly.carried import BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE, Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import summary
-from roamcast.middleware.model.delivery_log import BEFORE
+from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
@@ -231,12 +231,54 @@ def test_nights_that_end_amid_traffic_count_every_delivery_once(scenario: str, c
     assert any(backlogs) and total == delivered(run_whole(segments))
 
 
-def test_a_host_that_an_older_version_left_behind_is_undecided_once(first: Night) -> None:
+def test_a_host_that_an_older_version_left_behind_is_undecided_until_it_has_caught_up(first: Night) -> None:
     world = bob_sleeps()
-    world.ack(B)
+    world.log(2, "ack", B, INCARNATION[B], 1, world.order[2].index(MAIL) + 1)
+    world.now += DAY
+    world.send(C)
+    world.everybody()
     state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
-    night = run_night(world.days(AWAY + 1), day(AWAY), state)
+    for number in (AWAY, AWAY + 1):
+        night = run_night(world.days(AWAY + 2), day(number), state)
+        assert found(night) == [("below_window", "bob", (0, 0))]
+        state = night.state
+    assert not state.doubts
+
+
+def test_a_host_that_was_left_behind_cannot_skip_its_backlog_on_an_unaudited_day(first: Night) -> None:
+    world = bob_sleeps()
+    world.base[B] = list(world.vector[2])
+    world.attach(B, 2)
+    state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
+    night = run_night(world.days(AWAY + 2), day(AWAY + 1), state)
     assert found(night) == [("below_window", "bob", (0, 0))] and not night.state.doubts
+
+
+def bob_expires() -> TopicWorld:
+    world = bob_sleeps()
+    world.log(2, "member", B, INCARNATION[B], EXPIRED, list(world.vector[2]))
+    world.now += DAY
+    return world
+
+
+@pytest.fixture(scope="module")
+def expired(first: Night) -> Carried:
+    return second_night(bob_expires(), first).state
+
+
+@pytest.mark.full("skips", "is notified")
+@pytest.mark.long
+@pytest.mark.parametrize("host", ["skips", "receives", "is notified"])
+def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: Carried, host: str) -> None:
+    world = bob_expires()
+    if host != "receives":
+        world.base[B] = list(world.vector[1])
+    world.attach(B, 1, gap=host == "is notified")
+    world.send(C)
+    world.everybody()
+    night = run_night(world.days(AWAY + 2), day(AWAY + 1), expired)
+    assert found(night) == [("discontinuity" if host == "is notified" else "below_window", "bob", (0, 0))]
+    assert not night.state.doubts
 
 
 @pytest.mark.parametrize("name", [*BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE])

@@ -21,7 +21,7 @@ from tests.unit.analytics.states import as_of_0_3
 from tests.unit.analytics.test_backlog import day, delivered, found
 from tests.unit.analytics.test_failover import resume
 from tests.unit.analytics.test_restatements import Days
-from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld, begun
+from tests.unit.analytics.topic_world import DAY, FAMILY, TOPIC, TopicWorld, begun
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
@@ -117,8 +117,31 @@ def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: Carri
     for host in (A, B):
         skip_ahead(world, host, 1)
     [night] = nights(survivors(world), [11], after_loss)
-    lost = {("missing", "ann", AFTER_LOSS), ("missing", "bob", AFTER_LOSS), ("missing", "bob", TOPIC_AFTER_LOSS)}
-    assert violations(night) == set(found(night)) == lost
+    lost = {("missing", "ann", AFTER_LOSS), ("missing", "bob", AFTER_LOSS)}
+    # No station has restated bob's subscription, whose end may be in the lost segment.
+    in_doubt = {("unverified", "bob", TOPIC_AFTER_LOSS), ("evidence", "bob", (0, 0))}
+    assert (violations(night), set(found(night))) == (lost, lost | in_doubt)
+
+
+@pytest.mark.full("same day")
+@pytest.mark.long
+@pytest.mark.parametrize("days", [0, 2], ids=["same day", "after a restatement"])
+def test_a_lost_station_may_have_ended_only_the_subscriptions_of_its_own_hosts(days: int) -> None:
+    world = Days()
+    world.subscribe(B)
+    world.next_day()
+    world.ended(B, world.subs[B].pop(TOPIC), 1, world.acked[B], world.acked[B])
+    closed = world.log(1, "closed", 2, 0, world.vector[1][2])[2]
+    world.attach(B, 1)
+    world.attached(B)
+    for _ in range(days):
+        world.next_day([1])
+        world.logs[1][-1][2][-1] = closed
+    world.now += DAY // 2
+    message = world.say(C, Kind.TOPIC)
+    for host in (A, B):
+        world.skip(host, 1)
+    assert violations(nights(survivors(world), range(1, days + 2))[-1]) == {("missing", "ann", message)}
 
 
 @pytest.mark.long
@@ -138,6 +161,16 @@ def test_a_lost_station_excuses_no_send_that_follows_a_later_one(after_loss: Car
     world.send(host)
     [night] = nights(survivors(world), [11], after_loss)
     assert [(row["kind"], row["severity"]) for row in night.report.findings.to_pylist()] == [("send_lost", severity)]
+
+
+def test_a_station_that_was_declared_lost_may_still_have_accepted_a_send(after_loss: Carried) -> None:
+    world = station_is_lost()
+    world.attach(C, 2)
+    world.send(C)
+    world.attach(C, 1)
+    world.send(C)
+    [night] = nights(survivors(world), [11], after_loss)
+    assert [(row["kind"], row["severity"]) for row in night.report.findings.to_pylist()] == [("send_lost", "info")]
 
 
 def test_a_state_of_an_older_version_gets_its_doubts(after_loss: Carried) -> None:
@@ -286,6 +319,29 @@ def test_hosts_whose_sessions_began_before_the_logs_are_not_called_clean() -> No
         {"checked": 2, "unchecked": 4},
     )
     assert (found(seeing), delivered(seeing)) == ([], 3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stations", [(), (1, 2)], ids=["not restated", "restated"])
+def test_a_backlog_from_before_the_logs_is_undecided_on_each_day_of_its_delivery(stations: tuple[int, ...]) -> None:
+    world = Days()
+    world.send(C)
+    world.send(C)
+    world.spread()
+    world.ack(A)
+    world.ack(C)
+    world.next_day(stations)
+    for host in (A, C):
+        world.attach(host, 1)
+    talk(world, 1, A, C)
+    world.now += 8 * DAY
+    world.attach(B, 2)
+    world.log(2, "ack", B, INCARNATION[B], 2, len(world.order[2]) - 2)
+    for number in (10, 11):
+        talk(world, number, A, B, C)
+    *_, begins, finishes, later = nights(without(world.days(12), (1, 1), (2, 1)), (1, 8, 9, 10, 11))
+    assert (found(begins), found(later)) == ([("below_window", "bob", (0, 0))], [])
+    assert found(finishes) == found(begins)
 
 
 @pytest.mark.long

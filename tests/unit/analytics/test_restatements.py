@@ -15,7 +15,7 @@ from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly import settling
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
-from roamcast.middleware.model.delivery_log import EVENTS, EXPIRED
+from roamcast.middleware.model.delivery_log import EVENTS, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.segment import contents
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity
@@ -229,6 +229,31 @@ def test_nothing_is_kept_for_a_host_that_has_expired_again_in_a_gap() -> None:
     world.traffic(A, B)
     report = world.nights(without=[(1, 1)])[-1].report
     assert (report.verdict, report.table("pending").to_pylist()) == (CLEAN, [])
+
+
+@pytest.mark.long
+def test_a_gap_cannot_hide_an_expiry_at_an_intact_station() -> None:
+    world = Days()
+    world.next_day(())
+    world.next_day()
+    world.change(2, "restated_host", {"host": C}, what=EXPIRED, life=1)
+    world.traffic(A, B)
+    world.base[C] = list(world.vector[1])
+    world.attach(C, 1, gap=True)
+    assert violations(world.nights(without=[(2, 1)])[-1]) == [("gap_unexplained", "cid")]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("what", [EXPIRED, LEFT])
+def test_a_repair_that_wrongly_ends_a_membership_hides_no_loss(what: int) -> None:
+    world = Days()
+    world.next_day()
+    world.change(1, "restated_host", {"host": C}, what=what)
+    world.traffic(A, B)
+    world.next_day()
+    world.skip(C, 1)
+    found = of_severity(world.nights(1)[-1].report, "violation", "undecided")
+    assert [(row["kind"], row["host"]) for row in found] == [("below_window", "cid")]
 
 
 def test_an_unfinished_restatement_repairs_nothing() -> None:
