@@ -76,7 +76,8 @@ class Applications:
             if isinstance(event, Message):
                 awaited.discard(event.key)
                 message, station = "{}:{}".format(*event.id), agent.status["station"]
+                sent, installation = self._sent[event.key], self._installations[agent.name]
                 self._history.received.append(
-                    Received(message, self._sent[event.key], agent.name, station, self.days, station == self.doomed)
+                    Received(message, sent, agent.name, station, self.days, station == self.doomed, installation)
                 )
             event.ack()

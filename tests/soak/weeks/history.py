@@ -34,6 +34,8 @@ class Received:
     station: str
     days: tuple[int, ...]
     in_lost_segment: bool
+    installation: int = 1
+    """A reinstalled host may get the messages of its predecessor's last seconds, and a day here lasts only seconds."""
 
 
 @dataclass

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
@@ -108,18 +109,20 @@ class Nights:
 
     def _judge_warehouse(self) -> Iterator[str]:
         history = self._history
-        received = {(each.message, each.recipient): each for each in history.received}
-        if len(received) != len(history.received) or (history.skipped, history.victim) in received:
-            yield "an application received a message twice, or the planted loss did not happen"
+        received, rows = defaultdict(list), defaultdict(list)
+        for each in history.received:
+            received[each.message, each.recipient].append(each)
+        for row in self._all_rows("deliveries"):
+            rows[_delivery(row)].append(row)
+        if (history.skipped, history.victim) in received:
+            yield "the planted loss did not happen"
+        counts = Counter((each.message, each.recipient, each.installation) for each in history.received)
+        yield from _some("an application received messages twice", (key for key, count in counts.items() if count > 1))
 
-        rows = self._all_rows("deliveries")
-        counts = Counter(map(_delivery, rows))
-        yield from _some("deliveries have several rows", (key for key, count in counts.items() if count > 1))
-        yield from _some("rows of deliveries that did not happen", counts.keys() - received.keys())
-        lacking = (each for key, each in received.items() if key not in counts)
-        yield from _some("deliveries have no row", filter(self._is_provable, lacking))
-        pairs = [(row, received[_delivery(row)]) for row in rows if _delivery(row) in received]
-        yield from _some("wrong rows", (pair for pair in pairs if not _describes(*pair)))
+        lacking = (key for key in received if len(rows[key]) < sum(map(self._is_provable, received[key])))
+        yield from _some("deliveries have no row", lacking)
+        wrong = ((rows[key], received[key]) for key in rows if not _match(rows[key], received[key]))
+        yield from _some("wrong or surplus rows", wrong)
 
         messages = Counter((row["sender"], row["number"]) for row in self._all_rows("messages"))
         sent = Counter((each.sender, each.number) for each in history.sent)
@@ -142,6 +145,11 @@ class Nights:
 
 def _delivery(row: dict[str, Any]) -> tuple[str, str]:
     return row["message"], row["recipient"]
+
+
+def _match(rows: list[dict[str, Any]], received: list[Received]) -> bool:
+    """Return whether each row describes a delivery of its own."""
+    return any(all(map(_describes, rows, chosen)) for chosen in permutations(received, len(rows)))
 
 
 def _describes(row: dict[str, Any], received: Received) -> bool:
