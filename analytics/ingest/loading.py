@@ -83,8 +83,9 @@ def load(
     files = _decode(workspace, "events", source, unsettled, decoder)
     later: list[SegmentFile] = []
     if decoder.until:
-        later = _later(workspace, source, files, decoder)
-        ends = opened_late(later, decoder.until) | day_ends(files, decoder.until)
+        ends = day_ends(files, decoder.until)
+        later = _later(workspace, source, files, replace(decoder, day_ends=ends))
+        ends |= opened_late(later, decoder.until)
         decoder = replace(decoder, day_ends=ends, journal_spans=journal_spans(files))
         skipped = sorted(set(unsettled) - {file.file for file in files})
         misdated = _spanned(workspace, source, skipped, decoder)

@@ -57,6 +57,7 @@ class Stations(Cluster):
 
     def close_segments_at(self, moment: float) -> None:
         """Set all clocks to a time at which the open segments are due, and wait until those are closed."""
+        wait_for(lambda: all(segments(each.directory) for each in self.members), "a new station's first segment")
         wait_for(lambda: not any(each.status()["log"]["waiting"] for each in self.members), "the events to be written")
         newest = [segment_path(each.directory, segments(each.directory)[-1]) for each in self.members]
         self.set_clocks(moment)

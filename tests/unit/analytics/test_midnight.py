@@ -108,6 +108,24 @@ def test_events_belong_to_their_day_although_their_segment_is_opened_later(delay
     assert [Figures(night.report).latency()["deliveries"] for night in both] == [given, 0]
 
 
+def test_a_segment_that_is_opened_while_the_clock_is_ahead_keeps_its_earlier_events() -> None:
+    world = story()
+    midnight = world.now + DAY // 3
+    for _ in range(3):
+        world.send(A)
+        world.spread()
+    segments = redated(world.logs[2], midnight, lambda _: 0, slot=2, id="station2")
+    rows = world.logs[1]
+    for seq, part in enumerate((rows[:-3], rows[-3:], []), 1):
+        segment = redated(part, midnight, lambda _: 0, slot=1, id="station1", seq=seq)[0]
+        opened = {2: MIDNIGHT + 30 * STEP, 3: MIDNIGHT - 200 * STEP}.get(seq, segment.header["opened"])
+        segment.header.update(opened=opened, prev=segments[-1].end if seq > 1 else b"")
+        segments.append(segment)
+    report = run_night(segments, DAYS[0], Carried()).report
+    assert report.verdict == "clean"
+    assert report.table("orders")["station"].to_pylist().count(1) == sum(event == "order" for _, event, _ in rows)
+
+
 def test_the_day_ends_once_although_the_clock_steps_back_within_the_next_segment() -> None:
     world = story()
     midnight = world.now + 1
