@@ -169,7 +169,9 @@ class SparkEngine:
     def put(self, name: str, table: pa.Table) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            if len(table) <= tuning.SMALL_ROWS and not self.session.version.startswith("3."):  # 3 takes no Arrow table
+            # Spark 3 takes no Arrow table, and Spark Connect no empty one.
+            is_accepted = not self.session.version.startswith("3.") and (len(table) > 0 or self._context is not None)
+            if is_accepted and len(table) <= tuning.SMALL_ROWS:
                 frame = self.session.createDataFrame(table.combine_chunks())  # this makes its session the active one
                 frame = moved(frame, self._session) if self._is_private else frame
                 if frame.sparkSession is self._session:
