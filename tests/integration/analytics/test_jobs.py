@@ -37,12 +37,14 @@ def test_jobs_of_all_threads_have_their_steps_name_and_the_callers_group(spark: 
 
 def test_an_interrupted_step_cancels_its_job(spark: SparkEngine) -> None:
     active = spark.session.sparkContext.statusTracker().getActiveJobsIds
-    endless = spark.session.range(1 << 50)
+    # A task of `range` does not notice its cancellation while it emits rows.
+    endless = spark.session.range(1 << 50).where("xxhash64(id) = 0")
     with pytest.raises(SystemExit), spark.labelled("endless"):
         endless._jdf.queryExecution().toRdd().toJavaRDD().countAsync()
         until(active, "the job runs", WAIT_S)
         raise SystemExit
     until(lambda: not active(), "the job has ended", WAIT_S)
+    assert spark.session.range(3).count() == 3, "its tasks have freed their slots"
 
 
 def test_nested_calls_outnumber_the_threads(spark: SparkEngine) -> None:
