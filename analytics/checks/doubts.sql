@@ -39,14 +39,14 @@ restated AS (
     JOIN {{ ref('clients') }} c ON c.host = r.host AND c.incarnation = r.incarnation
     JOIN progress p ON p.client = c.client AND p.epoch = r.epoch AND r.cursor < p.first_of_day
     GROUP BY p.client, p.epoch, r.station),
-gap_ends AS (
+last_hidden AS (
     SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position
     FROM {{ ref('log_gaps') }} GROUP BY station)
 SELECT s.session, s.client, coalesce(r.base, s.base) AS base
 FROM {{ ref('logged_sessions') }} s
 JOIN progress p ON p.client = s.client AND p.epoch = s.epoch AND p.low < p.high
 LEFT JOIN restated r ON r.client = s.client AND r.epoch = s.epoch AND r.station = s.station
-LEFT JOIN gap_ends g ON g.station = s.station
+LEFT JOIN last_hidden g ON g.station = s.station
 WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
 
 -- view last_reports
@@ -100,14 +100,14 @@ due AS (
 explained AS (
     SELECT d.client, d.message, g.doubt, g.affects_day OR t.session IS NOT NULL
         OR (d.is_passed AND d.sent_at >= {{ unjudged_from }})
-        OR (d.is_denied AND d.left_at >= {{ unjudged_from }}) AS affects_day, d.fate
+        OR (d.is_denied AND d.left_at >= {{ unjudged_from }}) AS affects_day, d.fate, false AS is_fallback
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
     LEFT JOIN {{ ref('catching_up') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
         AND NOT (d.is_denied AND d.is_unconditional)
     UNION ALL
-    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unjudged_from }}, c.fate
+    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unjudged_from }}, c.fate, false
     FROM placed c
     JOIN {{ ref('lineage') }} l ON l.client = c.client
     JOIN {{ ref('broken_chains') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
@@ -116,7 +116,7 @@ explained AS (
     UNION ALL
     -- Until a restatement, a gap may hide the end of a subscription. Only its own night knows who was at that station.
     -- For a message from the time of the gap, any other explanation takes precedence.
-    SELECT c.client, c.message, g.doubt, if(c.sent_at > g.horizon, true, NULL), c.fate
+    SELECT c.client, c.message, g.doubt, true, c.fate, c.sent_at <= g.horizon
     FROM placed c
     JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0
     LEFT JOIN (
@@ -126,51 +126,29 @@ explained AS (
         AND (v.client IS NOT NULL OR (NOT g.affects_day AND g.gap_end <= {{ since }}))
     UNION ALL
     -- A station that joins may log entries that were in no log on the day of their delivery.
-    SELECT c.client, c.message, g.doubt, g.affects_day, c.fate
+    SELECT c.client, c.message, g.doubt, g.affects_day, c.fate, false
     FROM placed c JOIN {{ ref('log_gaps') }} g
         ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
     WHERE c.is_passed AND {{ pick('c.position', 'c.slot') }} IS NULL)
-SELECT client, message, coalesce(max(if(affects_day, doubt, NULL)), max(if(NOT affects_day, doubt, NULL)), max(doubt))
-    AS doubt, coalesce(bool_or(affects_day), true) AS affects_day
-FROM explained
-WHERE affects_day OR fate <> 'unplaced'
-GROUP BY client, message
+SELECT client, message, doubt, affects_day
+FROM (
+    SELECT *, row_number() OVER (PARTITION BY client, message ORDER BY is_fallback, NOT affects_day, doubt DESC) AS turn
+    FROM explained WHERE affects_day OR fate <> 'unplaced')
+WHERE turn = 1
 
--- table unfollowed_sessions
+-- table unknown_sessions
 -- The sessions of which the logs have only acknowledgements, those of the day for the positions in (`low`, `high`].
 -- Sessions before a client's first logged one may have been settled.
---
--- A session `is_revived` if it goes on without the notice of a gap, although an earlier night has dropped its host's
--- backlog after an expiry or a departure. A correct station may have admitted the host before it learned of that.
 WITH oldest AS (
-    SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client),
-carried AS (
-    SELECT host, max_by(incarnation, wall) AS incarnation, max(wall) AS wall
-    FROM {{ ref('session_events') }} WHERE seg = 0 GROUP BY host),
-dropped AS (
-    SELECT m.host, max(m.wall) AS wall
-    FROM {{ ref('member_events') }} m LEFT JOIN carried k ON k.host = m.host
-    WHERE m.seg = 0 AND m.what <> {{ ENROLLED }}
-        AND (m.what = {{ LEFT }} OR k.host IS NULL OR (m.incarnation IN (0, k.incarnation) AND m.wall >= k.wall))
-    GROUP BY m.host)
+    SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
 SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unjudged_from }}, greatest(a.cursor, 0), 0)) AS low,
-    max(a.cursor) AS high, max(a.wall) AS wall, false AS is_revived
+    max(a.cursor) AS high, max(a.wall) AS wall
 FROM {{ ref('ack_events') }} a
 JOIN {{ ref('clients') }} c ON c.host = a.host AND c.incarnation = a.incarnation
 ANTI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch = a.epoch
 LEFT JOIN oldest o ON o.client = c.client
 WHERE a.epoch > coalesce(o.epoch, 0)
 GROUP BY c.client, c.host, a.epoch, a.station
-{% if floor %}
-UNION ALL
-SELECT max_by(s.client, s.last_wall), s.host, NULL, NULL, NULL, NULL, NULL, true
-FROM {{ ref('logged_sessions') }} s JOIN dropped d ON d.host = s.host AND s.last_wall > d.wall
-GROUP BY s.host
-HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
-{% endif %}
-
--- view unknown_sessions
-SELECT * FROM {{ ref('unfollowed_sessions') }} WHERE NOT is_revived
 
 -- view unknown_deliveries
 -- The broadcasts and direct messages at those positions, unless `doubtful_messages` counts them.
@@ -212,72 +190,6 @@ SELECT u.client, NULL, u.station, 'session_unknown',
 FROM {{ ref('unknown_sessions') }} u
 LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch = u.epoch
 
--- view running_origins
--- A base may leave out a station that has ended.
-SELECT slot, {{ lookup('slot', floor, 1) }} - 1 AS last_settled
-FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }}
-
--- table uncarried_clients
--- The clients that may await settled entries which were not carried for them. That includes entries which were settled
--- before the audit knew the host, or a session for its subscriptions.
-WITH known AS (
-    SELECT host FROM {{ ref('session_events') }} WHERE seg = 0
-    UNION
-    SELECT m.host
-    FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
-    WHERE m.seg = 0 AND m.what = {{ ENROLLED }})
-SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_window'
-UNION ALL
-SELECT client, NULL, 0 FROM {{ ref('unfollowed_sessions') }} WHERE is_revived
-UNION ALL
-SELECT l.client, NULL, min(k.slot)
-FROM {{ ref('lifetimes') }} l
-ANTI JOIN known h ON h.host = l.host
-LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
-JOIN {{ ref('running_origins') }} k
-    ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
-WHERE {{ 'true' if gap_ends else 'false' }}
-GROUP BY l.client
-
--- view uncarried_backlogs if any('uncarried_clients')
--- Such a backlog affects every day on which the host advances, until it `is_past` the settled entries: by a delivery
--- that the night has, by its position, or by a base.
-WITH affected AS (
-    SELECT u.*, c.host FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client),
-attended AS (SELECT * FROM {{ ref('logged_sessions') }} SEMI JOIN affected USING (host) WHERE seen),
-unsettled AS (SELECT station, min(position) AS position FROM {{ ref('placements') }} GROUP BY station),
-advances AS (
-    SELECT s.host, a.wall, coalesce(a.cursor >= x.position - 1, false) AS is_past, false AS is_notified
-    FROM attended s
-    JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.cursor > 0
-    LEFT JOIN unsettled x ON x.station = s.station
-    UNION ALL
-    SELECT s.host, min(d.wall), true, false
-    FROM attended s JOIN {{ ref('claims') }} d ON d.client = s.client AND d.epoch = s.epoch
-    WHERE d.acked AND d.position > 0 GROUP BY s.host
-    UNION ALL
-    SELECT s.host, s.wall, true, s.gap
-    FROM attended s ANTI JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),
-progress AS (
-    SELECT host, coalesce(min(if(is_past, wall, NULL)), {{ NEVER }}) AS ends_at,
-        min(if(wall >= {{ unjudged_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
-    FROM advances GROUP BY host)
-SELECT u.client, u.doubt, u.station, coalesce(p.first_of_day <= p.ends_at, false) AS affects_day,
-    if(coalesce(l.is_active, true), coalesce(p.ends_at, {{ NEVER }}), 0) AS ends_at
-FROM affected u
-LEFT JOIN progress p ON p.host = u.host
-LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('lifetimes') }} GROUP BY host) l ON l.host = u.host
-
--- view unknown_backlogs
--- The clients that may receive entries which the night does not have: they were not carried, or are in no log.
-SELECT client, doubt, station, affects_day, ends_at FROM {{ ref('uncarried_backlogs') }}
-UNION ALL
-SELECT s.client, NULL, min(k.slot), true, 0
-FROM {{ ref('catching_up') }} s
-JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
-WHERE {{ 'true' if gap_ends else 'false' }}
-GROUP BY s.client
-
 -- view unknown_subscribers
 -- An entry that is in no log may be a SUB. Until a restatement, an older host may therefore have received the day's
 -- messages on any topic that it has not changed since.
@@ -296,7 +208,7 @@ LEFT JOIN changed k ON k.client = c.client
 WHERE coalesce(k.topics, 0) < (SELECT count(*) FROM used)
 GROUP BY c.client
 
--- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unfollowed_sessions')
+-- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unknown_sessions') or any('uncarried_clients')
 -- All reasons for doubt about clients, each up to the time `ends_at`. `doubt` is the row that one follows from.
 WITH sightings AS (
     SELECT s.host, s.client, s.epoch, a.wall

@@ -86,17 +86,19 @@ FROM (
     {% endif %})
 GROUP BY client, slot
 
+-- view inherited_messages
+-- The messages that an earlier incarnation has acknowledged. The client may receive them again, but need not.
+SELECT l.client, d.message
+FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
+WHERE l.client <> l.ancestor AND d.acked
+
 -- table undelivered if any('imbalances', 'is_owed AND (acks = 0 OR claimed = 0)')
 -- The `fate` of each message that a client must receive and has not acknowledged. `by_journal` marks those that only
 -- its journal has. A vector covers a resent message if it covers any of its entries.
 WITH unpaid AS (
     SELECT b.client, b.message, b.acks > 0 AS by_journal
     FROM {{ ref('imbalances') }} b
-    {% if any('lifetimes', 'turn > line') %}
-    ANTI JOIN (
-        SELECT l.client, d.message FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
-        WHERE l.client <> l.ancestor AND d.acked) inherited USING (client, message)
-    {% endif %}
+    {% if any('lifetimes', 'turn > line') %}ANTI JOIN {{ ref('inherited_messages') }} USING (client, message){% endif %}
     {% if any('journals') %}
     ANTI JOIN (
         SELECT j.client, x.message FROM {{ ref('journals') }} j JOIN {{ ref('clients') }} c USING (client)

@@ -14,7 +14,7 @@ from roamcast.analytics.derived.phases import Settling
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import OWED, Backlog, Packed, entries_schema
 from roamcast.analytics.model.days import DAY
-from roamcast.analytics.model.doubts import awaited_stations
+from roamcast.analytics.model.doubts import BELOW_WINDOW, Doubt, awaited_stations
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.model.options import Head, Mark
@@ -70,7 +70,7 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
         ended=carried.ended | set(report.roster.cuts),
         events=_events(report),
         has_subscriptions=carried.has_subscriptions,
-        doubts=tuple(doubt.final(report.options.until) for doubt in lasting(report.doubts)),
+        doubts=tuple(doubt.final(report.options.until) for doubt in _doubts(report, day)),
         backlog=_backlog(report),
         acknowledged=_acknowledged(report, carried),
     )
@@ -90,6 +90,14 @@ def _cut(report: Report) -> int:
         if lower is None:
             return cut
         cut = int(lower)
+
+
+def _doubts(report: Report, day: str) -> Iterator[Doubt]:
+    yield from lasting(report.doubts)
+    for row in report.workspace.fetch("next_repeaters"):
+        host, incarnation = report.roster.clients[row["client"]]
+        witness = "it may receive settled messages again that its previous device had acknowledged"
+        yield Doubt(host=host, incarnation=incarnation, cause=BELOW_WINDOW, witness=witness, since=day)
 
 
 def _backlog(report: Report) -> Backlog | None:

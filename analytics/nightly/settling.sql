@@ -74,6 +74,19 @@ WITH awaited AS (
 SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
 
+-- query next_repeaters if any('imbalances') and any('lifetimes', 'turn > line')
+-- The new incarnations that have yet to pass inherited messages which are now settled. No backlog has those.
+SELECT DISTINCT b.client
+FROM {{ ref('imbalances') }} b
+SEMI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
+SEMI JOIN {{ ref('lifetimes') }} l ON l.client = b.client AND l.is_active
+JOIN (SELECT client, slot, max(base) AS base FROM {{ ref('bases') }} GROUP BY client, slot) s
+    ON s.client = b.client AND s.slot = {{ slot_of('b.message') }}
+LEFT JOIN {{ ref('host_progress') }} p ON p.client = s.client AND p.slot = s.slot
+WHERE b.acks = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.passed)
+    AND {{ n_of('b.message') }} < {{ lookup('s.slot', settled, 0) }}
+ORDER BY b.client
+
 -- query next_owed
 SELECT c.host, c.incarnation, b.id
 FROM {{ ref('next_backlog') }} b JOIN {{ ref('clients') }} c ON c.client = b.client ORDER BY b.client, b.id

@@ -29,6 +29,7 @@ class Nights:
         self._history, self._plan, self._first = history, history.plan, first
         self._logs, self._out = folder / "logs", folder / "out"
         self._deleted = 0
+        self._first_days = {(each.message, each.recipient): min(each.days) for each in reversed(history.received)}
 
     def failures(self, engine: Engine, show: Callable[[str], None]) -> Iterator[str]:
         """Run all nights, and describe what is wrong."""
@@ -104,8 +105,12 @@ class Nights:
         return {"clean"} if is_provable and not 0 < day == self._first else {"clean", "undecided"}
 
     def _is_provable(self, received: Received) -> bool:
-        """Return whether the logs have both the message and its acknowledgement."""
-        return not received.in_lost_segment and min(received.sent.days) >= self._first
+        """Return whether the logs have both the message and its acknowledgement.
+
+        If a previous installation received it on an earlier day, the operator may have deleted its segment since.
+        """
+        is_settled = self._first_days[received.message, received.recipient] < min(received.days)
+        return not (received.in_lost_segment or is_settled) and min(received.sent.days) >= self._first
 
     def _judge_warehouse(self) -> Iterator[str]:
         history = self._history

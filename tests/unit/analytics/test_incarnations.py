@@ -43,3 +43,46 @@ def test_the_third_incarnation_gets_the_backlog(second_rank: int, monkeypatch: p
         assert {kind for kind, _, _ in found(night)} <= {"discontinuity"}
         pending.append(night.report.table("pending").num_rows)
     assert (pending, delivered(night)) == ([0, 1, 0], 1)
+
+
+UNCHECKED = [("below_window", "bob", (0, 0))]
+
+
+@pytest.mark.full("begins in settled messages", "sleeps before its repeats")
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("lags", "installs", "reads", "expected"),
+    [
+        pytest.param(True, 1, 1, [([], 1), (UNCHECKED, 2), ([], 1)], id="begins in settled messages"),
+        pytest.param(True, 0, 1, [([], 1), (UNCHECKED, 1), ([], 1)], id="sleeps before its repeats"),
+        pytest.param(True, 1, 2, [([], 1), ([], 1), (UNCHECKED, 1), ([], 1)], id="begins there and sleeps"),
+        pytest.param(True, 0, 0, [([], 2), ([], 1)], id="repeats on the same day"),
+        pytest.param(False, 1, 1, [([], 1), ([], 1), ([], 1)], id="repeats nothing"),
+        pytest.param(False, 0, 1, [([], 1), ([], 1)], id="repeats nothing and sleeps"),
+    ],
+)
+def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs, reads, expected, monkeypatch) -> None:
+    """Bob gets one message a day. His floor `lags` behind all of them, or is up to date."""
+    world = begun()
+    old_floor = list(world.vector[2])
+    for number in range(len(expected)):
+        world.send(C, to=B)
+        world.spread()
+        if number <= installs:
+            world.ack(B)
+        if number == installs:
+            monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
+            world.e[B], world.acked[B], world.base[B] = 1, JOINED_AT, old_floor if lags else world.had(B)
+            world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, False, list(world.base[B]), [])
+            world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
+            world._make(2, Kind.JOIN, B, INCARNATION[B], 1, (1, JOINED_AT), 0)
+            world.spread()
+        if number >= reads:
+            world.ack(B)
+        world.now += DAY
+    state, results = Carried(), []
+    for number in range(len(expected)):
+        night = run_night(world.days(len(expected)), day(number), state)
+        state = night.state
+        results.append((found(night), delivered(night)))
+    assert (results, state.doubts) == (expected, ())

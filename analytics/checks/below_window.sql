@@ -1,0 +1,103 @@
+-- The clients that may receive entries which the night does not have. doubts.sql reports them as `below_window`.
+--
+-- A settled entry is carried only for the clients that awaited it then. An event with `seg = 0` is a carried one.
+
+-- view running_origins
+-- A base may leave out a station that has ended.
+SELECT slot, {{ lookup('slot', floor, 1) }} - 1 AS last_settled
+FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }}
+
+-- view revived_clients
+-- An earlier night has dropped the host's backlog after an expiry or a departure, yet a session goes on without the
+-- notice of a gap. A correct station may have admitted the host before it learned of that.
+WITH carried AS (
+    SELECT host, max_by(incarnation, wall) AS incarnation, max(wall) AS wall
+    FROM {{ ref('session_events') }} WHERE seg = 0 GROUP BY host),
+dropped AS (
+    SELECT m.host, max(m.wall) AS wall
+    FROM {{ ref('member_events') }} m LEFT JOIN carried k ON k.host = m.host
+    WHERE m.seg = 0 AND m.what <> {{ ENROLLED }}
+        AND (m.what = {{ LEFT }} OR k.host IS NULL OR (m.incarnation IN (0, k.incarnation) AND m.wall >= k.wall))
+    GROUP BY m.host)
+SELECT min_by(s.client, s.wall) AS client
+FROM {{ ref('logged_sessions') }} s JOIN dropped d ON d.host = s.host AND s.last_wall > d.wall
+GROUP BY s.host
+HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
+
+-- view repeating_clients
+-- A host's floor lags, so a new incarnation may begin before settled entries that another one has acknowledged. If a
+-- carried session shows that an earlier night knew of this, that night has passed on the doubt or seen it end.
+SELECT DISTINCT s.client
+FROM {{ ref('logged_sessions') }} s
+JOIN {{ ref('clients') }} own ON own.client = s.client
+JOIN {{ ref('clients') }} other ON other.host = s.host AND other.client <> s.client
+JOIN {{ ref('carried_marks') }} m ON m.client = other.client AND {{ item('s.base', 'm.slot') }} < m.n
+ANTI JOIN {{ ref('session_events') }} k ON k.seg = 0 AND k.host = s.host AND k.incarnation = own.incarnation
+    AND (k.epoch >= s.epoch OR {{ item('k.base', 'm.slot') }} <= {{ item('s.base', 'm.slot') }})
+WHERE {{ item('s.base', 'm.slot') }} > 0 OR NOT {{ among('m.slot', cuts) }}
+
+-- view discovered_clients
+-- Because of a gap, entries were settled before the audit knew the host, or a session for its subscriptions.
+WITH known AS (
+    SELECT host FROM {{ ref('session_events') }} WHERE seg = 0
+    UNION
+    SELECT m.host
+    FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
+    WHERE m.seg = 0 AND m.what = {{ ENROLLED }})
+SELECT l.client, min(k.slot) AS station
+FROM {{ ref('lifetimes') }} l
+ANTI JOIN known h ON h.host = l.host
+LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
+JOIN {{ ref('running_origins') }} k
+    ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
+GROUP BY l.client
+
+-- table uncarried_clients if floor or any('doubts')
+SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_window'
+{% if floor %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('revived_clients') }}{% endif %}
+{% if any('carried_marks') %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('repeating_clients') }}{% endif %}
+{% if gap_ends %}UNION ALL SELECT client, NULL, station FROM {{ ref('discovered_clients') }}{% endif %}
+
+-- view uncarried_backlogs if any('uncarried_clients')
+-- Such a backlog affects every day on which the client or a later incarnation advances, until that `is_past` the settled
+-- entries: by a delivery that the night has, by its position, or by a base.
+WITH affected AS (
+    SELECT u.*, c.host, coalesce(i.turn, 0) AS turn
+    FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client
+    LEFT JOIN {{ ref('incarnations') }} i ON i.client = u.client),
+attended AS (
+    SELECT u.client AS affected_client, s.*
+    FROM affected u JOIN {{ ref('incarnations') }} i ON i.host = u.host AND i.turn >= u.turn
+    JOIN {{ ref('logged_sessions') }} s ON s.client = i.client AND s.seen),
+unsettled AS (SELECT station, min(position) AS position FROM {{ ref('placements') }} GROUP BY station),
+advances AS (
+    SELECT s.affected_client, a.wall, coalesce(a.cursor >= x.position - 1, false) AS is_past, false AS is_notified
+    FROM attended s
+    JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.cursor > 0
+    LEFT JOIN unsettled x ON x.station = s.station
+    UNION ALL
+    SELECT s.affected_client, min(d.wall), true, false
+    FROM attended s JOIN {{ ref('claims') }} d ON d.client = s.client AND d.epoch = s.epoch
+    WHERE d.acked AND d.position > 0 GROUP BY s.affected_client
+    UNION ALL
+    SELECT s.affected_client, s.wall, true, s.gap
+    FROM attended s ANTI JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),
+progress AS (
+    SELECT affected_client, coalesce(min(if(is_past, wall, NULL)), {{ NEVER }}) AS ends_at,
+        min(if(wall >= {{ unjudged_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
+    FROM advances GROUP BY affected_client)
+SELECT u.client, u.doubt, u.station, coalesce(p.first_of_day <= p.ends_at, false) AS affects_day,
+    if(coalesce(l.is_active, true), coalesce(p.ends_at, {{ NEVER }}), 0) AS ends_at
+FROM affected u
+LEFT JOIN progress p ON p.affected_client = u.client
+LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('lifetimes') }} GROUP BY host) l ON l.host = u.host
+
+-- view unknown_backlogs
+-- The entries were not carried, or are in no log.
+SELECT client, doubt, station, affects_day, ends_at FROM {{ ref('uncarried_backlogs') }}
+UNION ALL
+SELECT s.client, NULL, min(k.slot), true, 0
+FROM {{ ref('catching_up') }} s
+JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+WHERE {{ 'true' if gap_ends else 'false' }}
+GROUP BY s.client
