@@ -60,7 +60,7 @@ SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_wind
 
 -- view uncarried_backlogs if any('uncarried_clients')
 -- Such a backlog affects every day on which the client or a later incarnation advances, until that `is_past` the settled
--- entries: by a delivery that the night has, by its position, or by a base.
+-- entries: by the delivery of an unsettled one, by its position, or by a base.
 WITH affected AS (
     SELECT u.*, c.host, coalesce(i.turn, 0) AS turn
     FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client
@@ -78,7 +78,8 @@ advances AS (
     UNION ALL
     SELECT s.affected_client, min(d.wall), true, false
     FROM attended s JOIN {{ ref('claims') }} d ON d.client = s.client AND d.epoch = s.epoch
-    WHERE d.acked AND d.position > 0 GROUP BY s.affected_client
+    WHERE d.acked AND d.position > 0 AND {{ n_of('d.id') }} >= {{ lookup(slot_of('d.id'), floor, 0) }}
+    GROUP BY s.affected_client
     UNION ALL
     SELECT s.affected_client, s.wall, true, s.gap
     FROM attended s ANTI JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),

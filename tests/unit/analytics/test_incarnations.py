@@ -7,9 +7,10 @@ import pytest
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import INCARNATION, B, C
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.test_backlog import day, delivered, found
+from tests.unit.analytics.test_doubts import nights, skip_ahead, talk, violations
 from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
 
 
@@ -45,6 +46,23 @@ def test_the_third_incarnation_gets_the_backlog(second_rank: int, monkeypatch: p
     assert (pending, delivered(night)) == ([0, 1, 0], 1)
 
 
+def reinstall(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, floor: list[int], rank: int = 1) -> None:
+    """Bob joins at station 2 with a new incarnation, which inherits `floor`."""
+    monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
+    world.at[B], world.e[B], world.acked[B], world.base[B] = 2, 1, JOINED_AT, list(floor)
+    world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, False, list(floor), [])
+    world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
+    world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
+    world.spread()
+
+
+def findings_by_night(world: TopicWorld, *numbers: int) -> list[list[tuple[str, str, tuple[int, int]]]]:
+    """Audit those days. No doubt may be left at the end."""
+    audited = nights(world.days(numbers[-1] + 1), numbers)
+    assert not audited[-1].state.doubts
+    return [found(night) for night in audited]
+
+
 UNCHECKED = [("below_window", "bob", (0, 0))]
 
 
@@ -71,12 +89,7 @@ def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs,
         if number <= installs:
             world.ack(B)
         if number == installs:
-            monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
-            world.e[B], world.acked[B], world.base[B] = 1, JOINED_AT, old_floor if lags else world.had(B)
-            world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, False, list(world.base[B]), [])
-            world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
-            world._make(2, Kind.JOIN, B, INCARNATION[B], 1, (1, JOINED_AT), 0)
-            world.spread()
+            reinstall(world, monkeypatch, old_floor if lags else world.had(B))
         if number >= reads:
             world.ack(B)
         world.now += DAY
@@ -86,3 +99,81 @@ def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs,
         state = night.state
         results.append((found(night), delivered(night)))
     assert (results, state.doubts) == (expected, ())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sleeper", [A, B], ids=["another host's", "its own"])
+def test_an_older_backlog_does_not_end_the_doubt_about_repeats(sleeper: int, monkeypatch) -> None:
+    """At station 2, a message from a backlog precedes two repeats. The new device takes one repeat a day."""
+    world = begun()
+    world.attach(B, 1)
+    world.attach(A, 2)
+    floor = world.had(B)
+    world.send(A, to=sleeper)
+    first = len(world.order[2])
+    world.send(C, to=B)
+    world.send(C, to=B)
+    world.ack(B)
+    world.spread()
+    reinstall(world, monkeypatch, floor)
+    for cursor in (first + 1, first + 2):
+        world.now += DAY
+        world.log(2, "ack", B, INCARNATION[B], 1, cursor)
+    for _ in range(2):
+        world.send(C, to=B)
+        world.spread()
+        world.ack(B)
+        world.now += DAY
+    assert findings_by_night(world, 0, 1, 2, 3) == [[], UNCHECKED, UNCHECKED, []]
+
+
+def sleeps_before_a_repeat(monkeypatch: pytest.MonkeyPatch) -> TopicWorld:
+    world = begun()
+    floor = world.had(B)
+    talk(world, 0, A, B, C)
+    reinstall(world, monkeypatch, floor)
+    world.now += DAY
+    return world
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("event", ["quiet day", "skipped night", "handoff", "second reinstall"])
+def test_repeats_make_exactly_one_night_undecided(event: str, monkeypatch) -> None:
+    world = sleeps_before_a_repeat(monkeypatch)
+    if event == "second reinstall":
+        reinstall(world, monkeypatch, world.had(B), rank=2)
+    world.ack(B)
+    world.now += DAY
+    if event == "handoff":
+        world.attach(B, 1)
+    for number in (2, 3):
+        talk(world, number, A, B, C)
+    numbers = (0, 2, 3) if event == "skipped night" else (0, 1, 2)
+    assert findings_by_night(world, *numbers) == [[], UNCHECKED, []]
+
+
+@pytest.mark.long
+def test_the_doubt_about_repeats_excuses_no_other_message(monkeypatch) -> None:
+    world = sleeps_before_a_repeat(monkeypatch)
+    waiting = talk(world, 1, A, C)
+    world.now += DAY
+    skip_ahead(world, B, 2)
+    *_, night = nights(world.days(3), range(3))
+    assert ("missing", "bob", waiting) in violations(night)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_notified", [False, True], ids=["inherits", "gap notice"])
+def test_a_sleeping_subscriber_is_reinstalled_without_a_doubt(is_notified: bool, monkeypatch) -> None:
+    world = begun()
+    world.say(B, Kind.SUB)
+    world.everybody()
+    world.say(C, Kind.TOPIC)
+    talk(world, 0, A, C)
+    world.now += DAY
+    if is_notified:
+        replace_device(world, monkeypatch, 1)
+    else:
+        reinstall(world, monkeypatch, world.had(B))
+    talk(world, 2, A, B, C)
+    assert {kind for night in findings_by_night(world, 0, 1, 2) for kind, _, _ in night} <= {"discontinuity"}
