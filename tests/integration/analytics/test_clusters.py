@@ -39,8 +39,8 @@ SETTINGS = [
     "--conf=spark.ui.enabled=false",
 ]
 LIFETIME_S = 1_800
-MESSAGES = 12_000
-"""So many that the main tables are not kept in the driver."""
+MESSAGES = 30_000
+"""So many that two tasks decode the logs, and that the main tables are not kept in the driver."""
 DAY = synthetic_logs.FIRST_DAY
 
 Serve = Callable[..., str]
