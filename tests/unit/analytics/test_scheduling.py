@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from datetime import UTC, date, datetime, timedelta, timezone
 from pathlib import Path
@@ -48,6 +49,11 @@ def test_a_range_is_audited_and_settled_files_leave_the_estimate(tmp_path: Path)
     before = events_ahead(logs, out, DAYS[2])
     assert api.audit(None, logs, out, (DAYS[0], DAYS[1]))["verdicts"] == dict.fromkeys(DAYS[:2], "clean")
     assert 0 < events_ahead(logs, out, DAYS[2]) < before == events_ahead(logs, out, "all")
+
+    index = json.loads(Path(out, "index.json").read_text())
+    index["days"][DAYS[1]]["totals"]["deliveries"] = 10**8
+    Path(out, "index.json").write_text(json.dumps(index))
+    assert events_ahead(logs, out, DAYS[2]) == 10**8, "a group that mostly broadcasts has small logs"
 
 
 def test_explain_shows_each_step_after_its_inputs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
