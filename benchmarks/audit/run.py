@@ -1,4 +1,4 @@
-"""CPU time and peak memory of `roamcast-audit` on both engines, and of a bare Spark job for comparison."""
+"""CPU time and peak memory of `roamcast-audit` on both engines, beside a bare Spark job and release 0.3.0."""
 
 from __future__ import annotations
 
@@ -25,12 +25,13 @@ from benchmarks.audit.synthetic_logs import Shape
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.cpu import watch
 from benchmarks.rig.plan import Plan
-from benchmarks.rig.release import ROOT
+from benchmarks.rig.release import RELEASE_0_3, ROOT, export
 from roamcast.analytics import cli
 
 SPARK = "spark"
 LOCAL = "local"
 ENGINES = (SPARK, LOCAL)
+RELEASED = "spark, 0.3.0"
 HEAP = "--driver-memory=1g"
 MASTER = "local[2,4]"
 NO_ROWS = "--no-delivery-rows"
@@ -69,18 +70,20 @@ def fleet(order_events: int) -> Shape:
     )
 
 
-def audit(logs: Path, engine: str, day: str = "all", rows: bool = False, times_tasks: bool = False) -> Json:
+def audit(
+    logs: Path, engine: str, day: str = "all", rows: bool = False, times_tasks: bool = False, code: Path = ROOT
+) -> Json:
     """Run the command on the logs, and return its cost.
 
     A `day` continues from the state of the day before. With `rows`, its warehouse gets a row per delivery.
-    `times_tasks` makes Spark log its events, which costs a little.
+    `times_tasks` makes Spark log its events, which costs a little. `code` may be an exported release.
     """
     out, printed = _output_of(logs), logs.with_name(f"{logs.name}-{engine}.txt")
     arguments = ["roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
     arguments += [] if rows else [NO_ROWS]
     arguments += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
     events = logs.with_name(f"{logs.name}-events")
-    cost = _cost(arguments, printed, event_log.options(events) if times_tasks else ())
+    cost = _cost(arguments, printed, event_log.options(events) if times_tasks else (), code)
     report = json.loads((out / day / "report.json").read_text())
     if day == "all":
         shutil.rmtree(out)
@@ -92,10 +95,12 @@ def audit(logs: Path, engine: str, day: str = "all", rows: bool = False, times_t
     }
 
 
-def _cost(arguments: Sequence[str], printed: Path, submit_options: Sequence[str] = ()) -> Json:
+def _cost(arguments: Sequence[str], printed: Path, submit_options: Sequence[str] = (), code: Path = ROOT) -> Json:
     """Run a Python module, and return the cost of its whole process tree."""
     command = [sys.executable, "-m", *arguments]
     variables = {"PYSPARK_SUBMIT_ARGS": shlex.join([HEAP, *submit_options, "pyspark-shell"])}
+    if code != ROOT:
+        variables["PYTHONPATH"] = str(code)
     begin = time.monotonic()
     with (
         printed.open("wb") as output,
@@ -146,9 +151,17 @@ def _write(shape: Shape, logs: Path) -> None:
         pool.submit(synthetic_logs.write, shape, logs).result()
 
 
+def _released_code(workdir: Path) -> Path:
+    try:
+        return export(RELEASE_0_3, workdir / "released")
+    except (OSError, subprocess.CalledProcessError):
+        raise ChildFailed("the comparison with release 0.3.0 needs git and a clone with the full history") from None
+
+
 def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     """Measure every case, or one night with `order_events`. Spark runs only those that show its own costs."""
     logs = workdir / "logs"
+    released = ROOT if order_events else _released_code(workdir)
     cases: Json = {}
 
     def run(name: str, shape: Shape, day: str = synthetic_logs.FIRST_DAY) -> None:
@@ -181,6 +194,9 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     for name, shape in chosen.items():
         _write(shape, logs)
         run(name, shape)
+        if name == LARGE_NIGHT:
+            shutil.rmtree(_output_of(logs))
+            cases[name][RELEASED] = audit(logs, SPARK, synthetic_logs.FIRST_DAY, code=released)
         if name == MANY_HOSTS:
             run(WITH_ROWS, shape)
         clear()

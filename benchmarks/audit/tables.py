@@ -15,15 +15,13 @@ from benchmarks.audit.run import (
     MANY_HOSTS,
     MANY_STATIONS,
     NIGHTS,
+    RELEASED,
     SMALL_NIGHT,
     SPARK,
     WITH_ROWS,
 )
 from benchmarks.rig.child import Json
 from benchmarks.rig.tables import table
-
-BARE_JOBS_MAX = {SMALL_NIGHT: 1.6, LARGE_NIGHT: 2.64}
-"""The CPU time that a night may take on Spark, as a multiple of the bare job's."""
 
 
 class Limit(NamedTuple):
@@ -37,10 +35,10 @@ def limits(results: Json) -> Iterator[Limit]:
     cases = results["audit"]
     if CHOSEN in cases:
         return
-    for name, most in BARE_JOBS_MAX.items():
-        ratio = cases[name][SPARK]["cpu_s"] / results["bare_job"]["cpu_s"]
-        yield Limit(f"{name}: CPU against the bare job, ratio", ratio, most)
     large, with_rows = cases[LARGE_NIGHT][SPARK], cases[WITH_ROWS][SPARK]
+    small, released = cases[SMALL_NIGHT][SPARK], cases[LARGE_NIGHT][RELEASED]
+    yield Limit(f"{SMALL_NIGHT}: CPU against the bare job, ratio", small["cpu_s"] / results["bare_job"]["cpu_s"], 1.6)
+    yield Limit(f"{LARGE_NIGHT}: CPU against release 0.3.0, ratio", large["cpu_s"] / released["cpu_s"], 0.7)
     for process, most in (("driver", 100), ("worker", 200)):
         added = with_rows[f"{process}_mib"] - large[f"{process}_mib"]
         yield Limit(f"{WITH_ROWS}: {process} above the large night, MiB", added, most)
@@ -85,7 +83,7 @@ def report(results: Json) -> str:
             f"{case[engine]['cpu_s'] / results['bare_job']['cpu_s']:.2f}",
         ]
         for name, case in results["audit"].items()
-        for engine in ENGINES
+        for engine in (*ENGINES, RELEASED)
         if engine in case
     ]
     notes = [

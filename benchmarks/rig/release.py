@@ -9,8 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-RELEASE = "e38aff0"
-"""The commit of version 0.1.0."""
+RELEASE_0_3 = "b0b2b997"
 
 
 def export(commit: str, target: Path) -> Path:

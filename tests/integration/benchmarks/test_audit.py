@@ -49,11 +49,12 @@ def test_an_exceeded_limit_fails_the_run_and_is_marked():
     names = [*audit.shapes(1_000_000), audit.WITH_ROWS, audit.SMALL_NIGHT, *audit.NIGHTS.values()]
     cases = {name: {"order_events": 1_000_000, audit.SPARK: cost, audit.LOCAL: cost} for name in names}
     results = {"audit": cases, "bare_job": cost}
-    for name, cpu_s in ((audit.SMALL_NIGHT, 16), (audit.LARGE_NIGHT, 26)):
+    cases[audit.LARGE_NIGHT][audit.RELEASED] = cost | {"cpu_s": 40}
+    for name, cpu_s, baseline in ((audit.SMALL_NIGHT, 16, "the bare job"), (audit.LARGE_NIGHT, 28, "release 0.3.0")):
         cases[name][audit.SPARK] = cost | {"cpu_s": cpu_s + 1}
         assert not audit_tables.passed(results)
         [marked] = [line for line in audit_tables.report(results).splitlines() if "EXCEEDED" in line]
-        assert f"{name}: CPU against the bare job" in marked
+        assert f"{name}: CPU against {baseline}" in marked
         cases[name][audit.SPARK] = cost | {"cpu_s": cpu_s}
         assert audit_tables.passed(results)
 
