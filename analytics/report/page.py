@@ -31,7 +31,8 @@ WORDS = (
     ("Delivery", "A message that a host has acknowledged. It counts in the hour of the acknowledgement."),
     ("Expired", "A message whose lifetime had ended, so that its host skipped it. It is no delivery and no fault."),
     ("Latency", "The time from a message's acceptance at its origin to its acknowledgement at the host's station, so "
-     "it spans two clocks. p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
+     "it spans two clocks and includes the time for which the host was offline. "
+     "p50 is the median and p99 the 99th percentile, both accurate to 4 %."),
     ("Past deadline", "The share of the live messages for a station's hosts that missed their deadline there."),
     ("Relay", "The time from a message's acceptance at its origin to its log entry at this station."),
     ("Handoff", "A host moves to another station. The gap runs from its last acknowledgement before the move to the "

@@ -31,6 +31,7 @@ def sentence(summary: Mapping[str, Any]) -> str:
     if not before:
         return ""
     return (
-        f"Segments that were uploaded before {before} are settled and may be deleted. "
+        f"Segments that were uploaded before {before} are settled, so later nights do not need them. "
+        "Keep them to prove a violation or to audit their days again. "
         f"`settled` in report.json has the last settled segment of {counted(len(segments), 'folder')}."
     )

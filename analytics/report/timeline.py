@@ -65,7 +65,9 @@ class Timelines:
 
     def __init__(self, engine: Engine, output: Output, day: str) -> None:
         if day not in (days := output.folders_with(JSON)):
-            others = f"the latest is {days[-1]}, which --date selects" if days else "run the audit first"
+            others = (
+                f"the latest is {days[-1]}, which --date selects" if days else "check --out, or run the audit first"
+            )
             raise NotInTables(f"{output.shown(day)} has no report; {others}")
         self._day = day
         self._workspace = Workspace(engine)

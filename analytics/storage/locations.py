@@ -74,10 +74,13 @@ class Location:
 
 
 def check_apart(logs: str, **others: str | Path | None) -> None:
-    """Raise ValueError if one of the named folders lies inside the logs. Raises UnsupportedLocation too."""
+    """Raise ValueError if a named folder or an output lies inside the logs. Raises UnsupportedLocation too."""
     for name, url in others.items():
         if url is not None and _canonical(str(url)).is_relative_to(_canonical(logs)):
             raise ValueError(f"--{name} must be outside --logs, or its files would be read as logs")
+    folder = Location(logs).local_path
+    if folder is not None and all(Path(folder, name).exists() for name in ("index.json", "warehouse/daily")):
+        raise ValueError("--logs has the output of an audit; check whether --logs and --out are swapped")
 
 
 def _canonical(url: str) -> PurePath:

@@ -46,8 +46,8 @@ def check_replaceable(output: Output, night: Night) -> None:
     if published and (loss := next(_losses(output, night), None)):
         raise NotRebuildable(
             f"{day} is kept as it is, because {loss}. Check --logs, --group and --keys, restore the logs and the "
-            "previous day's folder, or choose a later --date. To replace the day all the same, delete these folders "
-            f"in {output.shown('')}: {', '.join(published)}"
+            "previous day's folder, or choose a later --date. To replace the day all the same, and lose the rows and "
+            f"findings that cannot be rebuilt, delete these folders in {output.shown('')}: {', '.join(published)}"
         )
 
 

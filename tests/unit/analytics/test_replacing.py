@@ -74,6 +74,14 @@ def delete(home: Path, *patterns: str) -> None:
             shutil.rmtree(path) if path.is_dir() else path.unlink()
 
 
+@pytest.mark.full
+def test_swapped_folders_are_refused(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    before = contents(home)
+    with pytest.raises(SystemExit, match="2"):
+        cli.main([f"--logs={home / 'out'}", f"--out={home / 'logs'}", f"--date={DAYS[0]}", "--engine=local"])
+    assert "swapped" in capsys.readouterr().err and contents(home) == before
+
+
 DELETED = {
     "report-and-logs": (f"out/{DAYS[2]}", "logs/*/*/*.rclog"),
     "earlier-states": ("out/2027-01-1[56]", "logs/*/*/*[12].rclog"),

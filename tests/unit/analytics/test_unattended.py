@@ -104,7 +104,8 @@ def test_the_uploads_that_are_called_settled_may_be_deleted(tmp_path: Path, caps
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cli, "today", lambda today=cli.today: today().replace(day=19))
         assert audit(tmp_path, "yesterday") == 0
-    assert "Segments that were uploaded before 2027-01-19 are settled" in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert "Segments that were uploaded before 2027-01-19 are settled" in said and "prove a violation" in said
 
     published = {path: path.read_bytes() for path in (tmp_path / "out").rglob("*") if path.is_file()}
     assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}") == 3, "a backfill without its logs must not replace a day"
