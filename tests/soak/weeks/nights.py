@@ -14,6 +14,7 @@ import pyarrow.parquet as pq
 
 from roamcast.analytics.command import Audit, Request
 from roamcast.analytics.engines.interface import Engine
+from roamcast.analytics.nightly import carried
 from roamcast.analytics.storage.outputs import open_output
 from tests.soak.weeks.history import History, Received
 from tests.soak.weeks.plan import DAYS
@@ -101,8 +102,28 @@ class Nights:
             return {"violated"}
         if is_late or day == self._plan.loss:
             return {"undecided"}
+        if day == self._plan.reinstall and self._begins_in_settled_messages(day):
+            return {"undecided"}
         is_provable = all(self._is_provable(each) for each in self._history.received if day in each.days)
         return {"clean"} if is_provable and not 0 < day == self._first else {"clean", "undecided"}
+
+    def _begins_in_settled_messages(self, day: int) -> bool:
+        """Return whether the new device's logged base lacks a settled message that the old one had received.
+
+        The station may repeat that message, or learn just in time of the old device's progress. No log shows which.
+        """
+        if day <= self._first:
+            return False
+        history = self._history
+        [host] = {each.recipient for each in history.received if each.installation > 1}
+        sessions = pq.read_table(self._out / history.date(day) / "tables/sessions.parquet").to_pylist()
+        clients = pq.read_table(self._out / history.date(day) / "tables/clients.parquet").to_pylist()
+        joined = {row["client"] for row in clients if row["name"] == host and row["join"]}
+        bases = [dict(enumerate(row["base"])) for row in sessions if row["client"] in joined]
+        floor = carried.load_before(open_output(self._out), history.date(day)).floor
+        old = [each for each in history.received if each.recipient == host and self._first <= min(each.days) < day]
+        ids = (map(int, each.message.split(":")) for each in old)
+        return any(base.get(slot, 0) < n < floor.get(slot, 0) for slot, n in ids for base in bases)
 
     def _is_provable(self, received: Received) -> bool:
         """Return whether the logs have both the message and its acknowledgement.
