@@ -230,7 +230,7 @@ def _engine(options: argparse.Namespace, say: Say) -> AbstractContextManager[Eng
 
         return LocalEngine(scratch)
     from roamcast.analytics.engines.spark.engine import SparkEngine
-    from roamcast.analytics.nightly.workload import events_ahead
+    from roamcast.analytics.overview.workload import events_ahead
 
     say("starting Spark")
     events = events_ahead(options.logs, options.out, options.days[0])

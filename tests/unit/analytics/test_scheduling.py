@@ -11,7 +11,7 @@ import pytest
 
 from roamcast.analytics import spark as api
 from roamcast.analytics.engines.local import LocalEngine
-from roamcast.analytics.nightly.workload import events_ahead
+from roamcast.analytics.overview.workload import events_ahead
 from tests.unit.analytics.uploads import DAYS, audit, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts", "days_are_over")
