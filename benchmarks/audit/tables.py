@@ -39,9 +39,9 @@ def limits(results: Json) -> Iterator[Limit]:
     small, released = cases[SMALL_NIGHT][SPARK], cases[LARGE_NIGHT][RELEASED]
     yield Limit(f"{SMALL_NIGHT}: CPU against the bare job, ratio", small["cpu_s"] / results["bare_job"]["cpu_s"], 1.6)
     yield Limit(f"{LARGE_NIGHT}: CPU against release 0.3.0, ratio", large["cpu_s"] / released["cpu_s"], 0.7)
-    for process, most in (("driver", 100), ("worker", 200)):
+    for process, most_mib in (("driver", 100), ("worker", 200)):
         added = with_rows[f"{process}_mib"] - large[f"{process}_mib"]
-        yield Limit(f"{WITH_ROWS}: {process} above the large night, MiB", added, most)
+        yield Limit(f"{WITH_ROWS}: {process} above the large night, MiB", added, most_mib)
     for name in (LARGE_NIGHT, BUSY_HOST, MANY_STATIONS, WITH_ROWS, NIGHTS[30]):
         yield Limit(f"{name}: local engine, MiB", cases[name][LOCAL]["driver_mib"], 1024)
     for name, case, baseline, most in (
