@@ -108,7 +108,7 @@ class Nights:
         return {"clean"} if is_provable and not 0 < day == self._first else {"clean", "undecided"}
 
     def _begins_in_settled_messages(self, day: int) -> bool:
-        """Return whether the new device's logged base lacks a settled message that the old one had received.
+        """Return whether the new device's logged base lacks a message that the old one received on a settled day.
 
         The station may repeat that message, or learn just in time of the old device's progress. No log shows which.
         """
@@ -120,17 +120,21 @@ class Nights:
         clients = pq.read_table(self._out / history.date(day) / "tables/clients.parquet").to_pylist()
         joined = {row["client"] for row in clients if row["name"] == host and row["join"]}
         bases = [dict(enumerate(row["base"])) for row in sessions if row["client"] in joined]
-        floor = carried.load_before(open_output(self._out), history.date(day)).floor
-        old = [each for each in history.received if each.recipient == host and self._first <= min(each.days) < day]
+        state = carried.load_before(open_output(self._out), history.date(day))
+        settled = [
+            each for each in range(self._first, day) if history.date(each) < (state.held_since or history.date(day))
+        ]
+        old = [each for each in history.received if each.recipient == host and min(each.days) in settled]
         ids = (map(int, each.message.split(":")) for each in old)
-        return any(base.get(slot, 0) < n < floor.get(slot, 0) for slot, n in ids for base in bases)
+        return any(base.get(slot, 0) < n < state.floor.get(slot, 0) for slot, n in ids for base in bases)
 
     def _is_provable(self, received: Received) -> bool:
         """Return whether the logs have both the message and its acknowledgement.
 
         If a previous installation received it on an earlier day, the operator may have deleted its segment since.
         """
-        is_settled = self._first_days[received.message, received.recipient] < min(received.days)
+        is_repeated = self._first_days[received.message, received.recipient] < min(received.days)
+        is_settled = is_repeated and self._begins_in_settled_messages(self._plan.reinstall)
         return not (received.in_lost_segment or is_settled) and min(received.sent.days) >= self._first
 
     def _judge_warehouse(self) -> Iterator[str]:
