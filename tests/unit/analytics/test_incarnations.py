@@ -93,12 +93,9 @@ def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs,
         if number >= reads:
             world.ack(B)
         world.now += DAY
-    state, results = Carried(), []
-    for number in range(len(expected)):
-        night = run_night(world.days(len(expected)), day(number), state)
-        state = night.state
-        results.append((found(night), delivered(night)))
-    assert (results, state.doubts) == (expected, ())
+    audited = nights(world.days(len(expected)), range(len(expected)))
+    results = [(found(night), delivered(night)) for night in audited]
+    assert (results, audited[-1].state.doubts) == (expected, ())
 
 
 @pytest.mark.long
