@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
@@ -79,7 +80,7 @@ def check_apart(logs: str, **others: str | Path | None) -> None:
         if url is not None and _canonical(str(url)).is_relative_to(_canonical(logs)):
             raise ValueError(f"--{name} must be outside --logs, or its files would be read as logs")
     folder = Location(logs).local_path
-    if folder is not None and all(Path(folder, name).exists() for name in ("index.json", "warehouse/daily")):
+    if folder is not None and all(os.path.exists(Path(folder, name)) for name in ("index.json", "warehouse/daily")):
         raise ValueError("--logs has the output of an audit; check whether --logs and --out are swapped")
 
 
