@@ -1,6 +1,6 @@
 """The token file of the HTTP API, which `mss-station api` and `mss-station up` read.
 
-Each line is `TOKEN [admin|enrol] [groups=GROUP,...] [prefix=TEXT] [label=LABEL]`.
+Each line is `TOKEN [admin|enrol] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]`.
 Errors name the line and never quote it.
 """
 
@@ -20,7 +20,7 @@ from roamcast.transport.values import read_token
 
 SECRET: Final = re.compile(r"(?=.{16,512}$)[A-Za-z0-9._~+/-]+=*")
 """A bearer token as RFC 6750 defines it, of a length that cannot be guessed."""
-LINE_FORM: Final = "TOKEN [admin|enrol] [groups=GROUP,...] [prefix=TEXT] [label=LABEL]"
+LINE_FORM: Final = "TOKEN [admin|enrol] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]"
 
 
 class Scope(StrEnum):
@@ -28,6 +28,13 @@ class Scope(StrEnum):
 
     ADMIN = "admin"
     ENROL = "enrol"
+
+
+class Right(StrEnum):
+    """A permanent change that an `enrol` token may make to its hosts only if its line says so."""
+
+    REVOKE = "revoke"
+    ERASE = "erase"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +49,8 @@ class ApiToken:
     """The token's name in the log."""
     prefix: str = ""
     """The start of every host name that an `enrol` token may use."""
+    may: frozenset[Right] = frozenset()
+    """The further rights of an `enrol` token."""
 
 
 def read_tokens(path: Path) -> list[ApiToken]:
@@ -79,7 +88,7 @@ def _token(words: list[str], label: str) -> ApiToken:
             raise ValueError(f"the scope must be admin or enrol; a line is {LINE_FORM}")
         scope = Scope(name)
     options = {key.lower(): value for key, _, value in (word.partition("=") for word in rest)}
-    if len(options) < len(rest) or options.keys() - {"groups", "prefix", "label"}:
+    if len(options) < len(rest) or options.keys() - {"groups", "prefix", "may", "label"}:
         raise ValueError(f"a line must be {LINE_FORM}")
     groups = frozenset(name.removeprefix(GROUP_PREFIX) for name in options.get("groups", "").split(",") if name)
     label = options.get("label", label)
@@ -91,4 +100,18 @@ def _token(words: list[str], label: str) -> ApiToken:
         raise ValueError("groups= or prefix= does not limit an admin token; write the scope enrol after the token")
     if scope is Scope.ENROL and not groups:
         raise ValueError("an enrol token must list the groups of its hosts, as in: TOKEN enrol groups=phones")
-    return ApiToken(secret, scope, groups, label, options.get("prefix", ""))
+    return ApiToken(secret, scope, groups, label, options.get("prefix", ""), _rights(scope, options))
+
+
+def _rights(scope: Scope, options: dict[str, str]) -> frozenset[Right]:
+    """Parse the option `may`. Raises ValueError."""
+    if "may" not in options:
+        return frozenset()
+    if scope is Scope.ADMIN:
+        raise ValueError("may= does not limit an admin token; write the scope enrol after the token")
+    names = set(options["may"].lower().split(","))
+    if not names <= set(Right):
+        raise ValueError("may= must list revoke, erase or both, as in may=revoke,erase")
+    if "prefix" not in options:  # a station's copy of the host groups can be out of date
+        raise ValueError("may= allows permanent changes, so the token also needs a prefix, as in prefix=phone-")
+    return frozenset(map(Right, names))
