@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import re
+from functools import partial
 from typing import Any, Final
 
 import psycopg
-from psycopg.conninfo import conninfo_to_dict
+from psycopg.conninfo import conninfo_attempts, conninfo_to_dict
 
 from roamcast.middleware.errors import Error
+from roamcast.mss_station.backend.bridge.deadline import Address, WatchedConnection
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.plain_text import printable
 from roamcast.transport.url_secrets import shown
@@ -25,6 +28,8 @@ CLIENT_DEFAULTS: Final = {
     "target_session_attrs": "read-write",
 }
 """A server that vanishes is noticed within about 10 s, and replicas are passed over. The URL can override these."""
+VARIABLES: Final = {"connect_timeout": "PGCONNECT_TIMEOUT", "target_session_attrs": "PGTARGETSESSIONATTRS"}
+"""The defaults for which libpq has a variable, which overrides them too."""
 BAD_URL: Final = (
     "the database's address is invalid (it is not shown, because it may contain a password); write "
     "postgresql://USER:PASSWORD@HOST:PORT/NAME, with %40 for @, %2F for / and %25 for % in the password; "
@@ -49,6 +54,10 @@ def qualified(query: str, schema: str) -> str:
     return query.replace(f"{DEFAULT_SCHEMA}.", f'"{schema}".')
 
 
+def _server(address: Address) -> tuple[object, ...]:
+    return address.get("host"), address.get("hostaddr"), address.get("port")
+
+
 class Database:
     """One schema in one database. `url` is a URL or a connection string of libpq. Raises UsageError."""
 
@@ -57,6 +66,8 @@ class Database:
         self.inbox_channel = f"{schema}_inbox"
         self.outbox_channel = f"{schema}_outbox"
         self.sql("")
+        self._ranks: dict[tuple[object, ...], int] = {}
+        """The server that last worked is tried first, and one that has hung last: it may wake as a second primary."""
         self._url = _DRIVER.sub("", url.lstrip("\ufeff").strip())
         try:
             self._given = {name: str(value) for name, value in conninfo_to_dict(self._url).items()}
@@ -72,15 +83,44 @@ class Database:
         """Return SQL that is written for the default schema, for this one."""
         return qualified(query, self.schema)
 
-    def connect(self, purpose: str) -> Connection:
-        """Open a connection in autocommit mode. Raises psycopg.Error, which only `explain` may show."""
-        options: dict[str, Any] = {
+    def parameters(self, purpose: str) -> dict[str, Any]:
+        """Return the parameters of libpq for a connection, with the password."""
+        return {
             **CLIENT_DEFAULTS,
+            **{name: value for name, variable in VARIABLES.items() if (value := os.environ.get(variable))},
             "fallback_application_name": f"roamcast {purpose}",
             **self._given,
             "client_encoding": "UTF8",
         }
-        return psycopg.connect(autocommit=True, **options)
+
+    def connect(self, purpose: str) -> Connection:
+        """Open a connection in autocommit mode, whose statements raise OperationalError if the server hangs.
+
+        Raises psycopg.Error, which only `explain` may show.
+        """
+        addresses: list[Address] = conninfo_attempts(self.parameters(purpose))
+        failures = []
+        for address in sorted(addresses, key=lambda address: self._ranks.get(_server(address), 0)):
+            try:
+                return self._connect_to(address, [other for other in addresses if other is not address])
+            except psycopg.Error as error:
+                if len(addresses) == 1:
+                    raise
+                failures.append(f"{address.get('host') or address.get('hostaddr')}: {error}")
+        raise psycopg.OperationalError("; ".join(failures))
+
+    def _connect_to(self, address: Address, others: list[Address]) -> Connection:
+        connection = WatchedConnection.connect(autocommit=True, **address)
+        try:
+            connection.watch(address, others, partial(self._note_hung, address))
+        except BaseException:
+            connection.close()
+            raise
+        self._ranks = {server: rank for server, rank in self._ranks.items() if rank > 0} | {_server(address): -1}
+        return connection
+
+    def _note_hung(self, address: Address) -> None:
+        self._ranks = self._ranks | {_server(address): 1}  # a new dict, because other threads read it
 
     def explain(self, error: BaseException) -> str:
         """Return an error as one line, without the password and without the details that quote a row."""
