@@ -16,8 +16,8 @@ SENDERS["each from another sender"] = "CASE WHEN n = 1 THEN 'big' ELSE 'p' || n 
 def create_schema(db: psycopg.Connection[Any]) -> None:
     """Create the tables and functions."""
     db.execute("CREATE SCHEMA roamcast")
-    for version in range(1, schema.VERSION + 1):
-        db.execute(schema.migration(version))
+    for revision in schema.FILES:
+        db.execute(schema.migration(revision))
 
 
 def fill(db: psycopg.Connection[Any], rows: int, mix: str) -> None:

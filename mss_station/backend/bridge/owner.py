@@ -20,7 +20,7 @@ from roamcast.mss_station.system.loop import Wakeup
 from roamcast.transport.plain_text import printable
 
 BATCH: Final = 500
-POLL_S: Final = 1.0
+POLL_S: Final = 0.05
 """The longest pause between two statements. They also show the server that the owner is alive."""
 REVIEW_S: Final = 5.0
 PING_S: Final = 5.0

@@ -37,13 +37,8 @@ def migrate(options: Options) -> None:
     try:
         with closing(database.connect("bridge")) as connection:
             ownership.prepare(connection, options.session_pooler)
-            while (version := schema.stored_version(connection, database, options.credential)) < schema.VERSION:
-                if ownership.try_acquire(connection, database):
-                    schema.migrate(connection, database, options.credential)
-                elif version:
-                    raise Unusable("a bridge of an earlier release is active; stop it, and migrate then")
-                else:
-                    time.sleep(STANDBY_POLL_S)
+            for pause_s in schema.migrate(connection, database, options.credential):
+                time.sleep(pause_s)
     except psycopg.Error as error:
         raise Unusable(f"the database cannot be used: {database.explain(error)}") from None
 
@@ -107,14 +102,17 @@ def _run_session(options: Options, progress: Progress) -> None:
     database = options.database
     with closing(database.connect("bridge")) as connection:
         ownership.prepare(connection, options.session_pooler)
-        schema.stored_version(connection, database, options.credential)
+        for pause_s in schema.migrate(connection, database, options.credential):
+            progress.problem, progress.turned_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
+            if progress.stop.wait(pause_s):
+                return
         while not ownership.try_acquire(connection, database):
             if progress.role != "standby":
                 _log.info("standby: another bridge is active")
             progress.role, progress.problem, progress.turned_at = "standby", None, time.monotonic()
             if progress.stop.wait(STANDBY_POLL_S):
                 return
-        schema.migrate(connection, database, options.credential)
+        schema.stored_revision(connection, database, options.credential)  # it may have changed during the wait
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1
         _log.info("active: this bridge owns the schema %s", database.schema)

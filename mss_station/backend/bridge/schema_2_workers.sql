@@ -1,0 +1,1 @@
+-- The workers' part of revision 2. It follows schema_2.sql in the same transaction.
