@@ -118,7 +118,7 @@ class Expiry:
         if self._away_too_long(record) and (record.ephemeral or self._has_waited_too_long(record)):
             return "it has been away too long"
         limit = station.settings.spool_bytes_max
-        if record.spool_bytes + station.queues.bytes > limit and backlog_size(station, record)[1] > limit:
+        if limit and record.spool_bytes + station.queues.bytes > limit and backlog_size(station, record)[1] > limit:
             return "its backlog exceeds settings/spool-bytes-max"
         return None
 

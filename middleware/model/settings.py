@@ -79,7 +79,7 @@ class Settings:
     spool_behind_time: int = 30 * SECOND  # released name
     """Unused."""
     spool_bytes_max: int = 256 * MIB
-    """The size of one host's backlog beyond which it is discarded, whether or not the host is attached."""
+    """The size of one host's backlog beyond which it is discarded, even if the host is attached; 0 for no limit."""
     sender_rate: int = 0
     """The messages per second that a station accepts from one host; 0 for no limit."""
     sender_byte_rate: int = 0

@@ -66,7 +66,7 @@ class LiveCast:
     body: bytes
 
 
-LINK_VERSION = (2, 1)
+LINK_VERSION = (2, 2)
 """Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
 
 

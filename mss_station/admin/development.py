@@ -14,6 +14,8 @@ from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.credentials import refresh_credential
 from roamcast.mss_station.admin.init import create_first_store
 from roamcast.mss_station.config.host_updates import check_host, was_revoked
+from roamcast.mss_station.config.profiles import Profile
+from roamcast.mss_station.config.topic_schema import EVERYBODY
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
@@ -35,13 +37,14 @@ def credential_path(directory: Path, name: str) -> Path:
     return directory / file
 
 
-def prepare(directory: Path, port: int | None, reservations: ExitStack) -> None:
+def prepare(directory: Path, port: int | None, reservations: ExitStack, profile: Profile | None = None) -> None:
     """Create a development station, or check that `directory` holds one.
 
     Args:
         directory: The station's directory.
         port: The port for hosts; None for the existing one, or a free one.
         reservations: Keeps the chosen ports from parallel runs until it is closed.
+        profile: The profile of a new station.
 
     Raises:
         UsageError: The directory holds another station or other files, or `port` cannot be used. Nothing has changed.
@@ -64,7 +67,7 @@ def prepare(directory: Path, port: int | None, reservations: ExitStack) -> None:
     hosts, stations = (reservations.enter_context(closing(ReservedPort())).endpoint for _ in range(2))
     hosts = hosts if port is None else loopback_endpoint(port)
     create_station(directory, id=NAME, slot=1, group=NAME, hosts=hosts, stations=stations)
-    create_first_store(directory, Clock().wall())
+    create_first_store(directory, Clock().wall(), profile=profile)
     Admin(directory).settings.set("presence", True)
 
 
@@ -123,9 +126,10 @@ def provide(directory: Path, hosts: Iterable[str], topics: Iterable[str]) -> lis
     admin = Admin(directory)
     warnings: list[str] = []
     known_topics = {topic.name for topic in admin.topics.list()}
+    everybody = None if admin.settings.get("topic-default").value == EVERYBODY else [EVERYBODY]
     for topic in dict.fromkeys(topics):
         if topic not in known_topics:
-            warnings += admin.topics.add(topic).warnings
+            warnings += admin.topics.add(topic, send=everybody, receive=everybody).warnings
     known = {host.name: host for host in admin.hosts.list()}
     for name in dict.fromkeys(hosts):
         file = credential_path(directory, name)

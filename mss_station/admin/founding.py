@@ -16,6 +16,7 @@ from roamcast.mss_station.admin.directory_state import FOUNDED_FOLDER
 from roamcast.mss_station.admin.init import create_first_store
 from roamcast.mss_station.admin.join import NewStation
 from roamcast.mss_station.admin.settings import Settings
+from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.errors import StoreUnusable
 from roamcast.mss_station.system.datadir import LOCK_NAME
 from roamcast.mss_station.system.files import STATION_FILE, create_station
@@ -25,14 +26,21 @@ from roamcast.transport.durable_files import sync_folder
 DRAFT_FOLDER: Final = "founding"
 
 
-def found(directory: Path, station: NewStation, group: str, settings: Mapping[str, str], wall: int) -> None:
-    """Create the first station of `group`, with these settings, at the time `wall` (UTC microseconds)."""
+def found(
+    directory: Path,
+    station: NewStation,
+    group: str,
+    settings: Mapping[str, str],
+    wall: int,
+    profile: Profile | None = None,
+) -> None:
+    """Create the first station of `group` at the time `wall` (UTC microseconds). `settings` override the profile."""
     draft = directory / DRAFT_FOLDER
     shutil.rmtree(draft, ignore_errors=True)
     create_station(
         draft, id=station.id, slot=1, group=group, hosts=station.hosts, stations=station.stations, binds=station.binds
     )
-    create_first_store(draft, wall)
+    create_first_store(draft, wall, profile=profile)
     for name, value in settings.items():
         Settings(draft).set(name, value)
     (draft / LOCK_NAME).unlink()

@@ -12,7 +12,10 @@ from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import PutView, Write
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import wanted_record
+from roamcast.mss_station.config.profiles import BACKEND, Profile
+from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.signing import Signer
+from roamcast.mss_station.config.topic_schema import group_key, names_value
 from roamcast.mss_station.errors import StoreExists
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.mss_station.system.datadir import DirectoryLock
@@ -32,19 +35,22 @@ def signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: in
     return replace(entry, signature=Signer(read_signing_key(path), info.group).sign(entry))
 
 
-def create_first_store(path: Path, wall: int, *, failover: bool = False) -> None:
+def create_first_store(path: Path, wall: int, *, failover: bool = False, profile: Profile | None = None) -> None:
     """Create the store of a group's first station in `path`, at the time `wall` (UTC microseconds).
 
-    With `failover`, the group starts with that setting on.
+    With `failover`, the group starts with that setting on. With `profile`, it starts with its settings and host group.
 
     Raises:
         KeyFileError: `path` is not a station directory.
         StoreError: The store already exists or cannot be created.
     """
     info = read_station(path).info
-    entries = [own_entry(path, wall)]
-    if failover:
-        entries.append(signed_entry(path, info, schema.FAILOVER_KEY, schema.setting_value("on"), wall))
+    values = {schema.FAILOVER_KEY: schema.setting_value("on")} if failover else {}
+    if profile is not None:
+        values[group_key(BACKEND)] = names_value([BACKEND])
+        for name, text in profile.settings.items():
+            values[schema.setting_key(name)] = schema.setting_value(SETTINGS[name].read(text))
+    entries = [own_entry(path, wall), *(signed_entry(path, info, key, value, wall) for key, value in values.items())]
     with DirectoryLock(path):
         Store.create(path, _identity(info))
         _put(path, info, entry_writes(tuple(entries), wall))

@@ -29,6 +29,7 @@ from roamcast.mss_station.admin.join import JoinError, KeyRefused, NewStation, j
 from roamcast.mss_station.admin.peer_apis import NoAnswer, PeerApis
 from roamcast.mss_station.admin.restore import STAGING
 from roamcast.mss_station.admin.startup_rules import Decision, Found, JoinAs, Wait, decide
+from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.datadir import DirectoryLock
@@ -57,6 +58,8 @@ class Template:
     settings: Mapping[str, str]
     """The settings of a new group."""
     may_found: bool
+    profile: Profile | None = None
+    """The profile of a new group."""
 
 
 class Startup:
@@ -174,7 +177,14 @@ class Startup:
         self._forget_join(keep_keys=False)
         with DirectoryLock(self._directory):
             if not (self._directory / STATION_FILE).exists():
-                found(self._directory, template.station, template.group, template.settings, Clock().wall())
+                found(
+                    self._directory,
+                    template.station,
+                    template.group,
+                    template.settings,
+                    Clock().wall(),
+                    template.profile,
+                )
                 _log.info("founded: every peer is empty, so %s founds group %s", self._own.id, template.group)
 
     def _join(self, apis: PeerApis, decision: JoinAs) -> None:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 
 from roamcast.middleware.model.topics import WILDCARD
 from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.admin.client import session
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, read_write
 from roamcast.mss_station.admin.groups import unknown_names
+from roamcast.mss_station.config.schema import setting_key
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.config.topic_schema import (
     RECEIVE,
@@ -29,6 +30,7 @@ from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 
 Permission = Literal["send", "receive"]
+DEFAULT_KEY: Final = setting_key("topic-default")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +62,13 @@ class Topics:
 
     def list(self) -> tuple[Topic, ...]:
         """Return all topics, sorted by name."""
-        topics = read_part(self._path, [TOPICS]).topic_registry
+        topics = read_part(self._path, [TOPICS, DEFAULT_KEY]).topic_registry
         return tuple(_topic(topics, name) for name in topics.names())
 
     def get(self, name: str) -> Topic:
         """Return a topic. Raises `NotFound`."""
         check_topic(name)
-        topics = read_part(self._path, [topic_key(name), permission_key(name, "")]).topic_registry
+        topics = read_part(self._path, [topic_key(name), permission_key(name, ""), DEFAULT_KEY]).topic_registry
         if topics.record(name) is None:
             raise no_topic(name)
         return _topic(topics, name)
@@ -80,7 +82,7 @@ class Topics:
         return {name: TopicActivity(use["last_value"], use["subscribers"]) for name, use in topics.items()}
 
     def add(self, name: str, *, send: Iterable[str] | None = None, receive: Iterable[str] | None = None) -> Change:
-        """Create a topic. Without a list, every host has the permission; with an empty one, none has.
+        """Create a topic. Without a list, `topic-default` applies (every host, unless set); an empty one allows none.
 
         A name such as `pos.<host>` creates a family: a topic `pos.NAME` for every present and future host, on which
         only that host can publish. Hosts subscribe to one of them, or to all with `pos.*`.

@@ -7,23 +7,26 @@ import json
 import re
 import textwrap
 from collections.abc import Sequence
+from dataclasses import asdict
 from typing import Any, Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.configuration import PastWrite
 from roamcast.mss_station.admin.entries import Change, ConfigEntry
+from roamcast.mss_station.admin.profiles import apply_profile
 from roamcast.mss_station.admin.settings import Setting
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, describe_overridden, remarks, reports_interrupt, warn
 from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
+from roamcast.mss_station.config.profiles import BACKEND, PROFILES
 from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS
 from roamcast.mss_station.config.topic_schema import some_names
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.system.control import Json, NotRunning
-from roamcast.transport.values import seconds_argument
+from roamcast.transport.values import choice_argument, seconds_argument
 
 LINE_CHARS: Final = 100
 CELL_CHARS: Final = 72
@@ -71,11 +74,29 @@ def add_parsers(commands: Commands) -> None:
         "delete",
         delete,
         "Delete an entry.",
-        "A setting returns to its default, and a permission is granted to every host again. Host groups, and topics "
+        "A setting returns to its default, and a permission to settings/topic-default. Host groups, and topics "
         "without permission lists, can also be deleted.",
         example=example,
     )
     parser.add_argument("key", metavar="KEY", help=key_help)
+
+    parser = add_command(
+        group,
+        "apply",
+        apply,
+        "Give an existing group the settings of a profile.",
+        f"First put your backends into the host group {BACKEND}. On an existing topic without lists, only they may "
+        "then send, but its receivers stay, so that no waiting message is discarded. The command names these topics "
+        "and all that remain open. It is refused while a station is too old for the profile.",
+        example="/var/lib/s1 open-signup",
+    )
+    parser.add_argument(
+        "profile",
+        type=choice_argument(tuple(PROFILES)),
+        choices=tuple(PROFILES),
+        help=" ".join(each.about for each in PROFILES.values()),
+    )
+    parser.add_argument("--dry-run", action="store_true", help="Show the changes without making them.")
 
     parser = add_command(group, "list", list_entries, "List entries or settings.", example="/var/lib/s1 settings/")
     parser.add_argument(
@@ -247,6 +268,20 @@ def delete(options: argparse.Namespace) -> str:
 
 
 @reports_interrupt
+def apply(options: argparse.Namespace) -> str:
+    """Apply a profile, and return the settings that it has changed."""
+    result = apply_profile(admin_for_change(options.dir).path, PROFILES[options.profile], dry_run=options.dry_run)
+    warn(result.warnings)
+    if options.json:
+        return json.dumps({"profile": options.profile, "dry_run": options.dry_run, **asdict(result)}, indent=1)
+    table = format_table(
+        ["setting", "from", "to"], [[each.name, _shorten(each.present), each.wanted] for each in result.changed]
+    )
+    outcome = "nothing was changed (--dry-run)" if options.dry_run else f"the group has the profile {options.profile}"
+    return "\n".join([table or "no setting differs", f"backends: {some_names(result.backends) or 'none'}", outcome])
+
+
+@reports_interrupt
 def sync(options: argparse.Namespace) -> str:
     """Wait for the other stations to confirm this station's changes."""
     Admin(options.dir).sync(options.timeout, stations=options.stations or None)
@@ -288,9 +323,12 @@ def _report(admin: Admin, options: argparse.Namespace, change: Change) -> str:
         headline = f"{key} is {write.entry.text}"
     elif setting is not None:
         headline = f"{key} is reset to {setting.default_text}"
+    elif key.count("/") == 2:
+        default = admin.settings.get("topic-default").text
+        effect = "every host has this permission" if default == "*" else f"settings/topic-default applies ({default})"
+        headline = f"{key} is deleted: {effect}"
     else:
-        is_permission = key.count("/") == 2
-        headline = f"{key} is deleted" + (": every host has this permission" if is_permission else "")
+        headline = f"{key} is deleted"
     return "\n".join([headline, *remarks(write), AT_ONCE if setting is None else setting.effect])
 
 

@@ -6,7 +6,6 @@ import argparse
 import shlex
 import shutil
 import signal
-import sys
 import sysconfig
 import threading
 from collections.abc import Iterator, Sequence
@@ -16,9 +15,12 @@ from typing import Final
 
 from roamcast.mss_station.admin import development
 from roamcast.mss_station.admin.api import Admin
-from roamcast.mss_station.cli import output, run
+from roamcast.mss_station.admin.profiles import differences
+from roamcast.mss_station.cli import output, run, setup
 from roamcast.mss_station.cli.arguments import Commands, add_command
+from roamcast.mss_station.cli.changes import warn
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.config.profiles import PROFILES
 from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.files import read_station
@@ -62,6 +64,7 @@ def add_parsers(commands: Commands) -> None:
         metavar="TOPIC",
         help="Add these topics, which every host may use.",
     )
+    setup.add_profile(parser)
     parser.add_argument("--port", type=_port_argument, help="Port for hosts, at the first run (default: a free one).")
     parser.add_argument(
         "--relay",
@@ -94,16 +97,20 @@ def _port_argument(text: str) -> int:
 def dev(options: argparse.Namespace) -> int | str:
     """Set up the directory, and run its station unless that is running already."""
     directory: Path = options.dir.absolute()
+    profile = PROFILES.get(options.profile)
     for name in options.enrol:
         development.credential_path(directory, name)
     with ExitStack() as reservations, suppress(KeyboardInterrupt):
         with _uninterrupted():
-            development.prepare(directory, options.port, reservations)
+            development.prepare(directory, options.port, reservations, profile)
+        if profile is not None and (different := differences(directory, profile.settings)):
+            names = ", ".join(each.name for each in different)
+            command = shlex.join(["mss-station", "config", "apply", str(directory), profile.name])
+            warn([f"the existing station differs from the profile in {names}; to change that: {command}"])
         relay = None
         if options.relay is not None and Admin(directory).health().reason is Reason.STOPPED:
             relay = _start_relay(directory, options.relay, reservations)
-        for warning in development.provide(directory, options.enrol, options.topic):
-            print(printable(f"warning: {warning}"), file=sys.stderr)
+        warn(development.provide(directory, options.enrol, options.topic))
         if Admin(directory).health().reason is not Reason.STOPPED:
             unapplied = [f"--{name}" for name in ("http", "relay") if getattr(options, name) is not None]
             hint = f" Restart it to apply {' and '.join(unapplied)}." if unapplied else ""

@@ -20,6 +20,7 @@ from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_co
 from roamcast.mss_station.cli.changes import reports_interrupt
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
+from roamcast.mss_station.config.profiles import PROFILES
 from roamcast.mss_station.config.settings import failover_advice
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
@@ -29,7 +30,7 @@ from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.files import create_station, typed_endpoint
 from roamcast.transport.limits import SLOT_MAX
 from roamcast.transport.text_files import TextError, decode_text
-from roamcast.transport.values import DURATIONS, count_argument, format_number
+from roamcast.transport.values import DURATIONS, choice_argument, count_argument, format_number
 
 NAME_RULE: Final = "up to 64 letters, digits, '.', '_' or '-'"
 
@@ -60,6 +61,7 @@ def add_parsers(commands: Commands) -> None:
         help="Turn settings/failover on: hosts resume at another station while their own is down. Recommended for a "
         "group that will have three or more stations.",
     )
+    add_profile(parser)
     add_addresses(parser, required=True)
 
     parser = add_command(
@@ -119,6 +121,16 @@ def add_parsers(commands: Commands) -> None:
     )
 
 
+def add_profile(parser: argparse.ArgumentParser) -> None:
+    """Add the option --profile."""
+    parser.add_argument(
+        "--profile",
+        type=choice_argument(tuple(PROFILES)),
+        choices=tuple(PROFILES),
+        help=" ".join(["Start a new group with these settings.", *(each.about for each in PROFILES.values())]),
+    )
+
+
 def add_addresses(parser: argparse.ArgumentParser, *, required: bool) -> None:
     """Add the options for a station's addresses."""
     group = parser.add_argument_group("addresses", "ENDPOINT is HOST:PORT or [IPV6]:PORT, with or without tcp://.")
@@ -162,7 +174,7 @@ def init(options: argparse.Namespace) -> str:
         stations=stations,
         binds=binds,
     )
-    create_first_store(directory, Clock().wall(), failover=options.failover)
+    create_first_store(directory, Clock().wall(), failover=options.failover, profile=PROFILES.get(options.profile))
     return f"created station {config.info.id} in {directory}, the first station of group {config.info.group}"
 
 

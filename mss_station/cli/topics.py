@@ -26,9 +26,8 @@ from roamcast.transport.values import choice_argument
 
 LISTS_EXPLAINED: Final = (
     "A permission list contains host names, host groups (@NAME), or '*' for all current and future hosts. "
-    "Lists only allow; there are no deny lists. Without a list, every host has the permission. "
-    "An unknown name takes effect once a host "
-    "or group has that name."
+    "Lists only allow; there are no deny lists. Without a list, settings/topic-default applies, which is '*' unless "
+    "set. An unknown name takes effect once a host or group has that name."
 )
 
 
@@ -58,7 +57,8 @@ def _add_topic_commands(commands: Commands) -> None:
         parser.add_argument(
             f"--{permission}",
             metavar="LIST",
-            help=f"Comma-separated hosts and host groups that may {permission}, or '' for none (default '*').",
+            help=f"Comma-separated hosts and host groups that may {permission}, or '' for none (default: "
+            "settings/topic-default).",
         )
 
     add_command(

@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import logging
 import os
+import shlex
 import signal
 import socket
 import sys
+import threading
 import time
 from contextlib import ExitStack, closing
 from functools import partial
@@ -15,18 +17,22 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.admin.directory_state import ABSENT
 from roamcast.mss_station.admin.join import NewStation
 from roamcast.mss_station.admin.join_files import id_stem
 from roamcast.mss_station.admin.peer_apis import PeerApis, peer_url
-from roamcast.mss_station.admin.settings import Settings
+from roamcast.mss_station.admin.profiles import differences
 from roamcast.mss_station.admin.startup import Startup, Template
 from roamcast.mss_station.cli import run, setup
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.profiles import PROFILES
 from roamcast.mss_station.config.text import read_value
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.monitoring.health import ask_health
 from roamcast.mss_station.monitoring.server import HttpServer, Response, text_response
 from roamcast.mss_station.system.files import STATION_FILE, check_station, read_log_format
 from roamcast.transport.plain_text import printable
@@ -35,6 +41,7 @@ from roamcast.transport.values import read_switch
 PREFIX: Final = "ROAMCAST_"
 REQUIRED: Final = ("group", "hosts", "stations", "peers", "token_file")
 ADDRESSES: Final = ("hosts", "stations", "bind_hosts", "bind_stations")
+POLL_S: Final = 0.5
 REPEAT_S: Final = 60.0
 """The interval at which an unchanged reason to wait is logged again."""
 
@@ -80,10 +87,12 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--ca-file", type=Path, metavar="FILE", help="Trust this certificate for the APIs, instead of the system's."
     )
+    setup.add_profile(parser)
     parser.add_argument(
         "--settings",
         metavar="'NAME=VALUE ...'",
-        help="Settings for a new group, separated by spaces. With three or more peers, failover is on by default.",
+        help="Settings for a new group, separated by spaces. They override the profile. With three or more peers, "
+        "failover is on by default. In an existing group, each difference is logged as setting_differs.",
     )
     parser.add_argument(
         "--join-only", action="store_true", help="Never create a group, even if every peer's directory is empty."
@@ -103,7 +112,8 @@ def up(options: argparse.Namespace) -> int:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     with closing(_Progress(options.http)) as progress:
         Startup(directory, template, partial(PeerApis, options.token_file, options.ca_file), progress.report).run()
-    return run.run(options, lambda _: _compare_settings(directory, _settings(options)))
+    comparison = threading.Thread(target=_compare_settings, args=(directory, template), daemon=True)
+    return run.run(options, lambda _: comparison.start())
 
 
 def _read_environment(options: argparse.Namespace) -> None:
@@ -137,7 +147,8 @@ def _template(options: argparse.Namespace) -> Template:
         raise UsageError(f"{id} is the id of a replacement for {id_stem(id)}; pass that id, or end it in another way")
     peers = sorted({peer_url(url) for url in options.peers.replace(",", " ").split() or [""]})
     defaults = {"failover": "on"} if len(peers) >= 3 else {}
-    return Template(station, options.group, tuple(peers), defaults | _settings(options), not options.join_only)
+    settings, profile = defaults | _settings(options), PROFILES.get(options.profile)
+    return Template(station, options.group, tuple(peers), settings, not options.join_only, profile)
 
 
 def _settings(options: argparse.Namespace) -> dict[str, str]:
@@ -151,13 +162,28 @@ def _settings(options: argparse.Namespace) -> dict[str, str]:
     return settings
 
 
-def _compare_settings(directory: Path, settings: dict[str, str]) -> None:
-    """Warn of a setting in the template that an existing group has set differently."""
-    for name, value in settings.items():
-        key, present = schema.setting_key(name), Settings(directory).get(name)
-        if present.is_set and read_value(key, present.text, None) != read_value(key, value, None):
-            remedy = "--settings applies only to a new group, so use `mss-station config set`"
-            _log.warning("setting_differs: %s is %s; %s", name, printable(present.text), remedy)
+def _compare_settings(directory: Path, template: Template) -> None:
+    """Warn of each setting in which the group differs from the template, once the station has the configuration.
+
+    Nothing is applied, because a restart would then undo an operator's later changes.
+    """
+    while not _has_configuration(directory):
+        time.sleep(POLL_S)
+    profile = template.profile
+    for each in differences(directory, {**(profile.settings if profile else {}), **template.settings}):
+        command = ["set", str(directory), schema.setting_key(each.name), each.wanted]
+        if profile is not None and profile.settings.get(each.name) == each.wanted:
+            command = ["apply", str(directory), profile.name]
+        remedy = f"it applies only to a new group, so use: mss-station config {shlex.join(command)}"
+        text = f"{each.name} is {each.present}, but the template has {each.wanted}; {remedy}"
+        _log.warning("setting_differs: %s", printable(text))
+
+
+def _has_configuration(directory: Path) -> bool:
+    try:
+        return ask_health(directory).reason not in ABSENT
+    except Error:  # for example, other commands use all control connections
+        return False
 
 
 class _Progress:

@@ -384,6 +384,10 @@ class ConfigRegistry:
         """Return all current and former stations, sorted by slot, including this one once it has a record."""
         return sorted(self._records.values(), key=lambda record: (record.slot, record.id))
 
+    def stations_below(self, link: int) -> list[str]:
+        """Return the ids of the remaining stations whose station link has a minor version below `link`."""
+        return [each.id for each in self.members() if each.state not in schema.ENDED and (each.link or 0) < link]
+
     def record(self, id: str) -> StationRecord | None:
         """Return the record of the station `id`, or None."""
         return self._records.get(id)
@@ -421,6 +425,8 @@ class ConfigRegistry:
             self._settings = core_settings(self._values)
             changes.append(SettingsChanged(self._settings, name))
             changes += self._topics_changed() if name == "presence" or SETTINGS[name].kind is Kind.HOSTS else ()
+            if name == "topic-default":
+                self.topic_registry.put_default(host_lists(self._values)[name])
             if name == "clusters":
                 self.clusters.write(str(self._values.get(name, "")))
                 changes.append(LayoutChanged())

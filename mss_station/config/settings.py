@@ -5,7 +5,7 @@ field of `middleware.model.settings.Settings`, which then reaches the protocol c
 other setting with `ConfigRegistry.value`. The cores' remaining timers depend on each other and keep their defaults.
 
 A station of an older release stores and relays a setting that it does not know, but ignores it. During an upgrade, a
-new setting therefore applies only at the upgraded stations.
+new setting therefore applies only at the upgraded stations. If that is unsafe, add it to `link_needed`.
 """
 
 from __future__ import annotations
@@ -107,7 +107,8 @@ class Setting:
         what = {Kind.DURATION: "a duration", Kind.BYTES: "a size", Kind.COUNT: "a whole number"}[self.kind]
         bounds = f"of at least {least}" if self.most == INT64_MAX else f"from {least} to {most}"
         units = f" (units: {UNIT_NAMES[self.kind]})" if self.kind in UNITS else ""
-        return f"{what} {bounds}{units}" + "".join(f", or {word}" for word in self.words)
+        others = ("0",) if self.least and self.name in OPTIONAL_LIMITS else self.words
+        return f"{what} {bounds}{units}" + "".join(f", or {word}" for word in others)
 
     def check(self, value: Any) -> Plain:
         """Return `value` if it is valid for this setting. Raises SchemaError."""
@@ -118,7 +119,8 @@ class Setting:
             if valid:
                 self.read(value)
         else:
-            valid = type(value) is int and self.least <= value <= self.most
+            is_off = value == 0 and self.name in OPTIONAL_LIMITS
+            valid = type(value) is int and (is_off or self.least <= value <= self.most)
         if not valid:
             shown = self.show(value) if type(value) is int and self.kind is not Kind.WORD else repr(value)
             raise SchemaError(f"{self.name} must be {self.wanted}, not {shown}")
@@ -178,6 +180,7 @@ def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_M
 
 
 OPTIONAL_LIMITS: Final = (
+    "spool-bytes-max",
     "sender-rate",
     "sender-byte-rate",
     "sender-backlog-max",
@@ -237,7 +240,8 @@ SETTINGS: Final = {
             "spool-bytes-max",
             Kind.BYTES,
             "Maximum size of the backlog of one host, attached or absent. It is checked at each collection, and counts "
-            "messages older than spool-grace. Beyond it, the host expires as after away-max.",
+            "messages older than spool-grace. Beyond it, the host expires as after away-max. With 0, there is no "
+            "limit.",
             KIB,
         ),
         Setting("may-broadcast", Kind.HOSTS, "Hosts that may broadcast, durably or live.", "*"),
@@ -249,6 +253,13 @@ SETTINGS: Final = {
             Kind.HOSTS,
             "Hosts, such as a backend, to which every host may send direct messages despite may-send-direct.",
             NOBODY,
+        ),
+        Setting(
+            "topic-default",
+            Kind.HOSTS,
+            "Hosts that may send or receive on a topic that has no list for that permission. The subscriptions of a "
+            "host that loses the permission end.",
+            "*",
         ),
         _core(
             "sender-rate",
@@ -530,6 +541,11 @@ def defaults(values: Mapping[str, Plain]) -> dict[str, Plain]:
         down_after = min(FAILOVER_MISSED_HEARTBEATS * heartbeat, int(found["down-after"]))
         found |= {"copies": AUTO, "heartbeat": FAILOVER_HEARTBEAT, "down-after": down_after}
     return found
+
+
+def link_needed(name: str, value: Plain) -> int:
+    """Return the minor version of the station link that all stations need before a setting may have this value."""
+    return 2 if (name == "topic-default" and value != "*") or (name, value) == ("spool-bytes-max", 0) else 0
 
 
 def failover_advice(stations: int, is_on: bool) -> str | None:

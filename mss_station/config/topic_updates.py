@@ -89,7 +89,7 @@ class TopicUpdates:
     # ---- topics ----
 
     def add(self, name: str, send: Iterable[str] | None, receive: Iterable[str] | None) -> NewVersions:
-        """Create a topic or a family. A list of None gives that permission to every host."""
+        """Create a topic or a family. A list of None leaves that permission to the setting `topic-default`."""
         check_topic(name)
         if self._value(topic_key(name)) is not None:
             raise NameTaken(f"topic {name!r} already exists; `mss-station topics list` shows all")
@@ -230,8 +230,9 @@ class TopicUpdates:
             raise SchemaError(f"the permission must be {' or '.join(PERMISSIONS)}, not {permission!r}")
         value = self._value(permission_key(name, permission))
         if value is None:
-            return () if permission in self._record(name).lists else None
-        members = read_names(permission_key(name, permission), value)
+            members = () if permission in self._record(name).lists else self._topics.default
+        else:
+            members = read_names(permission_key(name, permission), value)
         return None if EVERYBODY in members else members
 
 

@@ -64,6 +64,10 @@ class TopicRegistry:
         """The keys of the lists that contain each host name or @group."""
         self._members: dict[str, frozenset[int]] = {}
         """The numbers of the hosts that each list names directly, by key."""
+        self.default: tuple[str, ...] = (EVERYBODY,)
+        """The names that have a permission for which a topic has no list."""
+        self._default_changed = False
+        self._default_hosts: Hosts = None
         self._changed_lists: set[str] = set()
         self._changed_topics: set[str] = set()
         self._resolved: dict[str, Topic] = {}
@@ -103,6 +107,11 @@ class TopicRegistry:
                 self._named.setdefault(name, set()).add(key)
         self._invalidate(key)
 
+    def put_default(self, members: tuple[str, ...]) -> None:
+        """Set the names of the setting `topic-default`."""
+        self.default = members
+        self._default_changed = True
+
     def put_member(self, group: str, host: str, is_present: bool) -> None:
         """Add or remove a member entry of a group."""
         self._invalidate_groups(self.host_groups.put_member(group, host, is_present))
@@ -113,7 +122,8 @@ class TopicRegistry:
         for key in keys:
             self._invalidate(key)
         self._invalidate_groups(self.host_groups.host_changed(name, is_new=is_new))
-        return bool(keys or self.host_groups.groups_of(name))
+        self._default_changed |= name in self.default
+        return bool(keys or name in self.default or self.host_groups.groups_of(name))
 
     def _invalidate(self, key: str) -> None:
         self._changed_lists.add(key)
@@ -121,6 +131,7 @@ class TopicRegistry:
 
     def _invalidate_groups(self, names: Iterable[str]) -> None:
         for name in names:
+            self._default_changed |= GROUP_PREFIX + name in self.default
             self._changed_topics.update(map(topic_of, self._named.get(GROUP_PREFIX + name, ())))
 
     # ---- queries ----
@@ -140,11 +151,14 @@ class TopicRegistry:
 
     def permitted(self, name: str, permission: str) -> tuple[str, ...] | None:
         """Return the names that have a permission on a topic, or None if every host has it."""
-        members = self._lists.get(permission_key(name, permission))
+        has_list = self.has_list(name, permission)
+        members = self._lists.get(permission_key(name, permission), ()) if has_list else self.default
+        return None if EVERYBODY in members else members
+
+    def has_list(self, name: str, permission: str) -> bool:
+        """Return False if the default applies. A list or topic that has yet to arrive counts as an empty list."""
         record = self._records.get(name)
-        if members is None and (record is None or permission in record.lists):
-            return ()
-        return None if members is None or EVERYBODY in members else members
+        return record is None or permission in record.lists or permission_key(name, permission) in self._lists
 
     def family_with(self, name: str) -> str | None:
         """Return a family in which `name` is the topic of a current host, or None."""
@@ -185,6 +199,10 @@ class TopicRegistry:
     # ---- resolving names ----
 
     def _refresh(self) -> None:
+        if self._default_changed:
+            self._default_changed = False
+            self._default_hosts = self._union(self.default, self._numbers(self.default))
+            self._changed_topics.update(self._records)
         for key in self._changed_lists:
             self._resolve(key)
         self._changed_lists.clear()
@@ -200,14 +218,23 @@ class TopicRegistry:
     def _resolve(self, key: str) -> None:
         self._members.pop(key, None)
         if (members := self._lists.get(key)) is not None:
-            live = self._hosts.live
-            self._members[key] = frozenset(live[name].number for name in members if name in live)
+            self._members[key] = self._numbers(members)
+
+    def _numbers(self, members: Iterable[str]) -> frozenset[int]:
+        live = self._hosts.live
+        return frozenset(live[name].number for name in members if name in live)
 
     def _allowed(self, topic: str, permission: str) -> Hosts:
-        members = self.permitted(topic, permission)
-        if members is None:
+        if not self.has_list(topic, permission):
+            return self._default_hosts
+        key = permission_key(topic, permission)
+        return self._union(self._lists.get(key, ()), self._members.get(key))
+
+    def _union(self, members: tuple[str, ...], named: frozenset[int] | None) -> Hosts:
+        """Return the hosts of a list, given the numbers of those that it names directly."""
+        if EVERYBODY in members:
             return None
         groups = [self.host_groups.numbers(name[1:]) for name in members if name[:1] == GROUP_PREFIX]
-        listed = self._members.get(permission_key(topic, permission)) or None
+        listed = named or None
         parts = tuple(part for part in (listed, *groups) if part is not None)  # an empty group may still grow
         return AnyOf(parts) if len(parts) > 1 else parts[0] if parts else NOBODY

@@ -14,7 +14,7 @@ from roamcast.mss_station.config.clusters import check_members
 from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_updates import HostUpdates
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.settings import SETTINGS, check_pairs, setting
+from roamcast.mss_station.config.settings import SETTINGS, Plain, check_pairs, link_needed, setting
 from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS
 from roamcast.mss_station.config.topic_updates import TopicUpdates
 from roamcast.mss_station.errors import NotFound, SchemaError
@@ -57,7 +57,7 @@ class Updates:
         if key.startswith(schema.SETTINGS):
             name = key.removeprefix(schema.SETTINGS)
             parsed = schema.read_setting(key, value)
-            check_pairs(self._settings() | {name: parsed}, name)
+            check_settings(self._registry, {name: parsed})
             if name == "clusters":
                 check_members(str(parsed), self._registry.record)
         elif key.startswith(schema.HOSTS):
@@ -76,13 +76,24 @@ class Updates:
         if self._value(key) is None:
             setting(name)
             raise SchemaError(f"{key} is not set: nothing to delete")
-        check_pairs({other: value for other, value in self._settings().items() if other != name}, name)
+        check_pairs({other: value for other, value in _set_values(self._registry).items() if other != name}, name)
         return self._put(key, None)
 
     def _value(self, key: str) -> bytes | None:
         entry = self._entries().get(key)
         return None if entry is None else entry.value
 
-    def _settings(self) -> dict[str, int | str]:
-        values = {name: self._registry.value(name) for name in SETTINGS}
-        return {name: value for name, value in values.items() if value is not None}
+
+def check_settings(registry: ConfigRegistry, new: Mapping[str, Plain]) -> None:
+    """Raise SchemaError if one of the `new` values contradicts another setting, or if a station would ignore it."""
+    for name, value in new.items():
+        check_pairs({**_set_values(registry), **new}, name)
+        if older := registry.stations_below(link_needed(name, value)):
+            raise SchemaError(
+                f"stations of an earlier release would ignore {name} = {SETTINGS[name].show(value)}; first upgrade "
+                f"and start {', '.join(older)}"
+            )
+
+
+def _set_values(registry: ConfigRegistry) -> dict[str, Plain]:
+    return {name: value for name in SETTINGS if (value := registry.value(name)) is not None}
