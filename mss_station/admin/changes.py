@@ -35,6 +35,10 @@ def change_commands(
         updates.hosts.revoke(map(str, request["names"] if "names" in request else [request["name"]]))
         return {}
 
+    def erase(request: Json) -> Json:
+        updates.erase_hosts([str(name) for name in request["names"]])
+        return {}
+
     def rekey(request: Json) -> Json:
         name = str(request["name"])
         if (host := registry.named(name)) is not None and has_left(host.number):
@@ -51,6 +55,7 @@ def change_commands(
     return {
         **Enroller(slot, registry, updates, core).commands,
         "hosts revoke": revoke,
+        "hosts erase": erase,
         "hosts rekey": rekey,
         "config set": lambda request: {"version": list(updates.set(str(request["key"]), str(request["text"])))},
         "config delete": lambda request: {"version": list(updates.delete(str(request["key"])))},

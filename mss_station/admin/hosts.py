@@ -1,9 +1,9 @@
-"""`Admin.hosts`: enrol hosts, replace their keys, and revoke them."""
+"""`Admin.hosts`: enrol hosts, replace their keys, revoke them, and erase them."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -40,6 +40,8 @@ class Host:
     slot: int
     """The slot of the station that enrolled it."""
     revoked: bool = False
+    erased: bool = False
+    """Whether the host was erased. It is then revoked too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +84,8 @@ class Hosts:
 
     def list(self) -> tuple[Host, ...]:
         """Return all hosts, including revoked ones, sorted by number."""
-        registry = read_part(self._path, [schema.HOSTS, schema.REVOKED, schema.REPLACED])
-        hosts = [*map(_host, registry.hosts()), *(_host(record, revoked=True) for record in registry.revoked())]
+        registry = read_part(self._path, [schema.HOSTS, schema.REVOKED, schema.REPLACED, schema.ERASED])
+        hosts = [_host_in(registry, record) for record in (*registry.hosts(), *registry.revoked())]
         return tuple(sorted(hosts, key=lambda host: host.number))
 
     def get(self, name: str) -> Host:
@@ -91,7 +93,7 @@ class Hosts:
         registry = self._read([name])
         if (record := registry.named(name) or registry.revoked_host(name)) is None:
             raise no_host(name)
-        return _host(record, revoked=registry.is_revoked(name))
+        return _host_in(registry, record)
 
     def page(self, after: str = "", limit: int = 100) -> tuple[Host, ...]:
         """Return the first `limit` hosts whose names sort after `after`. The cost does not depend on the fleet."""
@@ -100,7 +102,7 @@ class Hosts:
             names = [key.removeprefix(schema.HOSTS) for key in keys]
             registry, after = self._read(names), names[-1]
             records = filter(None, (registry.named(name) or registry.revoked_host(name) for name in names))
-            hosts += [_host(record, revoked=registry.is_revoked(record.name)) for record in records]
+            hosts += [_host_in(registry, record) for record in records]
         return tuple(hosts)
 
     def credential(self, name: str) -> str:
@@ -259,16 +261,33 @@ class Hosts:
         Raises:
             NotFound: One of the hosts does not exist. Nothing has changed.
         """
-        wanted = as_names(names)
+        return self._end(as_names(names), "hosts revoke", "revoked")
+
+    def erase(self, names: str | Iterable[str]) -> Change:
+        """Revoke one or many hosts, and delete their memberships, presence, retained messages and waiting messages.
+
+        The call can be repeated, and accepts revoked hosts. It returns when the erasure is durable; each station then
+        deletes the data by itself. Names, numbers and public keys remain, and so do the messages that other hosts have
+        yet to receive.
+
+        Returns:
+            A result whose `single_copy` and `warnings` tell if no other station has the erasure yet.
+
+        Raises:
+            NotFound: One of the hosts does not exist. Nothing has changed.
+        """
+        return self._end(as_names(names), "hosts erase", "erased")
+
+    def _end(self, wanted: Sequence[str], command: str, outcome: str) -> Change:
         if len(wanted) > BATCH:  # the station checks only one request at a time
             registry = self._read(wanted)
             for name in wanted:
                 if registry.named(name) is None and not registry.is_revoked(name):
                     raise no_host(name)
         subject = f"host {wanted[0]}" if len(wanted) == 1 else "the hosts"
-        with session(self._path, f"{subject} may or may not be revoked; run the same command again") as station:
+        with session(self._path, f"{subject} may or may not be {outcome}; run the same command again") as station:
             for batch in batches(wanted):
-                station.request({"command": "hosts revoke", "names": batch})
+                station.request({"command": command, "names": batch})
         return Change(warnings=station.warnings, single_copy=station.single_copy)
 
     def refresh(self, file: PathLike) -> Refreshed:
@@ -307,5 +326,9 @@ class Hosts:
         return answer, station
 
 
-def _host(record: HostRecord, *, revoked: bool = False) -> Host:
-    return Host(record.name, record.number, record.key, record.slot, revoked)
+def _host(record: HostRecord, *, revoked: bool = False, erased: bool = False) -> Host:
+    return Host(record.name, record.number, record.key, record.slot, revoked, erased)
+
+
+def _host_in(registry: ConfigRegistry, record: HostRecord) -> Host:
+    return _host(record, revoked=registry.is_revoked(record.name), erased=record.name in registry.erased)

@@ -1,4 +1,4 @@
-"""`mss-station hosts`: enrol, list, rekey and revoke hosts, and refresh their credentials."""
+"""`mss-station hosts`: enrol, list, rekey, revoke and erase hosts, and refresh their credentials."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LOG_PROGRESS_S: Final = 2.0
 
 def add_parsers(commands: Commands) -> None:
     """Add the `hosts` commands."""
-    group = add_group(commands, "hosts", "Enrol, list, rekey and revoke hosts, and refresh their credentials.")
+    group = add_group(commands, "hosts", "Enrol, list, rekey, revoke and erase hosts, and refresh their credentials.")
     _add_enrolment_commands(group)
 
     parser = add_command(
@@ -80,9 +80,24 @@ def add_parsers(commands: Commands) -> None:
         "keep it for another device, use `hosts rekey`.",
         example="/var/lib/s1 ann",
     )
+    _add_name_or_file(parser, "Revoke")
+
+    parser = add_command(
+        group,
+        "erase",
+        erase,
+        "Revoke a host and delete its data.",
+        "Each station deletes the host's memberships, presence, retained messages and waiting messages when it "
+        "receives the erasure. The name stays taken. The command can be repeated, and accepts a revoked host.",
+        example="/var/lib/s1 ann",
+    )
+    _add_name_or_file(parser, "Erase")
+
+
+def _add_name_or_file(parser: argparse.ArgumentParser, verb: str) -> None:
     parser.add_argument("name", metavar="NAME", nargs="?", help="Name of the host.")
     parser.add_argument(
-        "--file", type=Path, metavar="FILE", help="Revoke all hosts in FILE, listed as for `hosts enrol-many`."
+        "--file", type=Path, metavar="FILE", help=f"{verb} all hosts in FILE, listed as for `hosts enrol-many`."
     )
 
 
@@ -251,12 +266,14 @@ def list_hosts(options: argparse.Namespace) -> str:
     admin = Admin(options.dir)
     hosts = admin.hosts.list()
     if options.json:
-        listed = [{"name": h.name, "number": h.number, "slot": h.slot, "revoked": h.revoked} for h in hosts]
+        listed = [
+            {"name": h.name, "number": h.number, "slot": h.slot, "revoked": h.revoked, "erased": h.erased}
+            for h in hosts
+        ]
         return json.dumps(listed, indent=1)
     states = dict.fromkeys(admin.hosts.expired(), "expired")
-    rows = [
-        [host.name, host.number, "revoked" if host.revoked else states.get(host.name, "enrolled")] for host in hosts
-    ]
+    states |= {host.name: "erased" if host.erased else "revoked" for host in hosts if host.revoked}
+    rows = [[host.name, host.number, states.get(host.name, "enrolled")] for host in hosts]
     return format_table(["host", "number", "state"], rows) or "no hosts"
 
 
@@ -272,9 +289,7 @@ def list_waiting(options: argparse.Namespace) -> str:
 @reports_interrupt
 def revoke(options: argparse.Namespace) -> str:
     """Revoke a host, or those in a file."""
-    if (options.name is None) == (options.file is None):
-        raise UsageError("give either the name of a host or --file")
-    names = options.name if options.file is None else names_in_file(options.file)
+    names = _name_or_names(options)
     change = admin_for_change(options.dir).hosts.revoke(names)
     warn(change.warnings)
     if options.json:
@@ -282,3 +297,21 @@ def revoke(options: argparse.Namespace) -> str:
     if options.file is not None:
         return f"revoked {counted(len(names), 'host')}; each station ends the sessions when it receives the revocations"
     return f"host {names} is revoked; each station ends its session when it receives the revocation"
+
+
+@reports_interrupt
+def erase(options: argparse.Namespace) -> str:
+    """Erase a host, or those in a file."""
+    names = _name_or_names(options)
+    change = admin_for_change(options.dir).hosts.erase(names)
+    warn(change.warnings)
+    if options.json:
+        return json.dumps({"erased": names, "single_copy": change.single_copy})
+    subject = f"host {names}" if options.file is None else counted(len(names), "host")
+    return f"erased {subject}; each station deletes the data when it receives the erasure"
+
+
+def _name_or_names(options: argparse.Namespace) -> str | list[str]:
+    if (options.name is None) == (options.file is None):
+        raise UsageError("give either the name of a host or --file")
+    return str(options.name) if options.file is None else names_in_file(options.file)

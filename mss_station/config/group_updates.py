@@ -67,6 +67,11 @@ class GroupUpdates:
         remaining = sorted({*(self._listed(name) or ())} - {*names})
         return self._delete_members(name, names) | self._put_list(name, remaining)
 
+    def delete_entries_of(self, host: str) -> None:
+        """Delete a host's member entries in all groups. This cannot undo a concurrent change for another host."""
+        for name in sorted(self._groups.groups_of(host)):
+            self._delete_members(name, [host])
+
     def remove(self, name: str) -> NewVersions:
         """Delete a group. In lists that name it, it then matches no host."""
         self._check_exists(name)

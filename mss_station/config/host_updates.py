@@ -89,6 +89,19 @@ class HostUpdates:
         for record in records:
             self._put(schema.revocation_key(record.name, record.key), schema.revocation_value())
 
+    def erase(self, names: Iterable[str]) -> None:
+        """Mark hosts as erased. Their keys are revoked too, which is all that releases up to 0.3 understand."""
+        registry = self._registry
+        keys = []
+        for name in names:
+            if (record := registry.named(name) or registry.revoked_host(name)) is not None:
+                keys += [schema.revocation_key(name, record.key), schema.erasure_key(name)]
+            elif name not in registry.erased:
+                raise no_host(name)
+        for key in keys:
+            if self._value(key) is None:
+                self._put(key, schema.revocation_value())
+
     def _value(self, key: str) -> bytes | None:
         return value_in(self._entries().get(key))
 

@@ -46,7 +46,7 @@ class HostRegistry:
 
     A host whose record has a replaced key cannot attach, but keeps its permissions and messages: the record with its
     new key is still on the way. The revocation of a host's former key revokes the host, so a revocation wins against a
-    concurrent replacement.
+    concurrent replacement. An erasure revokes the name, so it also wins against a concurrent enrolment.
     """
 
     def __init__(self) -> None:
@@ -56,6 +56,8 @@ class HostRegistry:
         """Hosts that are not revoked, by number."""
         self.out: dict[str, HostRecord] = {}
         """Revoked hosts, by name."""
+        self.erased: set[str] = set()
+        """The names of the erased hosts. Their records may not have arrived yet."""
         self.by_key: dict[str, HostRecord] = {}
         """Hosts that may attach, by public key."""
         self.shadowed: dict[str, str] = {}
@@ -104,6 +106,11 @@ class HostRegistry:
         _index(self._former_keys, name, digest, replaced)
         return self._reevaluate({name, *self._claims.get(digest, ())})
 
+    def erase(self, name: str, erased: bool) -> list[HostChange]:
+        """Add or remove the erasure of host `name`."""
+        (self.erased.add if erased else self.erased.discard)(name)
+        return self._reevaluate_host(name)
+
     def is_withdrawn(self, key: str) -> bool:
         """Return whether the public key was revoked or replaced."""
         digest = key_hash(key)
@@ -144,7 +151,7 @@ class HostRegistry:
             return changes
         changes = self._replaced(before, record)
         digest = key_hash(record.key)
-        if self._revoked.keys().isdisjoint((digest, *self._former_keys.get(name, ()))):
+        if name not in self.erased and self._revoked.keys().isdisjoint((digest, *self._former_keys.get(name, ()))):
             self.live[name] = self.by_number[record.number] = record
             if digest not in self._replaced_keys:
                 self.by_key[record.key] = record

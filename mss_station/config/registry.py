@@ -10,7 +10,7 @@ Each update returns `Change` objects, on which the running station acts.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
@@ -80,7 +80,23 @@ class LayoutChanged:
     """`ConfigRegistry.layout` may have changed, because the clusters or the slot of a station did."""
 
 
-Change = HostChange | StationsChanged | MembersChanged | OwnChanged | SettingsChanged | TopicsChanged | LayoutChanged
+@dataclass(frozen=True, slots=True)
+class HostErased:
+    """The host `name` is erased, or a record or a membership has arrived for it since."""
+
+    name: str
+
+
+Change = (
+    HostChange
+    | HostErased
+    | StationsChanged
+    | MembersChanged
+    | OwnChanged
+    | SettingsChanged
+    | TopicsChanged
+    | LayoutChanged
+)
 
 
 T = TypeVar("T")
@@ -199,6 +215,7 @@ class ConfigRegistry:
             schema.HOSTS: self._apply_host,
             schema.REVOKED: self._apply_revocation,
             schema.REPLACED: self._apply_revocation,
+            schema.ERASED: self._apply_erasure,
             schema.SETTINGS: self._apply_setting,
             topic_schema.TOPICS: self._apply_topic,
             topic_schema.GROUPS: self._apply_group,
@@ -235,7 +252,15 @@ class ConfigRegistry:
     def _apply_host(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
         record = self._read(key, value, schema.read_host, changes)
-        return changes + self._with_topics(self._hosts.put(key.removeprefix(schema.HOSTS), record))
+        name = key.removeprefix(schema.HOSTS)
+        return changes + self._with_topics(self._hosts.put(name, record)) + self._if_erased(name)
+
+    def _apply_erasure(self, key: str, value: bytes | None) -> list[Change]:
+        name = key.removeprefix(schema.ERASED)
+        return self._with_topics(self._hosts.erase(name, value is not None)) + self._if_erased(name)
+
+    def _if_erased(self, name: str) -> list[Change]:
+        return [HostErased(name)] if name in self._hosts.erased else []
 
     def _apply_revocation(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
@@ -272,7 +297,12 @@ class ConfigRegistry:
 
     def is_revoked(self, name: str) -> bool:
         """Return whether the host with this name is revoked."""
-        return name in self._hosts.out
+        return name in self._hosts.out or name in self._hosts.erased
+
+    @property
+    def erased(self) -> Set[str]:
+        """The names of the erased hosts. All of them count as revoked."""
+        return self._hosts.erased
 
     def revoked_host(self, name: str) -> HostRecord | None:
         """Return the revoked host with this name, or None."""
@@ -475,6 +505,7 @@ class ConfigRegistry:
             member = self._read(key, b"", lambda key, _: topic_schema.split_member(key), changes)
             if member is not None:
                 self.topic_registry.put_member(*member, value is not None)
+                changes += self._if_erased(member[1]) if value is not None else ()
         name = key.split("/")[1]
         self.group_names.put(name, name in self.topic_registry.host_groups)
         return changes + self._topics_changed()

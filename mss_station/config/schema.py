@@ -4,6 +4,7 @@
     hosts/<name>                  number, key, slot, rekeys
     revoked/<name>/<key hash>     empty; the key itself is the revocation, and is never deleted
     replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid; never deleted
+    erased/<name>                 empty; revokes the name whatever its key, and has its data deleted; never deleted
     settings/<name>               value (see settings.py)
     topics/..., groups/...        see topic_schema.py
     logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash
@@ -34,6 +35,7 @@ STATIONS: Final = "stations/"
 HOSTS: Final = "hosts/"
 REVOKED: Final = "revoked/"
 REPLACED: Final = "replaced/"
+ERASED: Final = "erased/"
 SETTINGS: Final = "settings/"
 FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
@@ -143,6 +145,11 @@ def revocation_key(name: str, key: str) -> str:
 def replacement_key(name: str, key: str) -> str:
     """Return the key which records that host `name` no longer has the CURVE key `key`."""
     return f"{REPLACED}{name}/{key_hash(key)}"
+
+
+def erasure_key(name: str) -> str:
+    """Return the key which records that host `name` is erased."""
+    return ERASED + name
 
 
 def key_hash(key: str) -> str:
@@ -290,7 +297,7 @@ def setting_value(value: Plain) -> bytes:
 
 
 def revocation_value() -> bytes:
-    """Return the value of a revocation or a replacement."""
+    """Return the value of a revocation, a replacement or an erasure."""
     return encode_map({})
 
 

@@ -36,5 +36,10 @@ def host_keys(names: Iterable[str]) -> list[str]:
     return [
         key
         for name in names
-        for key in (schema.host_key(name), f"{schema.REVOKED}{name}/", f"{schema.REPLACED}{name}/")
+        for key in (
+            schema.host_key(name),
+            f"{schema.REVOKED}{name}/",
+            f"{schema.REPLACED}{name}/",
+            schema.erasure_key(name),
+        )
     ]

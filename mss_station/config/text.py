@@ -58,6 +58,8 @@ def read_value(key: str, text: str, before: bytes | None) -> bytes:
         return value
     if key.startswith(schema.REVOKED):
         raise SchemaError(f"{key!r}: a revocation is created by `mss-station hosts revoke`")
+    if key.startswith(schema.ERASED):
+        raise SchemaError(f"{key!r}: an erasure is created by `mss-station hosts erase`")
     if key in SETTINGS:
         raise SchemaError(f"{key!r} is not a key; did you mean settings/{key}?")
     raise SchemaError(f"{key!r}: this release has no schema for such a key; {key_hint(key)}")
@@ -71,7 +73,7 @@ def value_warning(key: str, text: str) -> str | None:
 
 def key_hint(key: str) -> str:
     """Return the end of an error about the unknown `key`: the setting that it resembles, or the forms of keys."""
-    others = (schema.STATIONS, schema.HOSTS, schema.REVOKED, topic_schema.TOPICS, topic_schema.GROUPS)
+    others = (schema.STATIONS, schema.HOSTS, schema.REVOKED, schema.ERASED, topic_schema.TOPICS, topic_schema.GROUPS)
     name = key.rpartition("/")[2].lower().replace("_", "-")
     if not key.startswith(others) and (similar := difflib.get_close_matches(name, SETTINGS, 1, 0.7)):
         return f"did you mean {schema.setting_key(similar[0])}?"

@@ -160,6 +160,10 @@ class TopicRegistry:
         record = self._records.get(name)
         return record is None or permission in record.lists or permission_key(name, permission) in self._lists
 
+    def lists_about(self, host: str) -> set[str]:
+        """Return the keys of the permission lists that name a host, and those of its groups."""
+        return {*self._named.get(host, ()), *map(group_key, self.host_groups.groups_of(host))}
+
     def family_with(self, name: str) -> str | None:
         """Return a family in which `name` is the topic of a current host, or None."""
         splits = ((name[: at + 1] + HOST_PLACEHOLDER, name[at + 1 :]) for at, sign in enumerate(name) if sign == ".")

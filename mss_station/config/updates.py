@@ -5,7 +5,8 @@ A running station uses `Updates` for control requests. A command uses it directl
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 
 from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.config import schema
@@ -15,7 +16,7 @@ from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_updates import HostUpdates
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import SETTINGS, Plain, check_pairs, link_needed, setting
-from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS
+from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS, names_value, read_names
 from roamcast.mss_station.config.topic_updates import TopicUpdates
 from roamcast.mss_station.errors import NotFound, SchemaError
 
@@ -78,6 +79,18 @@ class Updates:
             raise SchemaError(f"{key} is not set: nothing to delete")
         check_pairs({other: value for other, value in _set_values(self._registry).items() if other != name}, name)
         return self._put(key, None)
+
+    def erase_hosts(self, names: Sequence[str]) -> None:
+        """Mark hosts as erased, and remove them from all host groups and permission lists (`hosts erase`)."""
+        lists = {key for name in names for key in self._registry.topic_registry.lists_about(name)}
+        self.hosts.erase(names)
+        for name in names:
+            self.groups.delete_entries_of(name)
+        for key in sorted(lists):
+            with suppress(SchemaError):  # a missing or undecodable list names no host
+                listed = frozenset(read_names(key, self._value(key) or b""))
+                if not listed.isdisjoint(names):
+                    self._put(key, names_value(sorted(listed.difference(names))))
 
     def _value(self, key: str) -> bytes | None:
         entry = self._entries().get(key)
