@@ -62,6 +62,7 @@ nav:
   - Operations:
       - operations/deployment.md
       - operations/containers.md
+      - operations/checklist.md
       - operations/addresses.md
       - operations/proxies.md
       - operations/configuration.md

@@ -20,6 +20,7 @@ from roamcast.mss_station.system.control_server import Client
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.mss_station.system.scans import Scans
+from roamcast.transport.sockets.file_limit import file_limit
 
 
 class StatusReport:
@@ -103,6 +104,7 @@ class StatusReport:
                 "hosts": own.hosts,
                 "stations": own.stations,
                 "publishes_at": publish_port,
+                "open_files_max": file_limit(),
             },
             "links": self._links(published_to, published_from),
             "group": self._group(),

@@ -7,7 +7,7 @@ Errors name the line and never quote it.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
@@ -51,6 +51,8 @@ class ApiToken:
     """The start of every host name that an `enrol` token may use."""
     may: frozenset[Right] = frozenset()
     """The further rights of an `enrol` token."""
+    line: int = field(default=0, compare=False)
+    """The number of its line in the file."""
 
 
 def read_tokens(path: Path) -> list[ApiToken]:
@@ -66,7 +68,7 @@ def read_tokens(path: Path) -> list[ApiToken]:
     for number, line in enumerate(lines, start=1):
         if words := line.partition("#")[0].split():
             try:
-                token = _token(words, f"line-{number}")
+                token = replace(_token(words, f"line-{number}"), line=number)
             except ValueError as error:
                 raise KeyFileError(f"{path}, line {number}: {error}") from None
             if tokens.setdefault(token.secret, token) is not token:

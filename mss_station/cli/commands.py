@@ -33,6 +33,7 @@ MODULES: Final = {
     "api": ("api",),
     "bridge": ("bridge",),
     "status": ("status", "health"),
+    "doctor": ("doctor",),
     "hosts": ("hosts",),
     "stations": ("stations",),
     "mail": ("mail", "message", "messages"),
@@ -48,14 +49,14 @@ HEADINGS: Final = {
     "develop": ("dev",),
     "set up": ("init", "invite", "join", "plan"),
     "run": ("run", "up", "relay", "api", "bridge"),
-    "inspect": ("status", "health", "logs"),
+    "inspect": ("status", "health", "doctor", "logs"),
     "administer": ("hosts", "host-groups", "topics", "config", "stations", "keys", "mail"),
     "repair": ("backup", "restore", "recover"),
 }
 """The commands that `--help` lists. It omits the earlier spellings `groups`, `message` and `messages`."""
 EXIT_CODES: Final = (
-    "Exit codes: 0 success; 1 `logs verify` or `health` found a problem; 2 usage error; 3 the command failed, or "
-    "`status` or `health` found the station stopped; 4 the outcome of `mail send` is unknown."
+    "Exit codes: 0 success; 1 `logs verify`, `health` or `doctor` found a problem; 2 usage error; 3 the command "
+    "failed, or `status` or `health` found the station stopped; 4 the outcome of `mail send` is unknown."
 )
 
 

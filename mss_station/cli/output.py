@@ -21,7 +21,7 @@ class ExitCode(IntEnum):
 
     OK = 0
     PROBLEM_FOUND = 1
-    """`logs verify` found a problem, or `health` found that the running station accepts no messages."""
+    """`logs verify` or `doctor` found a problem, or `health` found that the running station accepts no messages."""
     USAGE = 2
     FAILED = 3
     """The command could not do its work, or `status` or `health` found the station stopped."""

@@ -29,6 +29,12 @@ def raise_file_limit(wanted: int = FILES_MAX) -> int:
     return soft
 
 
+def file_limit() -> int:
+    """Return the number of files that this process may open now."""
+    soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return FILES_MAX if soft == resource.RLIM_INFINITY else soft
+
+
 def count_open_files() -> int:
     """Return the number of this process's open descriptors, or 0 if the system does not tell."""
     try:

@@ -1,0 +1,8 @@
+"""The checks of `mss-station doctor`. They only read. docs/operations/checklist.md lists them for operators.
+
+- `findings`: the checks' names, and the form of a result.
+- `containment`: permissions and quotas.
+- `availability`: stations, copies, open files and relays.
+- `secrets`: token files and certificates.
+- `database`: the bridge's PostgreSQL. It needs the `backend` extra.
+"""

@@ -1,0 +1,85 @@
+"""Checks that hosts can always reach a station, and that a failed station loses nothing."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Final
+from urllib.parse import urlsplit
+
+from roamcast.mss_station.admin.answers import check_answer
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.settings import FAILOVER_STATIONS_MIN, read_relay_list
+from roamcast.mss_station.doctor.findings import Check, Finding, Group
+from roamcast.mss_station.system.control import NotRunning, ask
+from roamcast.mss_station.system.markers import STATION_FILE
+from roamcast.transport.sockets.file_limit import FILES_MAX
+
+FILES_SPARE: Final = 2_048
+"""The descriptors that a station should have beyond one for each enrolled host."""
+
+
+def check_availability(group: Group) -> Iterator[Finding]:
+    """Yield the findings on stations, copies and relays."""
+    stations = max(1, sum(each.state == schema.ACTIVE for each in group.registry.members()))
+    if stations < FAILOVER_STATIONS_MIN:
+        yield Finding(
+            Check.STATIONS,
+            f"A group needs {FAILOVER_STATIONS_MIN} stations to survive the loss of one, and this one has {stations}. "
+            "Invite each further station, and pass the token to `mss-station join` on its machine.",
+            (group.command("invite"),),
+        )
+    if group.values["failover"] != "on":
+        text = "Failover is off, so the hosts of a failed station wait until it returns."
+        yield Finding(Check.FAILOVER, text, (group.set_command("failover", "on"),))
+    if group.values["copies"] == 1:
+        text = "A message is confirmed when one station has it, so it can be lost with that station's disk."
+        yield Finding(Check.COPIES, text, (group.set_command("copies", "auto"),))
+    yield from _check_durability(group)
+    yield from _check_relays(group)
+
+
+def _check_durability(group: Group) -> Iterator[Finding]:
+    fix = []
+    if group.values["durability"] == "process":
+        fix.append(group.set_command("durability", "power"))
+    if group.station.durability == "process":
+        fix.append(shlex.join(["sed", "-i", "/^[[:space:]]*durability/d", str(group.path / STATION_FILE)]))
+    if fix:
+        text = "Commits are not synced, so a power loss can lose stored messages. Restart the stations after the fix."
+        yield Finding(Check.DURABILITY, text, tuple(fix))
+
+
+def _check_relays(group: Group) -> Iterator[Finding]:
+    urls = [urlsplit(url) for url in read_relay_list(str(group.values["relays"]))]
+    if plain := [url.geturl() for url in urls if url.scheme == "ws"]:
+        secure = dict.fromkeys(url._replace(scheme="wss").geturl() for url in urls)
+        yield Finding(
+            Check.PLAIN_RELAY,
+            f"Hosts reach {', '.join(plain)} without TLS. Messages are still encrypted, but pages served over HTTPS "
+            "and many networks refuse such a connection. First serve the relay with TLS, and then set its new URL.",
+            (group.set_command("relays", " ".join(secure)),),
+        )
+
+
+def file_limit(group: Group) -> int | None:
+    """Return the running station's limit on open files, or None if it is stopped or too old to tell."""
+    try:
+        status = check_answer(ask(group.path, {"command": "status", "group_only": True}))["status"]
+    except NotRunning:
+        return None
+    limit: int | None = status["station"].get("open_files_max")
+    return limit
+
+
+def check_open_files(group: Group, limit: int) -> Iterator[Finding]:
+    """Yield a finding unless `limit` lets all hosts attach to this station, as they may after a failure."""
+    needed = min(group.registry.host_count() + FILES_SPARE, FILES_MAX)
+    if limit < needed:
+        yield Finding(
+            Check.OPEN_FILES,
+            f"The station may open {limit} files, and should have at least {needed}, because each connection takes "
+            f"one. Restart it with a higher limit: LimitNOFILE={FILES_MAX} under systemd, `ulimits` under Compose, or "
+            "this command in the shell that starts it, which may need root.",
+            (f"ulimit -n {FILES_MAX}",),
+        )

@@ -1,0 +1,71 @@
+"""Checks that one user cannot harm the others: permissions, quotas and the expiry of backlogs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from roamcast.mss_station.admin.tokens import ApiToken
+from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP
+from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, RECEIVE, SEND, is_family
+from roamcast.mss_station.doctor.findings import Check, Finding, Group
+
+EVERYBODY: Final = "*"
+PERMISSIONS: Final = {
+    "may-broadcast": "broadcast",
+    "may-send-direct": "write to any host",
+    "open-recipients": "be written to by any host",
+    "may-see-presence": "see who is online while presence is on",
+    "topic-default": "use any topic that has no list",
+}
+QUOTAS: Final = ("sender-rate", "sender-byte-rate", "sender-backlog-max", "retained-bytes-max")
+
+
+def backend_groups(group: Group) -> set[str]:
+    """Return the host groups of backends: the profile's, and those that all hosts may write to and no quota limits."""
+    trusted = set(group.lists["open-recipients"]) & set(group.lists["quota-exempt"])
+    return {BACKEND, *(name.removeprefix(GROUP_PREFIX) for name in trusted if name.startswith(GROUP_PREFIX))}
+
+
+def check_containment(group: Group, tokens: Iterable[ApiToken]) -> Iterator[Finding]:
+    """Yield the findings. A host group that users join through one of `tokens` counts like `*` in a setting."""
+    joinable = {name for token in tokens for name in token.groups} - backend_groups(group)
+    public = {EVERYBODY, *(GROUP_PREFIX + name for name in joinable)}
+    if opened := [name for name in PERMISSIONS if public.intersection(group.lists[name])]:
+        rights = "; ".join(f"{PERMISSIONS[name]} ({name})" for name in opened)
+        yield _finding(group, Check.OPEN_PERMISSIONS, f"Every user may {rights}.", opened, "open-recipients")
+    yield from _check_topics(group)
+    causes = {name: f"{name} is 0" for name in QUOTAS if not group.values[name]}
+    if public.intersection(group.lists["quota-exempt"]):
+        causes["quota-exempt"] = "quota-exempt includes every user"
+    if causes:
+        text = f"One user can overload the stations or fill their disks: {', '.join(causes.values())}."
+        yield _finding(group, Check.QUOTAS, text, list(causes), "quota-exempt")
+    if group.values["spool-bytes-max"]:
+        text = "A host expires when its backlog exceeds spool-bytes-max, so a flood can discard stored messages."
+        yield _finding(group, Check.BACKLOG_EXPIRY, text, ["spool-bytes-max"])
+
+
+def _check_topics(group: Group) -> Iterator[Finding]:
+    topics = group.registry.topic_registry
+    for name in topics.names():
+        permissions = (RECEIVE,) if is_family(name) else (SEND, RECEIVE)  # in a family, each sends only on its own
+        if opened := [each for each in permissions if topics.permitted(name, each) is None]:
+            text = f"Every host may {' and '.join(opened)} on the topic {name}. Name the hosts that need it."
+            if RECEIVE in opened:
+                text += " The other hosts' subscriptions end, and their waiting messages are discarded."
+            fix = (group.command("topics grant", name, each, GROUP_PREFIX + BACKEND, "--only") for each in opened)
+            yield Finding(Check.OPEN_TOPIC, text, tuple(fix), name)
+
+
+def _finding(group: Group, check: Check, text: str, settings: Sequence[str], exception: str | None = None) -> Finding:
+    """Return a finding whose fix gives `settings` the profile's values, and keeps what an operator has tuned.
+
+    `exception` is the list that must name the backend first, so that the new restriction does not shut it out.
+    """
+    if BACKEND not in group.registry.topic_registry.host_groups:
+        text += f" The profile lets users write only to the host group {BACKEND}, so first add your backend to it."
+        return Finding(check, text, (group.command("config apply", OPEN_SIGNUP.name),))
+    first = [exception] if exception is not None and not group.lists[exception] else []
+    fix = (group.set_command(name, OPEN_SIGNUP.settings[name]) for name in (*first, *settings))
+    return Finding(check, text, tuple(fix))
