@@ -35,7 +35,7 @@ from benchmarks.peers import run as peer_run
 from benchmarks.peers import tables as peer_tables
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.plan import Plan, default_plan, quick_plan
-from benchmarks.station import fan_out, headers, latency, log_cost, restart, tables
+from benchmarks.station import fan_out, headers, latency, log_cost, restart, scrubbing, tables
 from benchmarks.station_link import causal_headers, publish
 from benchmarks.topics import costs as topic_costs
 from benchmarks.topics import fan as topic_fan
@@ -103,6 +103,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--clusters": "load per station in a flat group and in composite clusters",
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
         "--restart": "the return of 3,000 hosts to a restarted station that gets a tenth of a core",
+        "--erasure": "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure",
         "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",
         "--bridge": "rates, latency and takeover of the PostgreSQL bridge, against a plain agent; the cost of `claim`",
         "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
@@ -198,6 +199,9 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
     if args.restart:
         hosts = restart.QUICK_HOSTS if args.quick else restart.HOSTS
         return lambda workdir, plan: restart.measure(workdir, hosts), restart.report, restart.passed
+    if args.erasure:
+        seconds = scrubbing.QUICK_SECONDS if args.quick else scrubbing.SECONDS
+        return lambda workdir, plan: scrubbing.measure(workdir, seconds), scrubbing.report, lambda results: True
     if args.relay:
         connections = web_relay.QUICK_HOSTS if args.quick else web_relay.HOSTS
         return lambda workdir, plan: web_relay.measure(workdir, connections), web_relay.report, web_relay.passed

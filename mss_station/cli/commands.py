@@ -40,6 +40,7 @@ MODULES: Final = {
     "topics": ("topics", "host-groups", "groups"),
     "config": ("config",),
     "backup": ("backup", "restore", "recover"),
+    "compact": ("compact",),
     "logs": ("logs",),
     "plan": ("plan",),
 }
@@ -51,7 +52,7 @@ HEADINGS: Final = {
     "run": ("run", "up", "relay", "api", "bridge"),
     "inspect": ("status", "health", "doctor", "logs"),
     "administer": ("hosts", "host-groups", "topics", "config", "stations", "keys", "mail"),
-    "repair": ("backup", "restore", "recover"),
+    "repair": ("backup", "restore", "recover", "compact"),
 }
 """The commands that `--help` lists. It omits the earlier spellings `groups`, `message` and `messages`."""
 EXIT_CODES: Final = (

@@ -203,6 +203,10 @@ class Batch:
         """Return whether the writes add a message from a host to the log."""
         return any(columns[3] not in STATION_KINDS for columns in self._rows.values())
 
+    def deletes_payloads(self) -> bool:
+        """Return whether the writes delete payloads of the backlog, of spools or of retained messages."""
+        return bool(self._trims) or any(item is None for item in self._items.values())
+
     def floors(self) -> dict[int, int]:
         """Return the floors that the writes raise, by origin slot."""
         return {slot: counters[2] for slot, counters in self._streams.items() if counters[2]}

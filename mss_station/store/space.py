@@ -101,6 +101,10 @@ class Space:
         """Return the bytes in free pages."""
         return self._pragma("freelist_count") * self._page_bytes
 
+    def used_bytes(self) -> int:
+        """Return the bytes in the pages that are not free."""
+        return self._pragma("page_count") * self._page_bytes - self.unused_bytes()
+
     def shrink_gradually(self, now: int) -> bool:
         """Return up to STEP_PAGES pages that have stayed free to the volume. Return whether more of them remain."""
         free = self._pragma("freelist_count")

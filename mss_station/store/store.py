@@ -19,6 +19,7 @@ from __future__ import annotations
 import gc
 import sqlite3
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, TypeVar
@@ -32,6 +33,7 @@ from roamcast.mss_station.store import columns, opening
 from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.batch import Batch, StoreWrite
 from roamcast.mss_station.store.collection import RowCollector
+from roamcast.mss_station.store.compaction import compact
 from roamcast.mss_station.store.failures import database_replaced, failure, log_replaced, translate_errors
 from roamcast.mss_station.store.lan import (
     load_entries,
@@ -48,6 +50,7 @@ from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.replicated import load_expired
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
+from roamcast.mss_station.store.scrubbing import Scrubber
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.tail import PutTail, load_tail
@@ -87,6 +90,7 @@ class Store:
         self._connection = connection
         self._reserve = Reserve(directory)
         self._space = Space(connection, self._path, self._reserve)
+        self._scrubber = Scrubber(connection, self._space)
         self._backlog = StoredBacklog(connection, self._path)
         self._unusable: StoreUnusable | None = None
         try:
@@ -226,7 +230,7 @@ class Store:
         return self._collector.is_behind()
 
     def housekeep(self, now: int) -> int:
-        """Take one short step of deleting garbage-collected rows, or of returning unused pages to the volume.
+        """Take one short step of deleting garbage-collected rows, of scrubbing, or of shrinking the file.
 
         Call this between ticks. A step that cannot be committed is left for a later call.
 
@@ -241,10 +245,16 @@ class Store:
         """
         self._check_files()
         try:
-            busy = self.remove_dropped() or translate_errors(self._path, lambda: self._space.shrink_gradually(now))
+            busy = self.remove_dropped() or translate_errors(
+                self._path, lambda: self._scrubber.step(now) or self._space.shrink_gradually(now)
+            )
         except StoreNotCommitted:
             busy = False
         return now + (STEP_INTERVAL if busy else SAMPLE_INTERVAL)
+
+    def scrub_soon(self, now: int) -> None:
+        """Make `housekeep` remove deleted payloads from the files, soon after `now` and from then on."""
+        self._scrubber.hurry(now)
 
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
         if self._unusable is not None:
@@ -300,6 +310,8 @@ class Store:
         self._collector = collector
         if floors or deleted:
             collector.accept(floors, deleted)
+        if deleted or any(not isinstance(part, Batch) or part.deletes_payloads() for part in parts):
+            self._scrubber.note_deletion()
 
     def checkpoint(self) -> bool:
         """Copy the write-ahead log into the database and truncate it, without waiting for other connections.
@@ -311,6 +323,17 @@ class Store:
             StoreFull, StoreUnwritable: The log could not be copied and is unchanged.
         """
         return translate_errors(self._path, self._space.truncate_wal)
+
+    def compact(self) -> None:
+        """Rebuild the database, so that its files hold nothing that has been deleted. This blocks until it is done.
+
+        Raises:
+            StoreFull, StoreUnwritable, StoreBusy: The rebuild is incomplete. The content is unchanged.
+            StoreUnusable: The file is corrupt.
+        """
+        while self.remove_dropped():
+            pass
+        translate_errors(self._path, lambda: compact(self._connection, self._path, self._space))
 
     def has_reserve(self) -> bool:
         """Return whether the reserve file exists at its full size."""
@@ -361,6 +384,9 @@ class Store:
 
     def close(self) -> None:
         """Checkpoint and close the database. Committed writes are durable even without this call."""
+        if self._unusable is None:
+            with suppress(sqlite3.Error):  # the next start scrubs again
+                self._scrubber.finish()
         with self._files.released():
             self._connection.close()
 

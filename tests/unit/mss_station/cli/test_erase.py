@@ -1,0 +1,68 @@
+"""`mss-station hosts erase` and `compact` at a stopped station."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from roamcast.mss_station import Admin
+from roamcast.mss_station.cli import main
+from roamcast.mss_station.store import read_lan
+from tests.unit.mss_station.cli.test_topics import Operator
+
+
+@pytest.fixture
+def operator(tmp_path, capsys):
+    return Operator(tmp_path / "Zoë's station", capsys)
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_an_erased_host_leaves_all_lists_and_a_repetition_changes_nothing(operator, is_revoked):
+    admin = Admin(operator.path)
+    admin.groups.set("listed", ["ann", "bob"])
+    admin.groups.add("added", ["ann", "bob"])
+    admin.topics.add("news", send=["ann"], receive=["ann", "@added"])
+    if is_revoked:
+        admin.hosts.revoke("ann")
+        assert not admin.hosts.get("ann").erased
+    assert operator.json("hosts erase ann") == {"erased": "ann", "single_copy": False}
+    assert [group.hosts for group in admin.groups.list()] == [("bob",), ("bob",)]
+    assert operator.permitted("news", "send") == (), "an emptied list allows nobody"
+    assert operator.permitted("news", "receive") == ("@added",)
+    assert [(host.revoked, host.erased) for host in admin.hosts.page()] == [(True, True), (False, False)]
+    assert operator.output("hosts list").split()[5::3] == ["erased", "enrolled"]
+
+    before = read_lan(operator.path)
+    operator.output("hosts erase ann")
+    operator.output("hosts revoke ann")
+    assert read_lan(operator.path) == before
+
+
+def test_a_file_is_erased_whole_or_not_at_all(operator, tmp_path):
+    names = tmp_path / "names"
+    names.write_text("ann\nnobody\n")
+    assert "there is no host 'nobody'" in operator.refused("hosts erase --file", str(names))
+    assert "either the name of a host or --file" in operator.refused("hosts erase")
+    names.write_text("ann\nbob\n")
+    assert "erased 2 hosts" in operator.output("hosts erase --file", str(names))
+    assert all(host["erased"] for host in operator.json("hosts list"))
+
+
+def test_an_erasure_cannot_be_undone(operator):
+    key = Admin(operator.path).hosts.get("ann").public_key
+    operator.output("hosts erase ann")
+    assert "new name" in operator.refused("hosts enrol ann --out -")
+    assert "new name" in operator.refused("hosts rekey ann --out -")
+    assert "key" in operator.refused("hosts enrol other --out -", f"--public-key={key}")
+    assert "cannot be deleted" in operator.refused("config delete erased/ann")
+    assert "hosts erase" in operator.refused("config set erased/bob {}")
+
+
+def test_compact_keeps_the_content(operator, capsys):
+    before = read_lan(operator.path)
+    assert main(["compact", str(operator.path), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["bytes"] == (operator.path / "station.db").stat().st_size
+    assert read_lan(operator.path) == before
+    assert main(["compact", str(operator.path.parent)]) == 2
+    assert "not a station directory" in capsys.readouterr().err
