@@ -46,6 +46,7 @@ from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.clusters import ClusterMonitor
+from roamcast.mss_station.services.eraser import Eraser
 from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
@@ -486,6 +487,7 @@ class Station:
             metrics=metrics,
             sets_log_level=self._log_level,
         )
+        Eraser(registry=registry, engine=engine, store=state.store)
 
         keys = KeyInstaller(local=local, listeners=listeners, dialer=dialer, log=log, own_record=own_record)
         rotation = KeyRotation(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import (
@@ -103,9 +104,28 @@ class RetainedMessages:
         freed = [write for topic in gone for write in self._forget(topic)]
         return [DropLast(tuple(gone)), *freed] if gone else []
 
+    def erase(self, topic: int) -> list[Write]:
+        """Delete the payload of a topic's retained message, because its sender is erased.
+
+        The value stays as a clearing, so that an older message that arrives late loses at every station. Presence stays
+        only while it is online, so that the host is still published as offline.
+        """
+        value = self._values.get(topic)
+        if value is not None and topic >= PRESENCE and value.order[2]:
+            return self.remove([topic])
+        if value is None or value.cleared:
+            return []
+        self.bytes -= self.size_of(topic)
+        self._values[topic] = replace(value, cleared=True)
+        return [PutLast(self._values[topic]), *self._forget(topic)]
+
+    def owned_by(self, host: int) -> list[int]:
+        """Return the topics with a value among a host's members of all families, including its presence."""
+        return [family | host for family in sorted(self._members) if family | host in self._values]
+
     def remove_owned(self, host: int) -> list[Write]:
         """Delete the retained messages of a host's members in all families. Its presence stays."""
-        return self.remove([family | host for family in sorted(self._members) if family != PRESENCE])
+        return self.remove([topic for topic in self.owned_by(host) if topic < PRESENCE])
 
     def members(self, family: int, after: int = 0, limit: int | None = None) -> list[int]:
         """Return the first `limit` members of a family that have a value and whose owners' numbers exceed `after`."""

@@ -128,6 +128,8 @@ class StationState:
         """The number of times that each host has been given a new key, from the configuration; absent for none."""
         self.revoked: set[int] = set()
         """The numbers of the hosts that an operator has revoked."""
+        self.erased: set[int] = set()
+        """The numbers of the revoked hosts of which no presence and no retained message is kept."""
         self.records: dict[HostId, dict[int, Record]] = {}
         """The custody records, by host incarnation and arrival epoch."""
         self._incarnations: dict[int, list[int]] = {}

@@ -42,7 +42,7 @@ from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, Effect, Halt
 from roamcast.middleware.model.host_frames import Hello, Move, Seen, UpFrame
 from roamcast.middleware.model.host_state import HostProgress, pack_progress
-from roamcast.middleware.model.rows import Item, Kind, Row
+from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import LiveCast
 from roamcast.middleware.model.topics import Topics
@@ -50,6 +50,7 @@ from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Write
 from roamcast.middleware.peer_link.effects import StreamCounters
 from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.state.host_rules import without_subscriptions
 from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.quotas import Quotas
@@ -351,6 +352,23 @@ class StationCore:
             self.retention.want()
         self.station.revoked.add(number)
         self._delivery.run_own()
+
+    def erase(self, number: int) -> None:
+        """Delete the presence and subscriptions of a revoked host, and retain none of its later messages.
+
+        The core does not know who sent the messages that it has retained so far; see `topics_with_unknown_sender`.
+        """
+        station = self.station
+        station.erased.add(number)
+        state = station.registry.state(number)
+        if (emptied := without_subscriptions(state)) != state:
+            station.persist(station.registry.put(emptied))
+        self.erase_retained(PRESENCE | number)
+
+    def erase_retained(self, topic: int) -> None:
+        """Delete a topic's retained message at this station, without telling subscribers."""
+        if writes := self.station.retained.erase(topic):
+            self.station.persist(*writes)
 
     def set_topics(self, topics: Topics) -> None:
         """Replace the topics and their permissions. Also call this before the first frame from a host."""
@@ -682,6 +700,20 @@ class StationCore:
         retained = self.station.retained
         values = map(retained.get, [topic, *retained.members(topic)])
         return max((value.order[0] for value in values if value is not None and not value.cleared), default=None)
+
+    def retained_message(self, topic: int) -> Row | SpoolItem | None:
+        """Return the holder of a topic's retained message, or None if it has none."""
+        return self.station.retained.holder(topic)
+
+    def topics_with_unknown_sender(self) -> list[int]:
+        """Return the topics where only the payload names the sender of the retained message, if there is one.
+
+        They are the ordinary topics, and those of the host numbers that have no name, as after concurrent enrolments.
+        """
+        station = self.station
+        nameless = sorted(station.hosts.keys() - station.numbers.values())
+        owned = [topic for host in nameless for topic in station.retained.owned_by(host)]
+        return [*station.retained.configured_topics(), *owned]
 
     def subscriber_count(self, topic: int) -> int:
         """Return the number of attached hosts that subscribe to `topic`, or to any part of that family."""

@@ -111,7 +111,8 @@ class Delivery:
     def _retained(self, row: Row) -> list[Write]:
         station = self.station
         is_setting = row.kind in SETTING_KINDS and not station.is_abandoned(row.addressee)
-        return station.retained.placed(row) if is_setting else []
+        writes = station.retained.placed(row) if is_setting else []
+        return writes + station.retained.erase(row.addressee) if writes and row.host in station.erased else writes
 
     def _duplicate_placed(self, row: Row, place: PlaceRow) -> None:
         """Remember a duplicate as an alias of the first entry. Only a refusal is passed on, to the sender.

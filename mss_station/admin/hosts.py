@@ -271,12 +271,18 @@ class Hosts:
         yet to receive.
 
         Returns:
-            A result whose `single_copy` and `warnings` tell if no other station has the erasure yet.
+            A result whose `single_copy` and `warnings` tell if no other station has the erasure yet. The warnings also
+            name the stations whose release cannot erase.
 
         Raises:
             NotFound: One of the hosts does not exist. Nothing has changed.
         """
-        return self._end(as_names(names), "hosts erase", "erased")
+        change = self._end(as_names(names), "hosts erase", "erased")
+        outdated = [
+            f"station {id} runs an older release: it only revokes, and deletes the rest when it is upgraded"
+            for id in read_part(self._path, [schema.STATIONS]).stations_below(2)
+        ]
+        return Change(warnings=(*change.warnings, *outdated), single_copy=change.single_copy)
 
     def _end(self, wanted: Sequence[str], command: str, outcome: str) -> Change:
         if len(wanted) > BATCH:  # the station checks only one request at a time
