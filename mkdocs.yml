@@ -70,6 +70,7 @@ nav:
       - operations/failover.md
       - operations/provisioning.md
       - operations/keys.md
+      - operations/erasure.md
       - operations/topics.md
       - operations/clusters.md
       - operations/growth.md
