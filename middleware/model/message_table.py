@@ -214,6 +214,10 @@ class MessageTable:
         """Return the payload size of the host's messages in the table; 0 without `count_senders`."""
         return 0 if self._senders is None else self._senders.by_host.get(host, 0)
 
+    def refusal_bytes_of(self, host: int) -> int:
+        """Return the same as `bytes_of` for the refusals of the host's messages."""
+        return 0 if self._senders is None else self._senders.refusals.get(host, 0)
+
     def vector(self, counter: str) -> list[int]:
         """Return one counter of every stream, by slot. `counter` is 'stored', 'delivered', 'floor' or 'settled'."""
         return [getattr(origin, counter) for origin in self.origins]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
-from roamcast.middleware.model.rows import MESSAGE_KINDS, Row
+from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind, Row
 
 Hosts = Container[int] | None
 """A set of host numbers; None for all hosts."""
@@ -37,10 +37,14 @@ class Senders:
 
 
 class SenderBytes:
-    """The payload bytes of the messages among some log entries, by sender. Header-only entries count in full."""
+    """The payload bytes of the messages and of the refusals among some log entries, by sender.
+
+    Header-only entries count in full.
+    """
 
     def __init__(self, rows: Iterable[Row] = ()) -> None:
         self.by_host: dict[int, int] = {}
+        self.refusals: dict[int, int] = {}
         for row in rows:
             self.add(row)
 
@@ -48,8 +52,12 @@ class SenderBytes:
         """Count an entry."""
         if row.kind in MESSAGE_KINDS:
             self.by_host[row.host] = self.by_host.get(row.host, 0) + row.size
+        elif row.kind is Kind.REFUSED:
+            self.refusals[row.host] = self.refusals.get(row.host, 0) + row.size
 
     def remove(self, row: Row) -> None:
         """Stop counting an entry that was added."""
         if row.kind in MESSAGE_KINDS and (left := self.by_host.pop(row.host) - row.size):
             self.by_host[row.host] = left
+        elif row.kind is Kind.REFUSED and (left := self.refusals.pop(row.host, 0) - row.size):
+            self.refusals[row.host] = left

@@ -115,6 +115,10 @@ class Queues:
         """Return the payload size of the host's messages in the backlog; 0 without `count_senders`."""
         return 0 if self._senders is None else self._senders.by_host.get(host, 0)
 
+    def refusal_bytes_of(self, host: int) -> int:
+        """Return the same as `bytes_of` for the refusals of the host's messages."""
+        return 0 if self._senders is None else self._senders.refusals.get(host, 0)
+
     def noted(self, write: Write) -> Write:
         """Return `write`, which changes the backlog, and remember it for `committed`."""
         self._uncommitted.append(write)

@@ -15,6 +15,8 @@ from roamcast.middleware.state.station import StationState
 
 BURST = SECOND
 """The time's worth of its rates that an idle sender may use at once."""
+REFUSAL_BYTES_MIN = 64 << 10
+"""The size of unread refusals that a sender may have, however small `sender_backlog_max` is."""
 REPORTED_FOR = 60 * SECOND
 REPORTED_MAX = 100
 """The status lists the senders that were limited most recently, within `REPORTED_FOR`."""
@@ -88,6 +90,8 @@ class Quotas:
 
         Entries in the message table may have been received already, so they cause no refusal. The message waits until
         a collection has deleted them, or has moved them to the backlog.
+
+        Refusals are stored until the sender has read them, so it also waits while they alone exceed the quota.
         """
         if (setting := self.exceeded_rate(host)) is not None:
             return setting
@@ -95,6 +99,8 @@ class Quotas:
         if not limit or kind not in MESSAGE_KINDS or self._is_exempt(host):
             return None
         station = self.station
+        if station.queues.refusal_bytes_of(host) + station.table.refusal_bytes_of(host) > max(limit, REFUSAL_BYTES_MIN):
+            return "sender-backlog-max"
         room = limit - station.queues.bytes_of(host) - size
         is_undecided = not station.queues.has_counted or station.table.bytes_of(host) > room
         return "sender-backlog-max" if room >= 0 and is_undecided else None

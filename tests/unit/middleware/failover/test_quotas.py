@@ -16,7 +16,7 @@ from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind
 from roamcast.middleware.model.senders import Senders
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.topics import Topic, Topics
-from roamcast.middleware.state import queues
+from roamcast.middleware.state import queues, quotas
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
 
@@ -241,6 +241,36 @@ def test_only_the_quota_keeps_a_flood_from_destroying_other_mail(kind, quota):
         assert ("sender-refused", "w", "sender-backlog-max") in warnings(net) and w.hellos == [1]
     else:
         assert "important" not in bob.got and ("backlog-discarded", "bob", "") in warnings(net)
+
+
+def test_without_a_size_limit_a_host_expires_only_by_its_absence():
+    net = Group(1, spool_bytes_max=0, away_max=5 * COLLECTED, clock_settle=SECOND)
+    w, bob, gone = net.attach(w=1, bob=1, gone=1)
+    bob.suspend()
+    gone.suspend()
+    flood(w, numbered(10, KILOBYTE), None)
+    net.run(3 * COLLECTED)
+    bob.boot(1)
+    assert bob.got == numbered(10, KILOBYTE) and not warnings(net)
+    net.run(2 * COLLECTED + 70 * SECOND)
+    assert warnings(net) == {("backlog-discarded", "gone", "")}
+
+
+@any_agent
+def test_a_sender_that_reads_no_refusals_waits_until_it_does(old, monkeypatch):
+    monkeypatch.setattr(quotas, "REFUSAL_BYTES_MIN", 0)
+    net = Group(1, spool_bytes_max=0, sender_backlog_max=2_000)
+    w, backend = net.attach(old, w=1, backend=1)
+    permit(net, broadcast=[])
+    w.acknowledges = False
+    backend.send("never acknowledged", "w")
+    flood(w, numbered(50), None)
+    net.run(2 * COLLECTED)
+    assert 2_000 < sum(kept.row.size for kept in net.backlog(1) if kept.row.kind is Kind.REFUSED) < 2_100
+    w.acknowledge()
+    w.send("allowed", "backend")
+    net.wait_for(lambda: backend.got == ["allowed"], 5 * COLLECTED)
+    assert outcomes(w) == {"refused": 50, "stored": 1} and w.hellos == [1]
 
 
 def test_a_fast_sender_whose_messages_are_read_is_slowed_but_never_refused():
