@@ -79,6 +79,7 @@ OVERDUE = 86_400 * SECOND
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
 NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
+UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 
 
@@ -403,20 +404,25 @@ class Uplink:
         number = topics.number(frame.topic, self.station.numbers)
         known = topics.exists(number)
         if frame.kind is Kind.UNSUB:
+            if topics.hides_names_from(host) and not topics.may_receive(number, host):
+                return Kind.NOSUB, number, UNKNOWN_OR_FORBIDDEN
             return (Kind.UNSUB, number, b"") if number else (Kind.NOSUB, 0, _no_such_topic(frame.topic))
         if frame.kind is Kind.SUB:
             if frame.topic.startswith(PRESENCE_PREFIX) and not topics.presence:
                 return Kind.NOSUB, number, b"settings/presence is off; an operator can set it to on"
-            if number >= PRESENCE and not topics.may_receive(number, host):
+            if frame.topic.startswith(PRESENCE_PREFIX) and not topics.may_receive(PRESENCE, host):
                 return Kind.NOSUB, number, b"no right to see presence (settings/may-see-presence)"
             if not known or not topics.may_receive(number, host):
-                return Kind.NOSUB, number, b"no right to receive" if known else _no_such_topic(frame.topic)
+                reason = b"no right to receive" if known else _no_such_topic(frame.topic)
+                return Kind.NOSUB, number, UNKNOWN_OR_FORBIDDEN if topics.hides_names_from(host) else reason
             if is_wildcard(number) and not session.features.wildcards:
                 return Kind.NOSUB, number, b"this agent is too old for wildcards: upgrade it, or name each topic"
             if not self.subscriptions.has_room(session.channel, number, self.station.settings.topics_max):
                 return Kind.NOSUB, number, f"limit of {self.station.settings.topics_max} topics a host".encode()
             return Kind.SUB, number, b""
         if not known or not topics.may_send(number, host):
+            if topics.hides_names_from(host):
+                return Kind.REFUSED, host, UNKNOWN_OR_FORBIDDEN
             why = "no right to send on" if known else "no such topic:"
             rule = ": a host sends only on its own topic of a family" if _is_foreign(number, host) else ""
             return Kind.REFUSED, host, f"{why} {frame.topic!r}{rule}".encode()

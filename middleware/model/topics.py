@@ -42,6 +42,7 @@ class Topics:
         topics: the configured topics.
         presence: whether hosts may subscribe to presence topics.
         watchers: the hosts that may do so then.
+        trusted: the hosts that may learn from a refusal whether a topic, and so the owner of a member, exists.
         senders: the permissions that concern no topic.
         before: the previous snapshot, from which the names of removed topics are kept.
         former: further names of current or removed topics, by number, that predate `before`.
@@ -53,12 +54,14 @@ class Topics:
         *,
         presence: bool = False,
         watchers: Hosts = None,
+        trusted: Hosts = None,
         senders: Senders | None = None,
         before: Topics | None = None,
         former: Mapping[int, str] | None = None,
     ) -> None:
         self.presence = presence
         self.watchers = watchers
+        self._trusted = trusted
         self.senders = senders or Senders()
         self._by_number = {topic.number: topic for topic in topics}
         self._by_name = {topic.name: number for number, topic in self._by_number.items() if number < FAMILIES_FROM}
@@ -128,6 +131,10 @@ class Topics:
         if self.watchers is not None:  # its groups may have changed
             different.add(PRESENCE)
         return different | (old_topics.keys() - new_topics.keys())
+
+    def hides_names_from(self, host: int) -> bool:
+        """Return whether `host` must get the same refusal for a forbidden topic as for an unknown one."""
+        return self._trusted is not None and host not in self._trusted
 
     def may_send(self, number: int, host: int) -> bool:
         """Return whether `host` may publish on the topic. Only stations publish presence."""

@@ -531,6 +531,7 @@ class ConfigRegistry:
                 self.topic_registry.topics(),
                 presence=self.value("presence") == "on",
                 watchers=hosts["may-see-presence"],
+                trusted=hosts["topic-default"],
                 senders=senders_of(hosts.__getitem__),
                 before=self._topics,
             )
