@@ -6,8 +6,11 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
-from roamcast.mss_station.admin.client import session
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.client import AdminSession, session
 from roamcast.mss_station.admin.settings import Settings
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.profiles import BACKEND, Profile
@@ -26,7 +29,10 @@ from roamcast.mss_station.config.topic_schema import (
 )
 from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.config.updates import check_settings
+from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.system.control import Json
+
+SYNC_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +72,7 @@ def apply_profile(path: Path, profile: Profile, *, dry_run: bool = False) -> App
 
     Raises:
         SchemaError: A station is too old, or another setting contradicts the profile. Nothing has changed.
+        NotNow: The group has topics, and a station is down. No setting has changed.
     """
     backend_keys = [group_key(BACKEND), member_key(BACKEND, ""), *host_keys([BACKEND])]
     registry = read_part(path, [schema.STATIONS, schema.SETTINGS, TOPICS, *backend_keys])
@@ -82,16 +89,33 @@ def apply_profile(path: Path, profile: Profile, *, dry_run: bool = False) -> App
         if changes_default and not topics.has_list(name, RECEIVE):
             receivers = ",".join(topics.default)
             requests.append({"command": "config set", "key": permission_key(name, RECEIVE), "text": receivers})
-    requests += [
-        {"command": "config set", "key": schema.setting_key(each.name), "text": each.wanted} for each in changed
-    ]
     warnings = (*_backend_warnings(path, registry, backends), *_topic_warnings(path, topics, changes_default))
     if dry_run:
         return Applied(changed, backends, warnings)
+    _perform(path, requests)
+    if changes_default and topics.names() and registry.stations():
+        _await_lists(path)
+    values = {schema.setting_key(each.name): each.wanted for each in changed}
+    done = _perform(path, [{"command": "config set", "key": key, "text": text} for key, text in values.items()])
+    return Applied(changed, backends, (*warnings, *done.warnings), done.single_copy)
+
+
+def _perform(path: Path, requests: list[Json]) -> AdminSession:
     with session(path, "a part of the profile may have been applied; run the same command again") as station:
         for request in requests:
             station.request(request)
-    return Applied(changed, backends, (*warnings, *station.warnings), station.single_copy)
+    return station
+
+
+def _await_lists(path: Path) -> None:
+    """Wait for all stations. One that got the new default before a topic's list would end its subscriptions."""
+    try:
+        Admin(path).sync(SYNC_S)
+    except Error as error:
+        raise NotNow(
+            f"no setting was changed, because all stations must first know the receivers of the topics ({error}); "
+            "run the command again when all are running"
+        ) from None
 
 
 def _backend_warnings(path: Path, registry: ConfigRegistry, backends: tuple[str, ...]) -> Iterator[str]:

@@ -172,7 +172,7 @@ def _compare_settings(directory: Path, template: Template) -> None:
     profile = template.profile
     for each in differences(directory, {**(profile.settings if profile else {}), **template.settings}):
         command = ["set", str(directory), schema.setting_key(each.name), each.wanted]
-        if profile is not None and profile.settings.get(each.name) == each.wanted:
+        if profile is not None and profile.settings.get(each.name) == each.wanted:  # it also keeps subscriptions
             command = ["apply", str(directory), profile.name]
         remedy = f"it applies only to a new group, so use: mss-station config {shlex.join(command)}"
         text = f"{each.name} is {each.present}, but the template has {each.wanted}; {remedy}"

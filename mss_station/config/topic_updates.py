@@ -173,11 +173,16 @@ class TopicUpdates:
         return {key: self._put(key, None) for key in existing}
 
     def _put_list(self, record: TopicRecord, permission: str, members: Iterable[str]) -> NewVersions:
-        """Write a permission list, and add the permission to the topic's `lists` if it is missing there."""
+        """Write a permission list, and add the permission to the topic's `lists` if it is missing there.
+
+        A station that gets `lists` first allows nobody until the list arrives, which ends subscriptions. That
+        precaution is omitted for a list that includes all of the default.
+        """
         key = permission_key(record.name, permission)
-        value = names_value(check_names(key, members))
+        names = check_names(key, members)
+        value = names_value(names)
         written = {}
-        if permission not in record.lists:
+        if permission not in record.lists and not (EVERYBODY in names or {*self._topics.default} <= {*names}):
             updated = TopicRecord(record.name, record.number, (*record.lists, permission))
             own = topic_key(record.name)
             written[own] = self._put(own, topic_value(updated, self._value(own)))
