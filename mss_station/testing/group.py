@@ -129,8 +129,9 @@ class LocalGroup:
             settings = {"publish-peers": SLOT_MAX, **settings}  # PUB/SUB has its own port, which has no proxy
         for name, value in settings.items():
             self.admin.settings.set(name, value)
+        everybody = "*" if "topic-default" in settings else None
         for topic in dict.fromkeys(topics):
-            self.admin.topics.add(topic)
+            self.admin.topics.add(topic, send=everybody, receive=everybody)
         if len(self.stations) > 1:
             found_group([station.directory for station in self.stations])
 

@@ -122,6 +122,8 @@ def test_a_group_is_upgraded_under_traffic(released_code: Path, tmp_path: Path) 
         fleet.roam()
         fleet.administer("north", "south")
         fleet.administer("east", "north")
+        code, _, errors = current.run("mss-station config apply north open-signup")
+        assert code == 2 and "first upgrade and start south, east" in errors
         fleet.interrupt("north", Deployment.kill, current)  # its hosts fail over to released stations
 
         fleet.close("cyd")
@@ -136,6 +138,7 @@ def test_a_group_is_upgraded_under_traffic(released_code: Path, tmp_path: Path) 
         fleet.interrupt("south", Deployment.kill, current)
         fleet.finish()
         assert list(violations(fleet.histories)) == []
+        assert "the group has the profile" in current.admin("config apply north open-signup")
 
         current.stop(*STATIONS)
         current.audit(*STATIONS)

@@ -147,6 +147,24 @@ def test_a_group_forms_in_any_order_and_outlives_its_first_volume(site, tmp_path
     until(lambda: address in site.apis["s2"].ok("GET", "/v1/hosts/bob/credential")["credential"], "the new address")
 
 
+def test_a_group_is_founded_with_a_profile_and_later_differences_are_reported(site):
+    template = {"peers": ["s1", "s2"], "PROFILE": "open-signup"}
+    for id in ("s1", "s2"):
+        site.up(id, **template, SETTINGS="sender-rate=5")
+    site.await_group("s1", "s2")
+    settings = Admin(site.home / "s2").settings
+    assert [settings.get(name).text for name in ("topic-default", "sender-rate")] == ["@backend", "5"]
+
+    assert site.stations["s1"].stop() == 0
+    site.up("s1", **template, SETTINGS="away-max=720h presence=on").wait_for("settings/presence on")
+    reported = [line.partition("setting_differs: ")[2] for line in site.stations["s1"].output().splitlines()]
+    assert [line.partition(";")[0] for line in reported if line] == [
+        "sender-rate is 5, but the template has 20",
+        "presence is off, but the template has on",
+    ]
+    assert "setting_differs" not in site.stations["s2"].output(), "a new station first awaits the configuration"
+
+
 def test_the_files_of_a_running_restore_are_not_taken_for_a_wrong_mount(site, tmp_path):
     site.up("s1", peers=["s1"])
     site.await_group("s1")

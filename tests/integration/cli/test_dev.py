@@ -95,6 +95,17 @@ def test_later_runs_keep_port_keys_and_messages_and_add_names(start, tmp_path):
         assert bob.receive(TIMEOUT_S).body == b"kept"
 
 
+def test_with_a_profile_hosts_reach_only_the_backend_and_the_named_topics(start, tmp_path):
+    home = tmp_path / "demo"
+    start(home, "--profile", "open-signup", "--enrol", "ada", "bob", "backend", "--topic", "news")
+    with Agent(home / "ada.toml") as ada:
+        receipts = [ada.send("backend", "x"), ada.broadcast("x", "news"), ada.send("bob", "x")]
+        until(lambda: [each.state for each in receipts] == ["stored", "stored", "refused"], "the receipts")
+    Admin(home).settings.reset("sender-rate")
+    again = run_forked("mss-station", "dev", home, "--profile", "open-signup")
+    assert "differs from the profile in sender-rate;" in again.stderr
+
+
 @pytest.mark.parametrize("missing", ["", "station.toml"])
 def test_a_production_directory_is_left_unchanged(tmp_path, capsys, missing):
     addresses = ["--hosts", "127.0.0.1:7001", "--stations", "127.0.0.1:7002"]
