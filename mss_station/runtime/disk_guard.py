@@ -21,7 +21,7 @@ from roamcast.transport.limits import INT64_MAX
 
 DISK_LOW: Final = (
     "the station's disk is nearly full; free or add disk space, let absent hosts fetch their backlog, start the "
-    "stations that are down, or lower settings/spool-bytes-max"
+    "stations that are down, revoke hosts that never read, or lower settings/spool-bytes-max, which discards messages"
 )
 
 SMALL_STORE_BYTES: Final = 64 * MIB
