@@ -689,6 +689,7 @@ class Agent:
         | `station`, `stations` | The id of the current station or None; the ids of all known stations. |
         | `via` | `direct` or `relay` while a connection is established, or None. |
         | `problem` | The reason why the last attempt failed or the session is stalled, or None. |
+        | `key_refused` | True from a station's refusal of the key until the next session. If it lasts, enrol again. |
         | `waiting` | `reason`, `station` and `since` (Unix microseconds) while a station asks to wait, or None. |
         | `outbox` | Messages that no station has stored yet. |
         | `in_hand` | Events that have arrived and have not been read. |

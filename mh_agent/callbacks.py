@@ -10,7 +10,7 @@ from roamcast.mh_agent.callback_thread import CallbackThread
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback
 from roamcast.mh_agent.status import Status
 
-REPORTED_KEYS: Final = ("state", "station", "waiting", "problem", "epoch", "incarnation")
+REPORTED_KEYS: Final = ("state", "station", "waiting", "problem", "key_refused", "epoch", "incarnation")
 BACKLOG_MAX: Final = 1_000
 """Changes that wait for a slow `on_status`; beyond this the oldest are skipped."""
 

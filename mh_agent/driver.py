@@ -379,6 +379,7 @@ class Driver:
         if self.state.error is not None:
             status["problem"] = _write_problem(self.state.error)
         status["problem"] = status["problem"] or self._problem()
+        status["key_refused"] = self._link.is_key_refused or self.core.is_revoked
         return status
 
     # ---- the state ----
@@ -519,6 +520,8 @@ class Driver:
                 self.on_rollback()
             if lost is not None:
                 self.core.link_lost(lost)
+        if self._link.is_key_refused and self.core.phase is Phase.OPEN:
+            self._link.is_key_refused = False
         self.core.expire()
         if self.state.is_short and not self.core.session.outbox:
             self.core.save_lazy_facts()  # which frees the space of the confirmed messages

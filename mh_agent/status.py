@@ -39,6 +39,7 @@ class Status(TypedDict):
     stations: list[str]
     via: Literal["direct", "relay"] | None
     problem: str | None
+    key_refused: bool
     waiting: Waiting | None
     outbox: int
     in_hand: int

@@ -16,7 +16,7 @@ from typing import Literal, cast
 
 import zmq
 
-from roamcast.mh_agent.network.connection import Connection
+from roamcast.mh_agent.network.connection import HOST_KEY_REFUSED, Connection
 from roamcast.mh_agent.network.dialer import Dialer, Race, via_of
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.mh_agent.network.uplink_queue import UplinkQueue
@@ -53,6 +53,8 @@ class Link:
         self._reported: dict[int, ConnectionEvent] = {}
         self._open: Connection | Race | None = None
         self.queue = UplinkQueue()
+        self.is_key_refused = False
+        """Set when a station refuses the host's key. The driver clears it during a session."""
         self._has_work = False
         """The socket has frames to read, or room for waiting ones, and its descriptor will not signal that."""
         self._steady_poller: zmq.Poller | None = None
@@ -188,6 +190,7 @@ class Link:
             if in_use:
                 continue  # `read` reports its loss, after its last frames
             if connection.failure is not None:
+                self.is_key_refused |= connection.failure == HOST_KEY_REFUSED
                 events.append(ConnectionEvent(number, "failed", connection.failure))
                 self._close_except(self._connections.keys() - {number})
                 continue

@@ -376,6 +376,11 @@ class AgentCore:
         pending = session.outbox or session.inbox.unacknowledged or self.parking.undelivered
         return session.is_open and session.idle_pongs >= 2 and not pending
 
+    @property
+    def is_revoked(self) -> bool:
+        """Whether a station has ended this agent because its host is revoked."""
+        return self._end is not None and self._end.code == "revoked"
+
     def status(self) -> dict[str, Any]:
         """Return the status as plain values, with stations named by id. `Agent.status` documents the keys."""
         session = self._session
