@@ -7,6 +7,7 @@ Errors name the line and never quote it.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
@@ -76,6 +77,15 @@ def read_tokens(path: Path) -> list[ApiToken]:
     if any(token.label in tokens for token in tokens.values()):
         raise KeyFileError(f"{path}: a label is also a token, and labels are logged; choose another label")
     return list(tokens.values())
+
+
+def deleted_from(path: Path, tokens: Iterable[ApiToken]) -> list[ApiToken]:
+    """Return those of `tokens` that an invalid file no longer has outside its comments; none if it is unreadable."""
+    try:
+        lines = [line.partition("#")[0] for line in decode_text(read_file(path)).splitlines()]
+    except (KeyFileError, TextError):
+        return []
+    return [token for token in tokens if not any(token.secret in line for line in lines)]
 
 
 def _token(words: list[str], label: str) -> ApiToken:

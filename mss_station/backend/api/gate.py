@@ -11,13 +11,14 @@ import hmac
 import logging
 import math
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from roamcast.mss_station.admin.tokens import ApiToken, read_tokens
+from roamcast.mss_station.admin.tokens import ApiToken, deleted_from, read_tokens
 from roamcast.mss_station.backend.api.problems import Refusal, answer_for
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.plain_text import printable
@@ -69,15 +70,26 @@ class Keyring:
             return
         self._read_at = time.monotonic()
         try:
-            tokens = self._read()
-        except KeyFileError as error:
-            if str(error) != self._fault:
-                _log.error("tokens_unread: %s; the earlier tokens stay in force", printable(str(error)))
-            self._fault = str(error)
-            return
+            tokens, fault = self._read(), self._mount_fault()
+        except KeyFileError as error:  # a typing error or an editor's file mode must not keep a deleted token valid
+            deleted = deleted_from(self._path, (token for _, token in self._tokens))
+            tokens = [(digest, token) for digest, token in self._tokens if token not in deleted]
+            fault = f"{error}; the earlier tokens stay in force" + (", except the deleted ones" if deleted else "")
+        if fault and not self._fault.startswith(fault):
+            _log.error("tokens_unread: %s", printable(fault))
         if tokens != self._tokens:
             _log.info("tokens_changed: now %s", ", ".join(token.label for _, token in tokens) or "none")
-        self._tokens, self._fault = tokens, ""
+        self._tokens, self._fault = tokens, fault
+
+    def _mount_fault(self) -> str:
+        """Return a report if the path leads to a file that no folder has any more; otherwise an empty text."""
+        with suppress(OSError):
+            if self._path.stat().st_nlink == 0:
+                return (
+                    f"{self._path} is a mount of a file that has been replaced, so the earlier tokens stay in force; "
+                    "restart the API, and mount the file's folder instead"
+                )
+        return ""
 
 
 def _digest(secret: str) -> bytes:
