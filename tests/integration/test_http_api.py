@@ -121,6 +121,7 @@ def test_every_route_admits_only_its_scopes(group, api):
         "GET /v1/hosts/{name}/credential": None,
         "POST /v1/hosts/{name}/rekey": {},
         "POST /v1/hosts/{name}/revoke": None,
+        "POST /v1/hosts/{name}/erase": None,
         "GET /v1/waiting": None,
         "PUT /v1/groups/{name}": {"hosts": ["office"]},
         "POST /v1/groups/{name}/add": {"hosts": ["x"]},
@@ -160,7 +161,7 @@ def test_every_route_admits_only_its_scopes(group, api):
 
 
 def test_the_reference_lists_every_route_with_its_scope(api):
-    rows = re.findall(r"(?m)^\| `(\w+) (/v1/\S+)` \| (enrol|admin) \|", REFERENCE.read_text())
+    rows = re.findall(r"(?m)^\| `(\w+) (/v1/\S+)` \| (enrol|admin|`may=\w+`) \|", REFERENCE.read_text())
     assert {(method, path) for method, path, _ in rows} == routes(api)
     assert {(method, path) for method, path, scope in rows if scope == "enrol"} == ENROL_ROUTES
 
@@ -230,6 +231,33 @@ def test_a_prefix_keeps_an_enrol_token_from_names_that_its_station_cannot_know(g
     group.sync()
     api.ok("POST", "/v1/hosts", new_host("riders", name="app-1"), token)
     assert api.ok("GET", "/v1/hosts/paymaster")["public_key"] == paymaster.public_key
+
+
+def test_a_token_ends_only_its_own_hosts_and_only_as_its_line_allows(group, api):
+    tokens = {may: f"token-0123456789-{len(may)}" for may in ("revoke", "erase", "Revoke, erase")}
+    lines = [f"{token} enrol groups=riders prefix=own- may={may}\n" for may, token in tokens.items()]
+    revoker, eraser, both = tokens.values()
+    write_tokens(api.token_file, TOKENS + "".join(lines))
+    until(lambda: api.ask("POST", "/v1/hosts/own-1/erase", token=both).status_code == 404, "the tokens to take effect")
+    others = {"backend": ["backend"], "other-1": ["riders"], "own-staff": ["riders", "backend"], "own-loose": []}
+    for name, groups in (others | {"own-1": ["riders"], "own-2": ["riders"]}).items():
+        api.ok("POST", "/v1/hosts", new_host(*groups, name=name))
+    before = group.admin.hosts.list()
+    refused = [(name, action, both) for name in others for action in ("revoke", "erase")]
+    for name, action, token in (*refused, ("own-1", "erase", revoker), ("own-1", "revoke", eraser)):
+        assert refusal(api.ask("POST", f"/v1/hosts/{name}/{action}", token=token)) == (403, "forbidden"), name
+    assert group.admin.hosts.list() == before
+
+    for name, action, token in (("own-1", "revoke", revoker), ("own-1", "erase", both), ("own-2", "erase", eraser)):
+        for _ in range(2):
+            api.ok("POST", f"/v1/hosts/{name}/{action}", token=token)
+        host = api.ok("GET", f"/v1/hosts/{name}", token=token)
+        assert (host["revoked"], host["erased"]) == (True, action == "erase")
+        assert refusal(api.ask("POST", "/v1/hosts", new_host("riders", name=name), token)) == (409, "revoked")
+    assert not {"own-1", "own-2"} & set(group.admin.groups.get("riders").hosts)
+    api.ok("POST", "/v1/hosts/other-1/erase")
+    for token in (both, LOGIN):
+        assert refusal(api.ask("GET", "/v1/hosts/other-1", token=token)) == (403, "forbidden")
 
 
 def test_a_short_name_does_not_load_the_members_of_every_group(group):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Annotated, Final
@@ -14,7 +14,7 @@ from fastapi import Depends, Request
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.directory_state import ABSENT, HEALTH_TIMEOUT_S
-from roamcast.mss_station.admin.tokens import ApiToken, Scope
+from roamcast.mss_station.admin.tokens import ApiToken, Right, Scope
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -49,6 +49,16 @@ async def require_admin(token: Caller) -> None:
     """Refuse any token but an admin's."""
     if token.scope is not Scope.ADMIN:
         raise Refusal("forbidden", f"this route needs a token with the scope admin; {token.label} has {token.scope}")
+
+
+def needs(right: Right) -> Callable[[ApiToken], Awaitable[None]]:
+    """Return the condition that refuses an `enrol` token whose line does not grant `right`."""
+
+    async def require(token: Caller) -> None:
+        if token.scope is not Scope.ADMIN and right not in token.may:
+            raise Refusal("forbidden", f"this route needs the scope admin, or may={right} in the line of {token.label}")
+
+    return require
 
 
 async def health_of(directory: Path) -> Health:
@@ -91,6 +101,7 @@ def check_reach(token: ApiToken, admin: Admin, name: str) -> None:
     """Refuse an `enrol` token unless the name has no rights, or is in some of the token's groups and in no other.
 
     A name can have rights before it is enrolled: as a member of a group, or in a topic's or a setting's list.
+    An erased host has lost its groups. A token that may end hosts still reaches it, so that it can repeat its request.
     """
     if token.scope is Scope.ADMIN:
         return
@@ -108,7 +119,7 @@ def check_reach(token: ApiToken, admin: Admin, name: str) -> None:
             if entry.value is not None and key.startswith(TOPICS) and key.count("/") == 2:
                 lists.append(read_names(key, entry.value))
         is_within = not exists and not any(name in names for names in lists)
-    if not is_within:
+    if not is_within and not (token.may and exists and admin.hosts.get(name).erased):
         raise Refusal("forbidden", f"the host name {name} is outside this token's groups: {_listed(token)}")
 
 

@@ -89,7 +89,7 @@ def delete_group(name: NameInPath, admin: Station) -> Changed:
 
 
 class NewTopic(Body):
-    """A topic or a topic family. Without a list, every host has the permission; with an empty one, none has."""
+    """A topic or a topic family. Without a list, the setting topic-default applies; an empty one allows nobody."""
 
     name: str = Field(pattern=TOPIC_PATTERN)
     send: Who | None = None

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 from pydantic import BaseModel, Field
 
 from roamcast.mss_station.admin.hosts import Enrolment, Host, Waiting
-from roamcast.mss_station.backend.api.access import Caller, Station, check_groups, check_own_key, check_reach
+from roamcast.mss_station.admin.tokens import Right
+from roamcast.mss_station.backend.api.access import Caller, Station, check_groups, check_own_key, check_reach, needs
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.backend.api.shapes import (
     GROUP_PATTERN,
@@ -66,7 +67,7 @@ def _enrolled(result: Enrolment) -> Enrolled:
 
 @enrolment.post("/hosts", status_code=201)
 def enrol_host(new: NewHost, request: Request, token: Caller, admin: Station) -> Enrolled:
-    """Enrol a host. The same name and key succeed again; another key for that name gets 409."""
+    """Enrol a host. The same name and key succeed again, at any station; another key for that name gets 409."""
     request.state.subject = f"{new.name} in {','.join(new.groups) or 'no group'}"
     check_own_key(token, new.public_key)
     check_groups(token, new.groups)
@@ -103,16 +104,24 @@ def rekey_host(name: NameInPath, new: NewKey, token: Caller, admin: Station) -> 
     return _enrolled(admin.hosts.rekey(name, public_key=new.public_key))
 
 
+@enrolment.post("/hosts/{name}/revoke", dependencies=[Depends(needs(Right.REVOKE))])
+def revoke_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
+    """Revoke a host permanently, and discard its waiting messages. An enrol token needs may=revoke."""
+    get_host(name, token, admin)
+    return changed(admin.hosts.revoke(name))
+
+
+@enrolment.post("/hosts/{name}/erase", dependencies=[Depends(needs(Right.ERASE))])
+def erase_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
+    """Revoke a host, and delete its memberships, presence and messages. An enrol token needs may=erase."""
+    get_host(name, token, admin)
+    return changed(admin.hosts.erase(name))
+
+
 @router.get("/hosts")
 def list_hosts(window: Paging, admin: Station) -> Page[Host]:
     """List the enrolled and revoked hosts."""
     return window.of(admin.hosts.page(window.after, window.limit + 1), lambda host: host.name)
-
-
-@router.post("/hosts/{name}/revoke")
-def revoke_host(name: NameInPath, admin: Station) -> Changed:
-    """Revoke a host permanently, and discard its waiting messages."""
-    return changed(admin.hosts.revoke(name))
 
 
 @router.get("/waiting")
