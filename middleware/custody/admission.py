@@ -15,6 +15,7 @@ A timeout only decides when the token suffices. Admitting a host early costs dup
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 from itertools import islice
 
 from roamcast.middleware.custody.arrival import Arrival, Outcome, refuse_replaced
@@ -81,6 +82,8 @@ class Admission:
         """Handle a HELLO: start an attempt, or refuse it."""
         station = self.station
         host_id = (host, frame.incarnation)
+        if not frame.last_epoch:  # the credential may name another station, if two have enrolled the host at once
+            frame = replace(frame, last=host >> 32)
         self.channel_lost(channel)
         if self._refuse(channel, host_id, frame):
             return
@@ -129,8 +132,8 @@ class Admission:
             station.send_to_host(channel, Move(station.stations))
         elif self._takeovers.suspended(host):
             self._takeovers.refuse(channel)
-        elif frame.last not in station.view.members or (frame.last_epoch == 0 and frame.last != host >> 32):
-            station.refuse(channel, "bad-last", f"slot {frame.last} is not a station, or did not enrol the host")
+        elif frame.last not in station.view.members:
+            station.refuse(channel, "bad-last", f"slot {frame.last} is not a station")
         elif station.is_replaced(host_id):
             refuse_replaced(station, channel, host, frame)
         elif frame.epoch <= highest:

@@ -70,7 +70,19 @@ class Expiry:
             if cause is not None and station.may_write:
                 self.expire(state, cause)
                 self.laps.found_work()
+            elif self._is_superseded(state) and station.may_write:
+                station.publish([HostProgress(host, 0, floor=station.vector(), life=state.life + 1)])
             yield HOST_COST if cause is None else EXPIRY_COST
+
+    def _is_superseded(self, state: HostState) -> bool:
+        """Return whether this station has yet to expire a number of its own whose name another enrolment has won.
+
+        The stations that never had the losing record know the number only from the log, and keep its backlog.
+        """
+        station, host = self.station, state.number
+        if state.has_expired or not station.has_left(host) or station.view.successor_of(host >> 32) != station.own:
+            return False
+        return station.numbers.get(station.name_of(host)) != host
 
     def _cause(self, state: HostState, is_informed: bool) -> str | None:
         """Return why this station must expire the host, or None.

@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions
+from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions, entry_bytes
 from roamcast.middleware.lan_update.clock_guard import ClockGuard
 from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
@@ -40,6 +40,9 @@ from roamcast.middleware.model.settings import SECOND
 
 Sign = Callable[[Entry], bytes]
 """Returns this node's signature over an entry's key, version, value and `after`."""
+
+ABOVE_ALL = Version(1 << 64, 0, "", 0)
+"""A version that no entry reaches, so that a request for it is always sent."""
 
 
 class LanNode:
@@ -112,8 +115,11 @@ class LanNode:
 
     # ---- local updates ----
 
-    def put(self, key: str, value: bytes | None) -> Version:
+    def put(self, key: str, value: bytes | None, *, yields: bool = False) -> Version:
         """Set `key` to `value`, or delete it if `value` is None.
+
+        With `yields`, the entry loses against every ordinary entry of the key, even an earlier one, provided that this
+        node has none yet.
 
         Returns:
             The version of the new entry.
@@ -125,7 +131,8 @@ class LanNode:
         replica = self._replica
         held = replica.entries.get(key)
         holders = frozenset({self._own}) if value is None else frozenset()
-        entry = Entry(key, self._version(held), value, held.version if held else None, holders=holders)
+        version = self._yielding_version(held) if yields else self._version(held)
+        entry = Entry(key, version, value, held.version if held else None, holders=holders)
         entry = replace(entry, signature=self._sign(entry))
         replica.store(entry)
         if replica.removed:
@@ -143,6 +150,12 @@ class LanNode:
         if held is None or wall > held.version.time:
             return Version(wall, 0, self._own, self._boot)
         return Version(held.version.time, held.version.count + 1, self._own, self._boot)
+
+    def _yielding_version(self, held: Entry | None) -> Version:
+        """Return a version above that of `held` and, if possible, below all ordinary ones."""
+        if held is not None and held.version.time:
+            return self._version(held)
+        return Version(0, max(self._replica.wall, held.version.count + 1 if held else 0), self._own, self._boot)
 
     def _check_local(self, key: str, value: bytes | None) -> None:
         settings = self._settings
@@ -228,6 +241,13 @@ class LanNode:
             for key in keys:
                 self._sessions.enqueue(self._sessions.of(peer), key)
 
+    def request(self, peer: str, keys: Iterable[str]) -> None:
+        """Ask a member for its entries of `keys`, and for this node's membership entry, so that it always answers."""
+        replica = self._replica
+        if peer in replica.peers and self._own in replica.members and not replica.removed:
+            for key in (*keys, replica.members[self._own].key):
+                self._sessions.ask(self._sessions.of(peer), key, ABOVE_ALL)
+
     def in_transit(self, peer: str) -> None:
         """Restart the timeout of the unacknowledged packet to `peer`, which is still queued on a working link."""
         self._sessions.postpone(peer)
@@ -287,6 +307,12 @@ class LanNode:
     def is_stale(self) -> bool:
         """Whether this node refuses local updates until it has synchronised with a fresh peer."""
         return self._freshness.stale
+
+    def is_full(self, packet: LanPacket) -> bool:
+        """Return whether the sender of `packet` may have had more entries queued than fitted."""
+        settings = self._settings
+        room = settings.entries_bytes_max - sum(map(entry_bytes, packet.entries))
+        return len(packet.entries) >= settings.entries_max or room < 2 * settings.value_bytes_max
 
     def is_first_transfer(self, packet: LanPacket) -> bool:
         """Return whether this node has never been up to date, and `packet` is so full that more entries may follow."""

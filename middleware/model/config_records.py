@@ -21,6 +21,11 @@ class Version(NamedTuple):
     boot: int
     """64 random bits of the author's process, so that a rolled-back store never issues a version twice."""
 
+    @property
+    def written_at(self) -> int:
+        """The time of the write. A *yielding* version keeps it in `count`, and has the `time` 0 to rank lowest."""
+        return self.time or self.count
+
 
 @dataclass(slots=True, frozen=True)
 class Entry:

@@ -100,7 +100,7 @@ class CoreStatus:
             "expired_hosts": sorted(
                 station.name_of(number)
                 for number in chosen
-                if number in states and states[number].has_expired and not station.has_left(number)
+                if number in states and states[number].has_expired and station.is_member(number)
             ),
             "pending": [
                 {"host": station.name_of(number), "epoch": at.hello.epoch, "former": at.hello.last, "since": at.since}

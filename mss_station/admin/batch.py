@@ -164,7 +164,7 @@ class BatchEnrolment:
         has_file = path.name in self._files
         key = host.public_key
         if has_file:
-            found = self._issuer.reuse(path, name, key, slot)
+            found = self._issuer.reuse(path, name, key, slot, None if record is None else record.key)
             key = found.public
             if record is None:
                 self._issuer.check_reachable(path, found)

@@ -129,15 +129,19 @@ class Issuer:
             relays=self.relays or (),
         )
 
-    def reuse(self, path: Path, name: str, public_key: str | None, slot: int) -> Issued:
-        """Return the credential in the existing file `path`. Raises KeyFileError unless `issue` could have made it."""
+    def reuse(self, path: Path, name: str, public_key: str | None, slot: int, current: str | None = None) -> Issued:
+        """Return the credential in the existing file `path`. Raises KeyFileError unless `issue` could have made it.
+
+        A file with the host's `current` key may name any slot, because two stations can have enrolled that key.
+        """
         kept = f"{path} already exists and is not overwritten"
         try:
             found = read_issued(path)
         except KeyFileError as error:
             raise KeyFileError(f"{kept} ({error})") from None
         has_key = found.secret is not None if public_key is None else found.public == public_key
-        if (found.group, found.name, found.last) != (self.own.group, name, slot) or not has_key:
+        has_slot = found.last == slot or found.public == current
+        if (found.group, found.name) != (self.own.group, name) or not has_slot or not has_key:
             raise KeyFileError(
                 f"{kept}: its host, station or key differs from this command's (it belongs to host {found.name} of "
                 f"group {found.group}, enrolled at slot {found.last}); choose another file"

@@ -13,6 +13,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.answers import refusal
 from roamcast.mss_station.admin.changes import Handler, change_commands
+from roamcast.mss_station.admin.enrolment_races import EnrolmentRaces
 from roamcast.mss_station.admin.replication import Replication
 from roamcast.mss_station.admin.retirement import Retirement
 from roamcast.mss_station.admin.status import StatusReport, topic_status
@@ -66,9 +67,12 @@ class CommandHandlers:
         self._retirement = Retirement(path, slot, registry, engine, self._put)
         self._replication = Replication(slot, registry, engine)
         self._started_at = engine.clock.now()
+        enrol = partial(self._marked, changes.pop("hosts enrol-many"))
+        races = EnrolmentRaces(registry, engine, self._core_for_enrolment, enrol, self._attempt)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
             "config confirmed": self._replication.report,
+            "hosts enrol-many": races.handle,
             "declare-fresh": self._declare_fresh,
             "stations retire": self._retire,
             "invite": self._invite,
@@ -82,10 +86,14 @@ class CommandHandlers:
     def handle(self, client: Client, request: Json) -> None:
         """Run one request. Any error in it becomes an error answer."""
         command = self._commands.get(str(request.get("command")))
+        if command is None:
+            client.answer(refusal(Error(f"this station does not know the command {request.get('command')!r}")))
+        else:
+            self._attempt(client, partial(command, client, request))
+
+    def _attempt(self, client: Client, step: Callable[[], None]) -> None:
         try:
-            if command is None:
-                raise Error(f"this station does not know the command {request.get('command')!r}")
-            command(client, request)
+            step()
         except Error as error:
             client.answer(refusal(error))
             if isinstance(error, StoreNotCommitted) and self._engine.has_open_tick:
@@ -101,11 +109,14 @@ class CommandHandlers:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
     def _change(self, handler: Handler, client: Client, request: Json) -> None:
+        answer_when_durable(self._engine, client, self._marked(handler, request))
+
+    def _marked(self, handler: Handler, request: Json) -> Json:
         writes = self._replication.writes
         answer = handler(request)
         if request["command"] != "hosts check":
             answer |= self._replication.mark_since(writes)
-        answer_when_durable(self._engine, client, answer)
+        return answer
 
     def _core_for_enrolment(self) -> StationCore:
         core = self._engine.core

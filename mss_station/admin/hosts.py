@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from roamcast.middleware.errors import Error
@@ -140,7 +140,8 @@ class Hosts:
         """Add a host to the group.
 
         With `out` or `public_key`, the call can be repeated after any error. With neither, the secret key exists only
-        in the result; if that is lost, `rekey` issues another.
+        in the result; if that is lost, `rekey` issues another. Calls with the same `public_key` may run at several
+        stations at once.
 
         Args:
             name: Up to 64 letters, digits, `.`, `_` or `-`.
@@ -162,9 +163,10 @@ class Hosts:
         if registry.is_revoked(name):
             raise was_revoked(name)
         record = registry.named(name)
+        slot, current = (issuer.own.slot, None) if record is None else (record.slot, record.key)
         is_repeated = path is not None and path.exists()
         if path is not None and is_repeated:
-            issued = issuer.reuse(path, name, public_key, issuer.own.slot if record is None else record.slot)
+            issued = issuer.reuse(path, name, public_key, slot, current)
             if record is None:
                 issuer.check_reachable(path, issued)
             elif record.key != issued.public:
@@ -172,7 +174,7 @@ class Hosts:
         elif record is not None and (path is not None or record.key != public_key):
             raise already_enrolled(name)
         else:
-            issued = issuer.issue(name, public_key, issuer.own.slot if record is None else record.slot)
+            issued = issuer.issue(name, public_key, slot)
         groups = [group.removeprefix(GROUP_PREFIX) for group in as_names(groups)]
         request = {"command": "hosts enrol-many", "hosts": [{"name": name, "key": issued.public, "groups": groups}]}
         whole, station = self._register(issued, path, is_repeated, request, "be enrolled")
@@ -180,9 +182,8 @@ class Hosts:
         warnings = case_warnings("host", name, answer["similar"]) + new_group_warnings([whole])
         if not answer["new"]:
             warnings += membership_warnings(self._path, {name: groups})
-        return Enrolment(
-            _host(HostRecord(**answer["host"])), issued.text(), warnings + station.warnings, station.single_copy
-        )
+        host = _host(HostRecord(**answer["host"]))  # another station's record may have won
+        return Enrolment(host, replace(issued, last=host.slot).text(), warnings + station.warnings, station.single_copy)
 
     def enrol_many(
         self,

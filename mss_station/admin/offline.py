@@ -11,11 +11,12 @@ from pathlib import Path
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.lan_update.effects import Changed, LanPersist
-from roamcast.middleware.model.config_records import PutAlive
+from roamcast.middleware.model.config_records import PutAlive, Version
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.changes import change_commands
+from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import make_node
 from roamcast.mss_station.config.signing import Signer
@@ -45,7 +46,7 @@ class StoppedStation:
         self._node.begin(self._clock.now(), self._clock.wall())
         self._node.start()
         self._core: StationCore | None = None
-        updates = Updates(opened.registry, lambda: self._node.entries, self._node.put, lambda: past_topics(path))
+        updates = Updates(opened.registry, lambda: self._node.entries, self._put, lambda: past_topics(path))
         self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core, self._has_left)
 
     def perform(self, request: Json) -> Json:
@@ -60,6 +61,10 @@ class StoppedStation:
         registry = self._opened.registry
         copies, peers = registry.settings().copies, len(registry.stations())
         return peers > 0 and (peers + 1 >= STATIONS_FOR_TWO_COPIES if copies == AUTO_COPIES else copies > 1)
+
+    def _put(self, key: str, value: bytes | None) -> Version:
+        """Write an entry. An enrolment yields to one that the other stations have made since this one stopped."""
+        return self._node.put(key, value, yields=key.startswith(schema.HOSTS) and bool(self._node.peers()))
 
     def _started_core(self) -> StationCore:
         if self._core is None:

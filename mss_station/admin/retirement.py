@@ -120,7 +120,7 @@ class Retirement:
         absences, entries, wall = engine.core.absences(), engine.replicator.entries, engine.clock.wall()
         for host in self._registry.hosts():
             if (last := absences.last_contact(host.number, wall)) is not None:
-                issued = entries[schema.host_key(host.name)].version.time
+                issued = entries[schema.host_key(host.name)].version.written_at
                 yield Contact(host.name, max(last[0], issued), max(last[1], host.slot))
 
     def _is_last_gateway(self, slot: int) -> bool:

@@ -40,10 +40,18 @@ class HostUpdates:
         """Raise SchemaError unless `record` can be published as a new host."""
         check_host(record.name, record.key)
         self.check_record(record)
-        if self._value(schema.host_key(record.name)) is not None:
+        if (value := self._value(schema.host_key(record.name))) is not None:
+            if self._is_valid(record.name, value):  # it was written in this tick, so the registry lacks it
+                raise already_enrolled(record.name)
             raise SchemaError(
                 f"the entry {schema.host_key(record.name)} already exists but is invalid; see `mss-station status`"
             )
+
+    def _is_valid(self, name: str, value: bytes) -> bool:
+        try:
+            return not self._registry.rivals(schema.read_host(schema.host_key(name), value))
+        except SchemaError:
+            return False
 
     def check_record(self, record: HostRecord) -> None:
         """Raise SchemaError if the name is revoked or in use, or the number or the key is not free."""

@@ -30,6 +30,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.confirmations import Confirmations
+from roamcast.mss_station.config.inquiries import Inquiries
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
 from roamcast.mss_station.config.signing import Signer, verify
 from roamcast.mss_station.system.files import StationInfo
@@ -93,6 +94,7 @@ class ConfigReplicator:
         """By peer id: the slots to which a packet may be in transit."""
         self.confirmations = Confirmations(own.id)
         """The peers' confirmations of this station's writes."""
+        self.inquiries = Inquiries()
 
     def subscribe(self, subscriber: Subscriber) -> None:
         """Call `subscriber` with the registry's changes in each tick, before the core is flushed."""
@@ -106,10 +108,13 @@ class ConfigReplicator:
     def put(self, key: str, value: bytes | None) -> Version:
         """Write an entry in the open tick. None deletes it.
 
+        A station that most others do not answer cannot know their hosts, so its enrolments yield to theirs.
+
         Raises:
             LanRefused: The node accepts no local updates at present. Nothing has changed.
         """
-        version = self._node.put(key, value)
+        yields = key.startswith(schema.HOSTS) and self.inquiries.is_in_minority(self._node.peers())
+        version = self._node.put(key, value, yields=yields)
         self.confirmations.stage(key, version)
         return version
 
@@ -156,16 +161,21 @@ class ConfigReplicator:
         if isinstance(frame, LanPacket):
             self._node.receive(peer, frame)
             self.confirmations.received(peer, frame)
+            self.inquiries.received(peer, is_full=self._node.is_full(frame))
             if self._node.is_first_transfer(frame):
                 self._registry.incomplete_until = self._now + TRANSFER_PAUSE
         else:
             self._node.acked(peer, frame.number)
             self.confirmations.acknowledged(peer, frame.number)
+            self.inquiries.acknowledged(peer, frame.number)
 
     def peer_linked(self, slot: int, clock_offset: int | None = None) -> None:
         """Start or resume replication with the linked peer `slot`."""
         peer = self._id_of(slot)
         self._node.heard(peer, clock_offset)
+        if clock_offset is not None:  # only a new link has one
+            self.inquiries.heard(peer)
+            self.inquiries.start_over(peer)
         if peer in self._waiting:
             self._sends.append(SendLan(peer, self._waiting.pop(peer)))
 
@@ -184,6 +194,7 @@ class ConfigReplicator:
         for peer in self._sent_to:
             self._node.in_transit(peer)
         self._node.expire()
+        self.inquiries.ask(self._node, self._now)
         changes: list[Change] = []
         for effect in self._node.flush():
             match effect:
@@ -211,6 +222,7 @@ class ConfigReplicator:
     def committed(self, peers: PeerSender) -> None:
         """Send the tick's packets and acknowledgements."""
         self.confirmations.commit(self._node.peers())
+        self.inquiries.commit()
         sends, self._sends = self._sends, []
         for effect in sends:
             frame: LanFrame = effect.packet if isinstance(effect, SendLan) else LanAck(effect.number)
@@ -219,6 +231,7 @@ class ConfigReplicator:
             if not isinstance(effect, SendLan):
                 continue
             self.confirmations.sent(effect.peer, effect.packet)
+            self.inquiries.sent(effect.peer, effect.packet, is_full=self._node.is_full(effect.packet))
             if sent is None and peer is not None:
                 self._waiting[effect.peer] = effect.packet
             elif sent and peer is not None:
@@ -241,11 +254,16 @@ class ConfigReplicator:
         self._sends.clear()
         self._waiting.clear()
         self.confirmations.roll_back()
+        for peer in self._node.peers():
+            self.inquiries.start_over(peer)
         self._notify(self._registry.reload(image.lan.entries), rolled_back=True)
 
     def next_deadline(self) -> int | None:
         """Return the time of the node's next timer: 0 for at once, None for none."""
-        return 0 if self._failed or not self._started else self._node.next_deadline()
+        if self._failed or not self._started:
+            return 0
+        due = (self._node.next_deadline(), self.inquiries.next_deadline())
+        return min((at for at in due if at is not None), default=None)
 
     def _notify(self, changes: list[Change], *, rolled_back: bool) -> None:
         if changes:

@@ -149,4 +149,4 @@ def shown(entry: Entry) -> str:
 
 def time_of(version: Version) -> str:
     """Return the UTC time of a write: the author's clock, or the previous version's time if that is later."""
-    return utc_text(version.time)
+    return utc_text(version.written_at)

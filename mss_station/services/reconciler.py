@@ -90,6 +90,10 @@ class Reconciler:
     def _apply_to_station(self, change: Change) -> None:
         match change:
             case HostRevoked(host):
+                if (winner := self._registry.named(host.name)) is not None and winner.number != host.number:
+                    self._engine.hosts.disconnect(host.number)  # its device must try again, instead of ending for good
+                    fields = {"host": host.name, "key": "same" if winner.key == host.key else "different"}
+                    self._metrics.notice(Notice("warning", "enrolment_superseded", fields))
                 self._engine.hosts.forget(host.number)
             case HostShut(host):
                 self._engine.hosts.disconnect(host.number)

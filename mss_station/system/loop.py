@@ -172,6 +172,11 @@ class EventLoop:
         self._stopping = True
         self.wake()
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether `stop` has been called."""
+        return self._stopping
+
     def fail(self, error: Exception) -> None:
         """Make the next `run_once` raise `error`. The caller's current work is finished first."""
         self._error = error

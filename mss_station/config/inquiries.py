@@ -1,0 +1,125 @@
+"""Inquiries: find out which entries the peers have for a few keys, and give them this station's.
+
+An inquiry uses only the packets of the replication, so a peer of any release answers it. The question is a packet that
+requests the keys. The peer queues its entries before it acknowledges that packet, and a link keeps its frames in order.
+So once the acknowledgement is followed by a packet with room to spare, every entry that the peer had has arrived.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from roamcast.middleware.lan_update.node import LanNode
+from roamcast.middleware.model.config_records import LanPacket
+from roamcast.middleware.model.settings import SECOND
+
+PATIENCE: Final = 2 * SECOND
+"""The longest time that an inquiry takes."""
+REPEAT_AFTER: Final = SECOND // 2
+"""The time after which a question is asked again, because a new link or a comparison of digests can swallow it."""
+
+
+@dataclass(slots=True)
+class _Question:
+    ask_at: int = 0
+    packets: set[int] = field(default_factory=set)
+    """The numbers of the packets that have carried it."""
+    is_acknowledged: bool = False
+    is_answered: bool = False
+    """Whether the open tick has the answer."""
+
+
+@dataclass(slots=True, eq=False)
+class Inquiry:
+    """One inquiry, which is over when no question is open or the monotonic time `ends_at` has come."""
+
+    keys: tuple[str, ...]
+    ends_at: int
+    questions: dict[str, _Question]
+    """The open questions, by peer id."""
+
+
+class Inquiries:
+    """The inquiries of one station."""
+
+    def __init__(self) -> None:
+        self._open: list[Inquiry] = []
+        self._late: set[str] = set()
+        """The peers that have missed an inquiry, and sent nothing since. Later inquiries do not wait for them."""
+        self._unreachable: set[str] = set()
+        """The peers that were unreachable at the last inquiry, and have sent nothing since."""
+
+    def begin(self, keys: Iterable[str], reachable: dict[str, bool], now: int) -> Inquiry:
+        """Start an inquiry in the open tick. `reachable` has every peer's id."""
+        self._unreachable = {id for id, is_reachable in reachable.items() if not is_reachable}
+        questions = {id: _Question() for id in reachable if not self._is_silent(id)}
+        self._open.append(Inquiry(tuple(keys), now + PATIENCE, questions))
+        return self._open[-1]
+
+    def end(self, inquiry: Inquiry) -> None:
+        """Stop waiting for the inquiry's answers."""
+        self._open.remove(inquiry)
+        self._late.update(id for id, question in inquiry.questions.items() if not question.is_answered)
+
+    def is_in_minority(self, peers: tuple[str, ...]) -> bool:
+        """Return whether more than half of all stations are known not to answer."""
+        return 2 * sum(map(self._is_silent, peers)) > len(peers) + 1
+
+    def _is_silent(self, id: str) -> bool:
+        return id in self._late or id in self._unreachable
+
+    # ---- the replicator's tick ----
+
+    def ask(self, node: LanNode, now: int) -> None:
+        """Queue the questions that are due."""
+        for inquiry in self._open:
+            for id, question in inquiry.questions.items():
+                if question.ask_at <= now and not question.is_answered:
+                    if not question.ask_at or question.packets:
+                        node.resend(id, inquiry.keys)
+                    node.request(id, inquiry.keys)
+                    question.ask_at = now + REPEAT_AFTER
+
+    def next_deadline(self) -> int | None:
+        """Return when `ask` has work, or None."""
+        return min((question.ask_at for one in self._open for question in one.questions.values()), default=None)
+
+    def sent(self, id: str, packet: LanPacket, *, is_full: bool) -> None:
+        """Note a packet for a peer. A full one may have left this station's entries behind, so it does not count."""
+        for inquiry, question in self._questions_for(id):
+            if not is_full and set(inquiry.keys).issubset(packet.want):
+                question.packets.add(packet.number)
+            elif not question.packets:
+                question.ask_at = min(question.ask_at, 1)
+
+    def heard(self, id: str) -> None:
+        """Note that a peer responds."""
+        self._late.discard(id)
+        self._unreachable.discard(id)
+
+    def acknowledged(self, id: str, number: int) -> None:
+        """Note that a peer has processed the packet `number`."""
+        self.heard(id)
+        for _, question in self._questions_for(id):
+            question.is_acknowledged |= number in question.packets
+
+    def received(self, id: str, *, is_full: bool) -> None:
+        """Note a packet from a peer."""
+        self.heard(id)
+        for _, question in self._questions_for(id):
+            question.is_answered |= question.is_acknowledged and not is_full
+
+    def commit(self) -> None:
+        """Close the questions whose answers are now durable."""
+        for inquiry in self._open:
+            inquiry.questions = {id: question for id, question in inquiry.questions.items() if not question.is_answered}
+
+    def start_over(self, id: str) -> None:
+        """Ask a peer anew, because a new link or a rollback may have lost a part of its answer."""
+        for inquiry, _ in self._questions_for(id):
+            inquiry.questions[id] = _Question()
+
+    def _questions_for(self, id: str) -> list[tuple[Inquiry, _Question]]:
+        return [(inquiry, inquiry.questions[id]) for inquiry in self._open if id in inquiry.questions]

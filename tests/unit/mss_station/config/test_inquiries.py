@@ -1,0 +1,66 @@
+"""Inquiries between two replicators, whose frames are carried in a random order of the two directions."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.inquiries import REPEAT_AFTER, Inquiries, Inquiry
+from tests.unit.mss_station.config.test_replicator import ANN, Pair, Station, pair  # noqa: F401 (a fixture)
+
+KEY = schema.host_key("ann")
+RIVAL = replace(ANN, number=2 << 32 | 1, slot=2)
+
+
+def inquire(station: Station) -> Inquiry:
+    inquiry = station.port.inquiries.begin([KEY], {"s2": True}, station.now)
+    station.tick()
+    return inquiry
+
+
+def carry_until_answered(both: Pair, inquiry: Inquiry, rng: random.Random) -> None:
+    while inquiry.questions:
+        source, target = rng.choice([way for way in ((both.one, both.other), (both.other, both.one)) if way[0].sent])
+        target.receive(source.slot, source.sent.pop(0))
+
+
+@pytest.mark.parametrize("queued", [0, 1, 320])
+@pytest.mark.parametrize("writer", ["one", "other"])
+def test_after_the_answer_both_have_the_entry_whatever_was_queued_before_it(pair, seed, writer, queued):  # noqa: F811
+    station = getattr(pair, writer)
+    station.tick(lambda port: [port.put(f"other/{number}", b"") for number in range(queued)])
+    station.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
+    carry_until_answered(pair, inquire(pair.one), random.Random(seed))
+    assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == ANN
+
+
+def test_an_acknowledgement_that_overtakes_the_winner_is_no_answer(pair, seed):  # noqa: F811
+    pair.other.now += REPEAT_AFTER
+    pair.other.tick(lambda port: port.put("other/in-flight", b""))
+    pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
+    pair.one.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
+    carry_until_answered(pair, inquire(pair.one), random.Random(seed))
+    assert pair.one.directory.named("ann") == RIVAL
+
+
+def test_a_peer_without_the_key_answers_in_one_round_trip(pair):  # noqa: F811
+    inquiry = inquire(pair.one)
+    (question,) = pair.one.taken()
+    assert pair.other.receive(1, question) == ([], [])
+    for frame in pair.other.taken():
+        pair.one.receive(2, frame)
+    assert not inquiry.questions
+
+
+def test_a_silent_peer_is_awaited_once_and_one_that_is_down_never():
+    inquiries, reachable = Inquiries(), {"silent": True, "down": False}
+    first = inquiries.begin([KEY], reachable, 0)
+    assert list(first.questions) == ["silent"] and not inquiries.is_in_minority(tuple(reachable))
+    inquiries.end(first)
+    assert not inquiries.begin([KEY], reachable, 0).questions and inquiries.is_in_minority(tuple(reachable))
+    assert not inquiries.is_in_minority(("down",)), "the survivor of two stations must outrank the one that crashed"
+    inquiries.acknowledged("silent", 1)
+    assert list(inquiries.begin([KEY], reachable, 0).questions) == ["silent"]
