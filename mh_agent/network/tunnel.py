@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import ipaddress
 import logging
 import selectors
 import socket
@@ -19,7 +18,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
-from typing import Any, Final, Literal
+from typing import Any, Final, cast
 from urllib.parse import urlsplit
 
 from websockets.asyncio.client import ClientConnection, connect
@@ -27,11 +26,13 @@ from websockets.exceptions import ConnectionClosed, InvalidProxy, InvalidProxySt
 from websockets.protocol import State
 from websockets.typing import Subprotocol
 
+from roamcast.mh_agent.network.proxy_choice import choose_proxy
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.transport import web_link
 from roamcast.transport.forks import Uninherited
 from roamcast.transport.plain_text import printable
 from roamcast.transport.url_secrets import shown
+from roamcast.transport.version import package_version
 from roamcast.transport.web_link import Close
 
 NEXT_ADDRESS_S: Final = 0.25
@@ -98,6 +99,8 @@ class Tunnel:
         self._station = station
         self._route_options = route_options
         self._on_change = on_change
+        self._is_at_proxy = False
+        """Whether a proxy has yet to open the way to the relay."""
         self._stop: Future[float] = Future()
         self._stop.set_running_or_notify_cancel()
         with ExitStack() as undo:
@@ -179,16 +182,31 @@ class Tunnel:
         return data
 
     async def _dial(self, opening: bytes) -> ClientConnection:
-        url, chosen = urlsplit(self._relay), self._route_options.proxy
-        proxy: str | Literal[True] | None = None if chosen is True and _is_local(url.hostname) else chosen or None
+        proxy, tls = choose_proxy(self._relay, self._route_options.proxy), self._route_options.tls
+        self._is_at_proxy = proxy is not None
+        if proxy is None or not proxy.lower().startswith("https:"):
+            return await self._open(opening, proxy=proxy)
+        try:  # the application's context may trust nothing but the relay
+            return await self._open(opening, proxy=proxy, proxy_ssl=_default_tls())
+        except ssl.SSLCertVerificationError:
+            if tls is None or not self._is_at_proxy:
+                raise
+        return await self._open(opening, proxy=proxy, proxy_ssl=tls)
+
+    def _new_connection(self, *arguments: Any, **options: Any) -> ClientConnection:
+        self._is_at_proxy = False
+        return ClientConnection(*arguments, **options)
+
+    async def _open(self, opening: bytes, **proxy_options: Any) -> ClientConnection:
         return await connect(
             web_link.dial_url(self._relay, self._station, opening),
-            ssl=(self._route_options.tls or _default_tls()) if url.scheme == "wss" else None,
-            proxy=proxy,
+            ssl=(self._route_options.tls or _default_tls()) if urlsplit(self._relay).scheme == "wss" else None,
+            **proxy_options,
+            create_connection=cast(Any, self._new_connection),
             happy_eyeballs_delay=NEXT_ADDRESS_S,
             subprotocols=[Subprotocol(web_link.SUBPROTOCOL)],
             compression=None,
-            user_agent_header=None,
+            user_agent_header=f"roamcast/{package_version()}",  # web firewalls refuse a request without one
             open_timeout=None,  # libzmq and the core time the handshake
             ping_interval=None,
             max_size=web_link.DOWN_BYTES_MAX,
@@ -212,23 +230,19 @@ class Tunnel:
             remedy = "for a private authority, set SSL_CERT_FILE or pass ssl= to the agent"
             if error.verify_code in NAME_MISMATCHES:
                 remedy = "use a name of the certificate in the URL"
-            return f"its certificate is not trusted ({error.verify_message}); {remedy}"
+            whose = "the HTTP proxy's" if self._is_at_proxy else "its"
+            return f"{whose} certificate is not trusted ({error.verify_message}); {remedy}"
+        text = printable(shown(str(error) or type(error).__name__))[:TEXT_CHARS_MAX]
+        if self._is_at_proxy:
+            return f"the proxy cannot be used: {text}"
         if isinstance(error, ConnectionResetError):
             return "the server has closed the connection; check that the URL's ws: or wss: suits it"
-        return printable(shown(str(error) or type(error).__name__))[:TEXT_CHARS_MAX]
+        return text
 
 
 def _abort(web: ClientConnection) -> None:
     if web.state is not State.CLOSED:
         web.transport.abort()
-
-
-def _is_local(host: str | None) -> bool:
-    """Return whether `host` is this machine, which a proxy from the environment could not reach."""
-    try:
-        return ipaddress.ip_address(host or "").is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 @functools.cache

@@ -12,6 +12,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
@@ -21,8 +22,11 @@ from benchmarks.servers.debian_packages import environment_for
 from examples.support.cluster import Cluster
 from examples.support.ports import free_port
 from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, Message
+from roamcast.mh_agent.network import tunnel
+from roamcast.mss_station.relay.process import read_certificate
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.group import wait_attached
+from roamcast.transport.version import package_version
 from tests.support.relays import ConnectProxy, RelayProcess, is_listening
 from tests.support.tools import find_tool
 from tests.support.waiting import TIMEOUT_S, until
@@ -196,6 +200,41 @@ def test_an_http_proxy_is_used_and_sees_only_ciphertext(group, stack, monkeypatc
     assert "CONNECT" not in caplog.text and "Authorization" not in caplog.text
 
 
+def test_a_proxy_needs_no_scheme_beside_a_socks_proxy_and_sees_a_user_agent(group, stack, monkeypatch):
+    proxy = stack.enter_context(closing(ConnectProxy(group.relay.endpoint)))
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HTTPS_PROXY", proxy.address)
+    monkeypatch.setenv("SOCKS_PROXY", f"socks5://127.0.0.1:{free_port()}")
+    monkeypatch.setitem(sys.modules, "python_socks", None)
+    with group.agent("clerk", via="relay", relays=["ws://relay.invalid/"]) as agent:
+        echo(agent)
+    for request in proxy.seen.split(b"GET /", 1):
+        assert f"User-Agent: roamcast/{package_version()}\r\n".encode() in request
+
+
+def test_an_https_proxy_may_have_a_private_authority_and_is_named_without_it(group, stack, tmp_path, monkeypatch):
+    def trust(*names: str) -> ssl.SSLContext:
+        return ssl.create_default_context(cadata="".join((tmp_path / f"{name}.crt").read_text() for name in names))
+
+    write_certificates(tmp_path)  # "broker" for the relay, and "client" for the proxy
+    files = ("--certificate", tmp_path / "broker.crt", "--key", tmp_path / "broker.key")
+    stations = [f"--station={each.id}={each.hosts}" for each in group.stations]
+    relay = stack.enter_context(closing(RelayProcess(tmp_path, *stations, *files)))
+    tls = read_certificate(tmp_path / "client.crt", tmp_path / "client.key")
+    proxy = stack.enter_context(closing(ConnectProxy(relay.url, tls=tls)))
+    options = {"via": "relay", "relays": [relay.url.replace("ws:", "wss:")], "proxy": f"https://{proxy.address}"}
+    plain = stack.enter_context(closing(ConnectProxy(relay.url)))  # Python 3.11.2 loses an error of TLS within TLS
+    for trusted, url, whose in (("broker", options["proxy"], "proxy's"), ("client", f"http://{plain.address}", "its")):
+        with group.agent("banker", ssl=trust(trusted), wait=False, **options | {"proxy": url}) as agent:
+            problem(agent, f"{whose} certificate is not trusted")
+    with group.agent("banker", ssl=trust("broker", "client"), **options) as agent:
+        echo(agent, os.urandom(100_000))
+    monkeypatch.setattr(tunnel, "_default_tls", lambda: trust("client"))  # a proxy that the system trusts
+    with group.agent("teller", ssl=trust("broker"), **options) as agent:
+        echo(agent)
+
+
 def flip(data: bytes) -> bytes:
     return data[:-1] + bytes([data[-1] ^ 1])
 
@@ -292,6 +331,9 @@ def test_the_nginx_block_of_the_guide_works(group, stack, tmp_path):
         group.relay.start()
         assert bodies(office, len(sent)) == sent
         assert proxy.seen.startswith(b"CONNECT ")
+    with closing(HTTPSConnection("127.0.0.1", port, context=trust, timeout=TIMEOUT_S)) as browser:
+        browser.request("GET", "/roamcast/healthz", headers={"Cookie": "a=" + "b" * 16_000})
+        assert browser.getresponse().status == 200
 
 
 def test_a_program_that_never_closes_its_agent_sends_its_message_and_ends(group):

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import base64
+import re
 import select
 import signal
 import socket
 import socketserver
+import ssl
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -47,6 +49,9 @@ class RelayProcess:
         samples = [each for family in families for each in family.samples if each.name.startswith("roamcast_")]
         return {next(iter(s.labels.values()), s.name.removeprefix("roamcast_relay_")): s.value for s in samples}
 
+    def resident_kib(self) -> float:
+        return float(re.search(r"(?m)^process_resident_memory_bytes (.*)", fetch(self.http, "/metrics").text)[1]) / 1024
+
     def stop(self) -> int:
         self.process.send_signal(signal.SIGTERM)
         return self.process.wait(TIMEOUT_S)
@@ -61,8 +66,10 @@ class ConnectProxy(socketserver.ThreadingTCPServer):
 
     daemon_threads = True
 
-    def __init__(self, target: str, login: str = "") -> None:
+    def __init__(self, target: str, login: str = "", tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         self.address = f"127.0.0.1:{self.server_address[1]}"
         self.seen = bytearray()
         self.damage: dict[str, Callable[[bytes], bytes]] = {}
