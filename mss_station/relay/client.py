@@ -7,14 +7,14 @@ client to read, accepts a request of a megabyte, and knows a connection only fro
 from __future__ import annotations
 
 import asyncio
-import socket
-from collections import Counter
-from contextlib import suppress
 from typing import Any, Final
 
+from websockets import http11
 from websockets.asyncio.server import ServerConnection
 from websockets.frames import DATA_OPCODES, Frame
 from websockets.protocol import Event
+
+from roamcast.mss_station.relay.waiting import Clients
 
 REQUEST_BYTES_MAX: Final = 32 << 10
 """As much as nginx accepts. A browser adds the site's cookies."""
@@ -25,58 +25,11 @@ STALL_S: Final = 300.0
 """The time for which a client may read nothing. Draining the kernel's buffer at 300 bytes/s takes half of it."""
 SLICE_BYTES: Final = 4 << 10
 """The bounds are checked after so many bytes."""
-WAITING_MAX: Final = 1_024
-"""Connections that are not being forwarded: they have yet to finish TLS or their request, or are being refused."""
 
 
-class Clients:
-    """The connections of one relay that are not being forwarded, and its counts of ended connections by reason."""
-
-    def __init__(self, waiting_max: int = WAITING_MAX) -> None:
-        self.waiting: dict[Client | Handshake, None] = {}
-        """Oldest first. A new one replaces the oldest, so that silent clients cannot lock others out."""
-        self.waiting_max = waiting_max
-        self.ended: Counter[str] = Counter()
-        self._handshakes: dict[int, Handshake] = {}
-
-    def enter(self, connection: Client | Handshake, descriptor: int) -> None:
-        """Add a waiting connection. It replaces the TLS handshake that had its descriptor, finished or failed."""
-        if (earlier := self._handshakes.pop(descriptor, None)) is not None:
-            self.waiting.pop(earlier, None)
-        if len(self.waiting) >= self.waiting_max:
-            next(iter(self.waiting)).drop("displaced")
-        self.waiting[connection] = None
-        if isinstance(connection, Handshake):
-            self._handshakes[descriptor] = connection
-
-
-class Handshake:
-    """A connection before the end of its TLS handshake, of which asyncio tells nothing."""
-
-    def __init__(self, clients: Clients, accepted: socket.socket) -> None:
-        self._clients = clients
-        self._socket = accepted
-
-    def drop(self, outcome: str) -> None:
-        """Make the handshake fail, unless it has."""
-        del self._clients.waiting[self]
-        with suppress(OSError):
-            self._socket.shutdown(socket.SHUT_RDWR)
-            self._clients.ended[outcome] += 1
-
-
-class TlsListener(socket.socket):
-    """Takes over a listening socket, and counts each connection as waiting from the moment it is accepted."""
-
-    def __init__(self, clients: Clients, listener: socket.socket) -> None:
-        super().__init__(fileno=listener.detach())
-        self._clients = clients
-
-    def accept(self) -> tuple[socket.socket, Any]:
-        """Accept a connection, which may displace the oldest waiting one."""
-        accepted, address = super().accept()
-        self._clients.enter(Handshake(self._clients, accepted), accepted.fileno())
-        return accepted, address
+def allow_long_headers() -> None:
+    """Let one header, such as `Cookie`, fill a request. The library's limit of 8 KiB per line is process-wide."""
+    http11.MAX_LINE_LENGTH = max(http11.MAX_LINE_LENGTH, REQUEST_BYTES_MAX)
 
 
 class Client(ServerConnection):
@@ -96,6 +49,8 @@ class Client(ServerConnection):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Enter the list of waiting connections."""
         super().connection_made(transport)
+        if hasattr(transport, "set_read_buffer_limits"):  # TLS would read 256 KiB ahead, and never free that buffer
+            transport.set_read_buffer_limits(SLICE_BYTES)
         self._clients.enter(self, transport.get_extra_info("socket").fileno())
 
     def connection_lost(self, exc: Exception | None) -> None:

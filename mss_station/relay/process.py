@@ -17,10 +17,10 @@ from typing import Final
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.server import HttpServer, listen
 from roamcast.mss_station.monitoring.systemd import Notifier
-from roamcast.mss_station.relay.client import WAITING_MAX
 from roamcast.mss_station.relay.exporter import Exporter
 from roamcast.mss_station.relay.server import Find, RelayServer
 from roamcast.mss_station.relay.stations import Stations
+from roamcast.mss_station.relay.waiting import WAITING_MAX, shrink_tls_buffers
 from roamcast.transport.sockets.file_limit import raise_file_limit
 from roamcast.transport.version import package_version
 
@@ -64,6 +64,7 @@ def run(
     allowed, waiting_max = limits_within(files, connections_max)
     if allowed < connections_max:
         _log.warning("few_files: this process may open %d files, enough for %d connections", files, allowed)
+    shrink_tls_buffers()
     server = RelayServer(stations.find, connections_max=allowed, waiting_max=waiting_max, origins=origins, tls=tls)
     notifier = Notifier(os.environ)
 

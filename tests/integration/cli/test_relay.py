@@ -10,6 +10,7 @@ import shlex
 import signal
 import socket
 import ssl
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -24,12 +25,14 @@ from roamcast.mss_station.cli.commands import parser
 from roamcast.mss_station.relay import client, forwarding, server
 from roamcast.mss_station.relay.exporter import REASONS
 from roamcast.transport import web_link
+from roamcast.transport.sockets.file_limit import raise_file_limit
 from roamcast.transport.web_link import Close
 from tests.support.fetching import fetch
 from tests.support.forking import run_forked
 from tests.support.relays import RelayProcess
 from tests.support.tools import run_tool
 from tests.support.waiting import TIMEOUT_S, until
+from tests.tiers import sample_size
 
 ROOT = Path(__file__).resolve().parents[3]
 UNIT = ROOT / "examples/deploy/roamcast-relay@.service"
@@ -262,6 +265,52 @@ def test_unfinished_tls_handshakes_cannot_use_up_the_files(make_rig, tmp_path):
     web.send(b"still here")
     assert read(station, 10) == b"still here" and rig.relay.metrics()["displaced"]
     assert "Traceback" not in rig.relay.output()
+
+
+def test_a_browser_with_many_cookies_is_forwarded(make_rig):
+    web, station = make_rig().ready(additional_headers={"Cookie": "a=" + "b" * 30_000})
+    web.send(b"hello")
+    assert read(station, 5) == b"hello"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports resident memory")
+@pytest.mark.long
+@pytest.mark.full("tls")
+@pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
+def test_the_default_limits_fit_the_memory_of_the_manifests(make_rig, tmp_path, tls):
+    """With `-s`, this prints the figures of docs/reference/web-link.md."""
+    raise_file_limit()
+    write_certificates(tmp_path)
+    rig = make_rig(*("--certificate", tmp_path / "broker.crt", "--key", tmp_path / "broker.key") * tls)
+    trust, count, data = None, sample_size(full=150, long=1_000), os.urandom(web_link.UP_BYTES_MAX)
+    if tls:
+        rig.relay.url = rig.relay.url.replace("ws:", "wss:")
+        trust = ssl.create_default_context(cafile=tmp_path / "broker.crt")
+        trust.maximum_version = ssl.TLSVersion.TLSv1_2
+
+    def exchange(web: ClientConnection, station: socket.socket) -> None:
+        for _ in range(4):
+            web.send(data)
+        station.sendall(read(station, 4 * len(data)))
+        received = b""
+        while len(received) < 4 * len(data):
+            received += web.recv(TIMEOUT_S)
+        assert received == 4 * data
+
+    exchange(*rig.ready(ssl=trust))
+    empty = rig.relay.resident_kib()
+    pairs = [rig.ready(ssl=trust) for _ in range(count)]
+    idle = (rig.relay.resident_kib() - empty) / count
+    for pair in pairs:
+        exchange(*pair)
+    used = (rig.relay.resident_kib() - empty) / count
+    for _ in range(count):
+        rig.raw().sendall(b"\x16\x03\x01")
+    rig.ready(ssl=trust)
+    waiting = (rig.relay.resident_kib() - empty) / count - used
+    print(f"KiB: {empty=:.0f}; per connection: {idle=:.0f}, {used=:.0f}, {waiting=:.0f}")
+    assert "MemoryMax=1G" in UNIT.read_text()
+    assert empty + rig.relay.metrics()["connections_max"] * used + server.WAITING_MAX * waiting < 0.85 * (1 << 20)
 
 
 def test_a_full_relay_says_so_and_recovers(make_rig):
