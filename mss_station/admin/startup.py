@@ -28,12 +28,20 @@ from roamcast.mss_station.admin.founding import DRAFT_FOLDER, finish_founding, f
 from roamcast.mss_station.admin.join import JoinError, KeyRefused, NewStation, join
 from roamcast.mss_station.admin.peer_apis import NoAnswer, PeerApis
 from roamcast.mss_station.admin.restore import STAGING
+from roamcast.mss_station.admin.startup_membership import has_ended
 from roamcast.mss_station.admin.startup_rules import Decision, Found, JoinAs, Wait, decide
 from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.datadir import DirectoryLock
-from roamcast.mss_station.system.files import CURVE_FILE, SIGNING_FILE, STATION_FILE, read_station, replace_file
+from roamcast.mss_station.system.files import (
+    CURVE_FILE,
+    SIGNING_FILE,
+    STATION_FILE,
+    StationConfig,
+    read_station,
+    replace_file,
+)
 from roamcast.mss_station.system.markers import rollback_reason
 from roamcast.transport.text_files import decode_text
 from roamcast.transport.wire.invitation import TokenError, parse
@@ -116,7 +124,7 @@ class Startup:
         if (reason := rollback_reason(directory)) is not None:
             return f"{directory} is marked as rolled back: {reason}"
         if has_station:
-            return self._finish_join()
+            return self._finish_join() or self._await_removal()
         if has_store:
             raise StoreUnusable(f"{directory} has a store but no {STATION_FILE}; put that back, or empty the directory")
         self._check_place()
@@ -156,6 +164,17 @@ class Startup:
                 if join_files.finish(self._directory) is None:
                     return "the directory has an unfinished `restore`, `recover` or `join --rejoin`; run that again"
         return None
+
+    def _await_removal(self) -> str | None:
+        """Return advice if the station is retired or lost. If it exited, its container would restart for ever."""
+        info = self._read_own_station().info
+        if not has_ended(self._directory, info):
+            return None
+        return (
+            f"{info.id} is no longer a member of group {info.group}. To shrink the group, remove this container. To "
+            f"join again as {join_files.next_id(info.id)}, start it with an empty volume. Keep this volume until "
+            "`mss-station stations list` at another station shows the removal as final"
+        )
 
     def _announce(self, state: DirectoryState) -> None:
         if state != self._announced:
@@ -238,8 +257,8 @@ class Startup:
                     (directory / name).unlink(missing_ok=True)
             (directory / INVITATION_FILE).unlink(missing_ok=True)
 
-    def _apply_template(self) -> None:
-        """Check that the directory is this station's, and write changed addresses into station.toml."""
+    def _read_own_station(self) -> StationConfig:
+        """Return the content of station.toml. Raises UsageError if it is another station's."""
         config, station = read_station(self._directory), self._template.station
         info = config.info
         if (join_files.id_stem(info.id), info.group) != (station.id, self._template.group):
@@ -247,6 +266,12 @@ class Startup:
                 f"{self._directory} holds station {info.id} of group {info.group}, not {station.id} of group "
                 f"{self._template.group}; mount the right volume, or correct --id and --group"
             )
+        return config
+
+    def _apply_template(self) -> None:
+        """Write changed addresses into station.toml."""
+        config, station = self._read_own_station(), self._template.station
+        info = config.info
         present = {"hosts": info.hosts, "stations": info.stations}
         present |= {"bind-hosts": config.bind_hosts, "bind-stations": config.bind_stations}
         wanted = {"hosts": station.hosts, "stations": station.stations, **station.binds}

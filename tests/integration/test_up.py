@@ -21,6 +21,7 @@ from tests.support.apis import ADMIN, LOGIN, ApiProcess, Command, write_tokens
 from tests.support.dying import die_at
 from tests.support.fetching import fetch
 from tests.support.forking import run_forked
+from tests.support.relays import is_listening
 from tests.support.starting import die_at_step, hurry
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -163,6 +164,31 @@ def test_a_group_is_founded_with_a_profile_and_later_differences_are_reported(si
         "presence is off, but the template has on",
     ]
     assert "setting_differs" not in site.stations["s2"].output(), "a new station first awaits the configuration"
+
+
+@pytest.mark.long
+@pytest.mark.full("retired")
+@pytest.mark.parametrize("is_lost", [False, True], ids=["retired", "lost"])
+def test_a_former_member_waits_and_joins_again_with_an_empty_volume(site, is_lost):
+    up = partial(site.up, peers=IDS[:2])
+    up("s1")
+    second = up("s2")
+    site.await_group("s1", "s2")
+    if is_lost:
+        second.close()
+        until(lambda: Admin(site.home / "s1").health().problems, "s1 to miss s2")
+    done = run_forked("mss-station", "stations", "retire", site.home / "s1", "s2", *["--lost"] * is_lost)
+    assert done.returncode == 0, done.stderr
+    assert (up("s2") if is_lost else second).process.wait(TIMEOUT_S) == (3 if is_lost else 0)
+
+    up("s2").wait_for("waiting: s2 is no longer a member")
+    probe = partial(fetch, site.ports["s2"]["HTTP"])
+    until(lambda: is_listening(site.ports["s2"]["HTTP"]), "the probes")
+    assert probe("/healthz").status == 200 and "as s2.2, start it with an empty volume" in probe("/readyz").text
+    assert site.stations["s2"].stop() == 0
+    site.wipe("s2")
+    up("s2")
+    site.await_group("s1", "s2.2")
 
 
 def test_the_files_of_a_running_restore_are_not_taken_for_a_wrong_mount(site, tmp_path):
