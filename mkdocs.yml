@@ -47,6 +47,7 @@ nav:
       - applications/exactly-once.md
       - applications/recipes.md
       - applications/backend.md
+      - applications/frameworks.md
       - applications/topics.md
       - applications/live.md
       - applications/web.md
@@ -87,6 +88,7 @@ nav:
           - reference/client.md
           - reference/typescript.md
           - reference/bridge.md
+          - reference/workers.md
           - reference/worker-api.md
           - reference/admin-api.md
           - reference/http-api.md

@@ -160,11 +160,13 @@ def worker_page() -> Iterator[str]:
     yield "# Worker API"
     yield (
         f"Import these names from `{BRIDGE}`, which needs the extra `backend`.\n"
-        "The [guide](../applications/backend.md#a-worker-in-python) has examples."
+        "The [guide](../applications/backend.md#a-worker-in-python) has examples, and\n"
+        "[Python workers](workers.md) describes their behaviour."
     )
     yield "## Workers of the bridge"
-    yield from describe(f"{BRIDGE}.Worker", constructor=True)
-    yield from each(BRIDGE, "send InboxRow")
+    for name in ("Worker", "DjangoWorker", "SQLAlchemyWorker", "AsyncWorker"):
+        yield from describe(f"{BRIDGE}.{name}", constructor=True)
+    yield from each(BRIDGE, "send send_async InboxRow")
     yield "The [bridge's reference](bridge.md#inbox) describes these columns."
 
 

@@ -6,9 +6,17 @@ Workers need only SQL. The names in `__all__` are a convenience for those in Pyt
 from roamcast.transport.extras import how_to_install
 
 try:
-    from roamcast.mss_station.backend.bridge.worker import InboxRow, Worker, send
+    from roamcast.mss_station.backend.bridge.worker import (
+        AsyncWorker,
+        DjangoWorker,
+        InboxRow,
+        SQLAlchemyWorker,
+        Worker,
+        send,
+        send_async,
+    )
 except ModuleNotFoundError as error:
     error.add_note(f"The bridge and its workers need the `backend` extra; {how_to_install('backend')}")
     raise
 
-__all__ = ["InboxRow", "Worker", "send"]
+__all__ = ["AsyncWorker", "DjangoWorker", "InboxRow", "SQLAlchemyWorker", "Worker", "send", "send_async"]

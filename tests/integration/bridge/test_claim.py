@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import itertools
 import random
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -13,46 +11,10 @@ import psycopg
 import pytest
 
 from benchmarks.bridge import rows as bridge_rows
-from roamcast.mh_agent import Message
-from roamcast.mss_station.backend.bridge import Worker, inbox, send
-from roamcast.mss_station.backend.bridge.database import Database
-from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
+from roamcast.mss_station.backend.bridge import Worker, send
+from roamcast.mss_station.backend.bridge.session import SessionOver
+from tests.integration.bridge.tables import Tables
 from tests.support.waiting import TIMEOUT_S, until
-
-
-class Tables:
-    def __init__(self, url, cleanup):
-        self.url, self._cleanup, self._numbers = url, cleanup, itertools.count()
-        self.db = self.connect(autocommit=True)
-        bridge_rows.create_schema(self.db)
-        self.session = self.new_session()
-
-    def connect(self, **options):
-        db = psycopg.connect(self.url, options="-c lock_timeout=30s", **options)
-        self._cleanup.callback(db.close)
-        return db
-
-    def new_session(self):
-        return DatabaseSession(self.connect(autocommit=True), Database(self.url), lambda: None)
-
-    def add(self, bodies, commit=True, **fields):
-        """Insert messages such as "a1 b1", whose senders are their first letters."""
-        events = [
-            Message(**{"sender": body[0], "body": body, "key": (body[0], 1, next(self._numbers)), **fields})
-            for body in bodies.split()
-        ]
-        inbox.insert(self.session, "backend", events)
-        if commit:
-            self.session.sync()
-
-    def all(self, query):
-        return self.db.execute(query).fetchall()
-
-    def start_worker(self, handler, **options):
-        worker = Worker(self.url, handler, **options)
-        (thread := threading.Thread(target=worker.run)).start()
-        self._cleanup.callback(thread.join)
-        self._cleanup.callback(worker.stop)
 
 
 def claim(db, n=100):

@@ -1,0 +1,115 @@
+"""`send` and `send_async` outside a worker, and the errors for a wrong kind of argument."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+
+import asyncpg
+import psycopg
+import psycopg2.extras
+import pytest
+from psycopg.rows import dict_row
+from sqlalchemy import NullPool, create_engine
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from roamcast.mss_station.backend.bridge import AsyncWorker, SQLAlchemyWorker, Worker, send, send_async
+from tests.integration.bridge.tables import Tables
+
+TEXT = "C:\\new\"é'%s:p1\0"
+
+
+@pytest.fixture
+def tables(database):
+    with ExitStack() as cleanup:
+        yield Tables(database, cleanup)
+
+
+def test_send_joins_the_callers_transaction(tables):
+    engine = create_engine(tables.url.replace("://", "+psycopg2://"), poolclass=NullPool)
+    old = psycopg2.connect(tables.url, cursor_factory=psycopg2.extras.RealDictCursor)
+    sessions = Session(engine), scoped_session(sessionmaker(engine))
+    for db in (tables.connect(row_factory=dict_row), old, engine.connect(), *sessions):
+        with closing(db):
+            lost = send(db, "lost", to="ada")
+            db.rollback()
+            assert send(db, TEXT, to="ada") == lost + 1
+            db.commit()
+            with pytest.raises(TypeError, match="call `send`"):
+                send_async(db, "")
+    assert tables.sent().split() == [TEXT] * 5
+
+
+def test_send_async_joins_the_callers_transaction(tables):
+    async def main():
+        engine = create_async_engine(tables.url.replace("://", "+asyncpg://"), poolclass=NullPool)
+        for db in (await psycopg.AsyncConnection.connect(tables.url), await engine.connect(), AsyncSession(engine)):
+            await send_async(db, "lost", to="ada")
+            await db.rollback()
+            await send_async(db, TEXT, to="ada")
+            await db.commit()
+            with pytest.raises(TypeError, match="await send_async"):
+                send(db, "")
+            await db.close()
+        async with asyncpg.create_pool(tables.url, min_size=1) as pool, pool.acquire() as db, db.transaction():
+            await send_async(db, TEXT, to="ada")
+            with pytest.raises(TypeError, match="Pool cannot be used"):
+                send_async(pool, "")
+
+    asyncio.run(main())
+    assert tables.sent().split() == [TEXT] * 4
+
+
+def test_a_cancelled_worker_leaves_its_row_to_the_next_and_frees_its_pool(tables):
+    async def main():
+        sent = asyncio.Event()
+
+        async def handle(db, row):
+            await send_async(db, row.text, to="ada")
+            if not sent.is_set():
+                sent.set()
+                await db.execute("SELECT pg_sleep(600)")
+            worker.stop()
+
+        async with asyncio.timeout(60), asyncpg.create_pool(tables.url, min_size=1, max_size=1) as pool:
+            worker = AsyncWorker(pool.acquire, handle)
+            first = asyncio.create_task(worker.run())
+            await sent.wait()
+            await asyncio.sleep(0.1)
+            first.cancel()
+            await worker.run()
+            assert first.cancelled()
+
+    tables.add("a1")
+    asyncio.run(main())
+    assert tables.sent() == "a1"
+
+
+def test_a_wrong_argument_is_explained(database):
+    async def later(db, row):
+        pass
+
+    url = database.replace("://", "+psycopg://")
+    engine, other = create_engine(url), create_engine("sqlite://")
+    for remedy, mistake in [
+        ("Connection or Session", lambda: send(engine, "")),
+        ("PostgreSQL", lambda: send(Session(other), "")),
+        ("SQLAlchemyWorker", lambda: Worker(engine, print)),
+        ("AsyncWorker", lambda: SQLAlchemyWorker(engine, later)),
+        ("AsyncWorker", lambda: SQLAlchemyWorker(create_async_engine(url), print)),
+        ("PostgreSQL", lambda: SQLAlchemyWorker(other, print)),
+        ("binds", lambda: SQLAlchemyWorker(sessionmaker(engine, binds={object: other}), print)),
+        ("AsyncEngine", lambda: AsyncWorker(engine, later)),
+        ("asyncpg", lambda: asyncio.run(AsyncWorker(sessionmaker(engine), later).run())),
+    ]:
+        with pytest.raises(TypeError, match=remedy):
+            mistake()
+
+
+def test_no_framework_is_imported():
+    code = "import sys, roamcast.mss_station.backend.bridge; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert not {"django", "sqlalchemy", "greenlet", "asyncpg", "psycopg2"} & set(modules)
