@@ -57,6 +57,14 @@ class _Muted(logging.LoggerAdapter[logging.Logger]):
         return False
 
 
+class _Connection(ClientConnection):
+    """Ignores its loss before it was made, as when TLS fails behind a proxy. The library would log a traceback."""
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if hasattr(self, "transport"):
+            super().connection_lost(exc)
+
+
 class _Loop(asyncio.SelectorEventLoop):
     """An event loop that shares no kernel state with a forked child, and that no name lookup can keep from ending."""
 
@@ -195,7 +203,7 @@ class Tunnel:
 
     def _new_connection(self, *arguments: Any, **options: Any) -> ClientConnection:
         self._is_at_proxy = False
-        return ClientConnection(*arguments, **options)
+        return _Connection(*arguments, **options)
 
     async def _open(self, opening: bytes, **proxy_options: Any) -> ClientConnection:
         return await connect(

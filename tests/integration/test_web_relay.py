@@ -213,7 +213,9 @@ def test_a_proxy_needs_no_scheme_beside_a_socks_proxy_and_sees_a_user_agent(grou
         assert f"User-Agent: roamcast/{package_version()}\r\n".encode() in request
 
 
-def test_an_https_proxy_may_have_a_private_authority_and_is_named_without_it(group, stack, tmp_path, monkeypatch):
+def test_an_https_proxy_may_have_a_private_authority_and_is_named_without_it(
+    group, stack, tmp_path, monkeypatch, caplog
+):
     def trust(*names: str) -> ssl.SSLContext:
         return ssl.create_default_context(cadata="".join((tmp_path / f"{name}.crt").read_text() for name in names))
 
@@ -233,6 +235,7 @@ def test_an_https_proxy_may_have_a_private_authority_and_is_named_without_it(gro
     monkeypatch.setattr(tunnel, "_default_tls", lambda: trust("client"))  # a proxy that the system trusts
     with group.agent("teller", ssl=trust("broker"), **options) as agent:
         echo(agent)
+    assert "Traceback" not in caplog.text
 
 
 def flip(data: bytes) -> bytes:
