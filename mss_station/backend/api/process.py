@@ -7,22 +7,26 @@ import logging
 import signal
 import socket
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, cast
 
 import uvicorn
 
 from roamcast.mss_station.backend.api.app import create_app
+from roamcast.mss_station.backend.api.connections import KEEP_ALIVE_S, Connection, RequestLimit
 from roamcast.mss_station.backend.api.gate import Keyring
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.server import listen
 from roamcast.mss_station.relay.process import read_certificate
+from roamcast.mss_station.relay.waiting import WAITING_MAX, Clients, TlsListener, shrink_tls_buffers
 from roamcast.mss_station.system.files import STATION_FILE
 from roamcast.transport.identity.endpoints import host_of
 from roamcast.transport.plain_text import printable
+from roamcast.transport.sockets.file_limit import raise_file_limit
 from roamcast.transport.version import package_version
 
-CONNECTIONS_MAX: Final = 512
+FILES_WANTED: Final = 8_192
 GRACE_S: Final = 10
 """The time that requests get to finish after SIGTERM."""
 
@@ -47,8 +51,12 @@ def run(
             f"{endpoint.removeprefix('tcp://')} can be reached from other machines, so tokens need TLS: pass "
             "--certificate and --key, or --behind-proxy if a proxy provides TLS and nothing else can reach this port"
         )
+    shrink_tls_buffers()
+    clients = Clients(min(WAITING_MAX, raise_file_limit(FILES_WANTED) // 2))
     config = uvicorn.Config(
-        create_app(directory, Keyring(token_file), wait_s),
+        RequestLimit(create_app(directory, Keyring(token_file), wait_s)),
+        http=cast(Any, partial(Connection, clients)),
+        loop="asyncio",  # uvloop would not call `TlsListener.accept`
         ssl_certfile=certificate,
         ssl_keyfile=key,
         lifespan="off",
@@ -58,7 +66,7 @@ def run(
         access_log=False,  # a query may hold a token
         proxy_headers=False,
         server_header=False,
-        limit_concurrency=CONNECTIONS_MAX,
+        timeout_keep_alive=KEEP_ALIVE_S,
         timeout_graceful_shutdown=GRACE_S,
     )
     server = uvicorn.Server(config)
@@ -67,6 +75,8 @@ def run(
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     with ExitStack() as stack:
         listeners = [stack.enter_context(each) for each in listen(endpoint, "--listen")]
+        if certificate is not None:
+            listeners = [stack.enter_context(TlsListener(clients, each)) for each in listeners]
         for listener in listeners:  # asyncio sets this only for sockets that name their protocol
             listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         url = endpoint.replace("tcp", "http" if certificate is None else "https", 1)
