@@ -15,7 +15,8 @@ FROM python:3.13-slim
 COPY --from=build /opt/roamcast /opt/roamcast
 COPY examples/deploy/start_bridge.py /opt/start_bridge.py
 RUN useradd --uid 10001 --user-group --no-create-home roamcast \
-    && install -d -o roamcast -g roamcast -m 700 /data
+    && install -d -o roamcast -g roamcast -m 700 /data \
+    && chmod 644 /opt/start_bridge.py
 ENV PATH=/opt/roamcast/bin:$PATH
 USER 10001:10001
 CMD ["mss-station", "up", "/data/station"]

@@ -12,6 +12,15 @@ x-image: &image
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   ulimits: {nofile: 65536}
+  mem_limit: 1g
+
+# Secrets are mounted as folders. With a single file, a container would not see that an editor has replaced it.
+x-secrets:
+  - &station-secrets
+    {type: bind, source: ./secrets/station, target: /etc/roamcast, read_only: true, bind: {create_host_path: false}}
+  - &api-secrets {<<: *station-secrets, source: ./secrets/api}
+  - &bridge-secrets {<<: *station-secrets, source: ./secrets/bridge}
+  - &postgres-secrets {<<: *station-secrets, source: ./secrets/postgres}
 
 x-peers: &peers https://api1:8081,https://api2:8081,https://api3:8081
 
@@ -26,11 +35,11 @@ x-station: &station
     ROAMCAST_BIND_STATIONS: "*:7002"
     ROAMCAST_HTTP: "*:9464"
     ROAMCAST_PEERS: *peers
-    ROAMCAST_TOKEN_FILE: /run/secrets/admin-token
-    ROAMCAST_CA_FILE: /run/secrets/api.crt
+    ROAMCAST_TOKEN_FILE: /etc/roamcast/admin-token
+    ROAMCAST_CA_FILE: /etc/roamcast/api.crt
+    ROAMCAST_PROFILE: open-signup
     ROAMCAST_SETTINGS: relays=${RELAY_URL:-ws://127.0.0.1:8080}
     ROAMCAST_SECRET_ACCESS: any
-  secrets: [admin-token, api.crt]
   mem_limit: 2g
   healthcheck:
     test: [CMD, mss-station, health, /data/station]
@@ -44,29 +53,29 @@ x-api: &api
     - api
     - /data/station
     - --listen=*:8081
-    - --token-file=/run/secrets/tokens
-    - --certificate=/run/secrets/api.crt
-    - --key=/run/secrets/api.key
+    - --token-file=/etc/roamcast/tokens
+    - --certificate=/etc/roamcast/api.crt
+    - --key=/etc/roamcast/api.key
   environment:
     ROAMCAST_SECRET_ACCESS: any
-  secrets: [tokens, api.crt, api.key]
+  stop_grace_period: 15s
 
 x-bridge: &bridge
   <<: *image
-  command: [python, /opt/start_bridge.py, /run/secrets, "--http=*:9466"]
+  command: [python, /opt/start_bridge.py, /etc/roamcast, "--http=*:9466"]
   environment:
     ROAMCAST_PEERS: *peers
     ROAMCAST_DATABASE: postgresql://roamcast@postgres:5432/roamcast
-  secrets: [backend-token, backend-key, database-password, api.crt]
+  volumes: [*bridge-secrets]
 
 services:
-  s1: {<<: *station, hostname: s1, volumes: ["s1:/data"]}
-  s2: {<<: *station, hostname: s2, volumes: ["s2:/data"]}
-  s3: {<<: *station, hostname: s3, volumes: ["s3:/data"]}
+  s1: {<<: *station, hostname: s1, volumes: ["s1:/data", *station-secrets]}
+  s2: {<<: *station, hostname: s2, volumes: ["s2:/data", *station-secrets]}
+  s3: {<<: *station, hostname: s3, volumes: ["s3:/data", *station-secrets]}
 
-  api1: {<<: *api, volumes: ["s1:/data"], ports: ["127.0.0.1:8081:8081"]}
-  api2: {<<: *api, volumes: ["s2:/data"], ports: ["127.0.0.1:8082:8081"]}
-  api3: {<<: *api, volumes: ["s3:/data"], ports: ["127.0.0.1:8083:8081"]}
+  api1: {<<: *api, volumes: ["s1:/data", *api-secrets], ports: ["127.0.0.1:8081:8081"]}
+  api2: {<<: *api, volumes: ["s2:/data", *api-secrets], ports: ["127.0.0.1:8082:8081"]}
+  api3: {<<: *api, volumes: ["s3:/data", *api-secrets], ports: ["127.0.0.1:8083:8081"]}
 
   relay:
     <<: *image
@@ -85,21 +94,13 @@ services:
     image: postgres:17
     restart: unless-stopped
     environment:
-      POSTGRES_USER: roamcast
-      POSTGRES_PASSWORD_FILE: /run/secrets/database-password
-    secrets: [database-password]
-    volumes: ["postgres:/var/lib/postgresql/data"]
+      POSTGRES_PASSWORD_FILE: /etc/roamcast/superuser-password
+    volumes:
+      - postgres:/var/lib/postgresql/data
+      - *postgres-secrets
+      - {<<: *postgres-secrets, target: /docker-entrypoint-initdb.d} # for create-role.sql
 
   bridge1: *bridge
   bridge2: *bridge
 
 volumes: {s1: {}, s2: {}, s3: {}, postgres: {}}
-
-secrets:
-  admin-token: {file: secrets/admin-token}
-  api.crt: {file: secrets/api.crt}
-  api.key: {file: secrets/api.key}
-  backend-key: {file: secrets/backend-key}
-  backend-token: {file: secrets/backend-token}
-  database-password: {file: secrets/database-password}
-  tokens: {file: secrets/tokens}

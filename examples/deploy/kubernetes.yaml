@@ -20,7 +20,8 @@ spec:
   serviceName: stations
   replicas: 3
   podManagementPolicy: Parallel # for the same reason
-  minReadySeconds: 10
+  # A rolling update ignores the disruption budget, and may stop a second station. See docs/operations/upgrades.md.
+  updateStrategy: {type: OnDelete, rollingUpdate: null} # null clears the default in an existing StatefulSet
   selector: {matchLabels: {app: station}}
   template:
     metadata: {labels: {app: station}}
@@ -34,6 +35,7 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution: # remove this to try it on one node
@@ -54,12 +56,14 @@ spec:
               value: https://station-0.stations:8081,https://station-1.stations:8081,https://station-2.stations:8081
             - {name: ROAMCAST_TOKEN_FILE, value: /etc/roamcast/admin-token}
             - {name: ROAMCAST_CA_FILE, value: /etc/roamcast/api.crt}
+            - {name: ROAMCAST_PROFILE, value: open-signup}
             - {name: ROAMCAST_SETTINGS, value: "relays=wss://example.org/roamcast"}
             - {name: ROAMCAST_SECRET_ACCESS, value: group}
             - {name: ROAMCAST_LOG_FORMAT, value: json}
           startupProbe: {httpGet: {path: /healthz, port: 9464}, periodSeconds: 5, failureThreshold: 120}
           livenessProbe: {httpGet: {path: /healthz, port: 9464}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: 9464}, periodSeconds: 2, timeoutSeconds: 5}
+          lifecycle: {preStop: {exec: {command: [sleep, "20"]}}} # outlasts the last requests of its API
           resources: {requests: {cpu: "1", memory: 512Mi}, limits: {memory: 2Gi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
@@ -81,6 +85,7 @@ spec:
             - {name: ROAMCAST_SECRET_ACCESS, value: group}
           livenessProbe: {httpGet: {path: /healthz, port: 8081, scheme: HTTPS}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /healthz, port: 8081, scheme: HTTPS}, timeoutSeconds: 5}
+          lifecycle: {preStop: {exec: {command: [sleep, "10"]}}} # until the Service sends no more requests
           resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
@@ -89,20 +94,9 @@ spec:
       volumes:
         - {name: tmp, emptyDir: {}}
         - name: station-secrets
-          secret:
-            secretName: roamcast
-            defaultMode: 288 # 0440
-            items:
-              - {key: admin-token, path: admin-token}
-              - {key: api.crt, path: api.crt}
+          secret: {secretName: roamcast-station, defaultMode: 288} # 0440
         - name: api-secrets
-          secret:
-            secretName: roamcast
-            defaultMode: 288 # 0440
-            items:
-              - {key: tokens, path: tokens}
-              - {key: api.crt, path: api.crt}
-              - {key: api.key, path: api.key}
+          secret: {secretName: roamcast-api, defaultMode: 288} # 0440
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: # a block device, not NFS
@@ -159,6 +153,7 @@ spec:
             - --station=station-2=station-2.stations:7001
             - --log-format=json
           readinessProbe: {httpGet: {path: /healthz, port: 9465}, timeoutSeconds: 5}
+          lifecycle: {preStop: {exec: {command: [sleep, "10"]}}}
           resources: {requests: {cpu: 250m, memory: 128Mi}, limits: {memory: 1Gi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
@@ -211,14 +206,7 @@ spec:
       volumes:
         - {name: tmp, emptyDir: {medium: Memory}}
         - name: secrets
-          secret:
-            secretName: roamcast
-            defaultMode: 288 # 0440
-            items:
-              - {key: backend-token, path: backend-token}
-              - {key: backend-key, path: backend-key}
-              - {key: database-password, path: database-password}
-              - {key: api.crt, path: api.crt}
+          secret: {secretName: roamcast-bridge, defaultMode: 288} # 0440
 ---
 # One PostgreSQL without replica or backup, to try things out. In production, use your application's database.
 apiVersion: apps/v1
@@ -244,21 +232,17 @@ spec:
         - name: postgres
           image: postgres:17
           env:
-            - {name: POSTGRES_USER, value: roamcast}
-            - {name: POSTGRES_PASSWORD_FILE, value: /etc/roamcast/database-password}
+            - {name: POSTGRES_PASSWORD_FILE, value: /etc/roamcast/superuser-password}
             - {name: PGDATA, value: /data/postgres}
-          readinessProbe: {exec: {command: [pg_isready, --username=roamcast]}, timeoutSeconds: 5}
+          readinessProbe: {exec: {command: [pg_isready, --host=127.0.0.1, --username=roamcast]}, timeoutSeconds: 5}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /etc/roamcast, readOnly: true}
+            - {name: secrets, mountPath: /docker-entrypoint-initdb.d, readOnly: true} # for create-role.sql
       volumes:
         - name: secrets
-          secret:
-            secretName: roamcast
-            defaultMode: 288 # 0440
-            items:
-              - {key: database-password, path: database-password}
+          secret: {secretName: roamcast-postgres, defaultMode: 288} # 0440
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import ssl
 import sys
 import tempfile
@@ -26,11 +27,24 @@ NAME: Final = "backend"
 RETRY_S: Final = 2.0
 
 
+def read_secret(file: Path, form: str = ".+", wanted: str = "one line") -> str:
+    """Return the file's text, or exit with code 2 if it does not match the pattern `form`."""
+    try:
+        if re.fullmatch(form, text := file.read_text("utf-8-sig", "replace").strip()):
+            return text
+        fault = f"must contain {wanted}" if text else "is empty"
+    except OSError as error:
+        fault = f"cannot be read ({error.strerror})"
+    print(f"error: {file} {fault}; mount the file that make-secrets.sh made for this deployment", file=sys.stderr)
+    sys.exit(2)
+
+
 def enrol(api: str, secrets: Path, public_key: str) -> str:
     """Return the host's credential, which lacks the secret key. Raises OSError and HTTPException."""
     body = json.dumps({"name": NAME, "public_key": public_key, "groups": [NAME]}).encode()
     request = urllib.request.Request(f"{api.rstrip('/')}/v1/hosts", body, {"Content-Type": "application/json"})
-    request.add_unredirected_header("Authorization", f"Bearer {(secrets / 'backend-token').read_text().strip()}")
+    token = read_secret(secrets / "backend-token", "[!-~]+", "one token")
+    request.add_unredirected_header("Authorization", f"Bearer {token}")
     tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=secrets / "api.crt"))
     try:
         with urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=60) as answer:
@@ -58,13 +72,15 @@ def await_credential(apis: list[str], secrets: Path, public_key: str) -> str:
 def main() -> None:
     """Replace this process by the bridge."""
     secrets = Path(sys.argv[1])
-    secret = z85.encode(bytes.fromhex((secrets / "backend-key").read_text().strip()))
+    key = read_secret(secrets / "backend-key", "[0-9a-fA-F]{64}", "64 hexadecimal digits")
+    secret = z85.encode(bytes.fromhex(key))
+    read_secret(secrets / "api.crt", "(?s).*-----END CERTIFICATE-----.*", "a certificate in PEM format")
+    os.environ["PGPASSWORD"] = read_secret(secrets / "database-password")
     apis = os.environ["ROAMCAST_PEERS"].replace(",", " ").split()
     credential = await_credential(apis, secrets, zmq.curve_public(secret).decode())
     file = Path(tempfile.mkdtemp()) / f"{NAME}.toml"
     file.touch(0o600)
     file.write_text(f'secret = "{secret.decode()}"\n{credential}')
-    os.environ["PGPASSWORD"] = (secrets / "database-password").read_text().strip()
     os.execvp("mss-station", ["mss-station", "bridge", str(file), *sys.argv[2:]])
 
 

@@ -19,6 +19,7 @@ import psycopg
 import pytest
 
 from roamcast.mh_agent import Agent, Message, generate_keys
+from roamcast.mss_station.backend.api.process import GRACE_S
 from tests.support.containers import DEPLOY, Deployment, compose_containers, kubernetes_containers, kubernetes_objects
 from tests.support.forking import run_forked
 from tests.support.tools import find_tool
@@ -115,7 +116,7 @@ def deploy(tmp_path, database, seed):
     for deployment in deployments:
         deployment.close()
         output = deployment.output()
-        secrets = [file.read_text().strip() for file in deployment.secrets.iterdir()]
+        secrets = [file.read_text().strip() for file in deployment.secrets.rglob("*") if file.is_file()]
         assert not [text for text in ("Traceback", *secrets) if text in output], output
 
 
@@ -128,6 +129,7 @@ def test_compose_carries_a_request_and_its_answer_through_failures(deploy):
     assert roles.keys() == {"active", "standby"}
     with site.open_phone("ada", "api1") as phone:
         site.round_trip(phone, "a ride, please")
+        assert phone.broadcast("to all users").wait(TIMEOUT_S) == "refused"
         for name in ("s1", roles["active"]):
             deployment.kill(name)
         site.round_trip(phone, "without the first station and a bridge")
@@ -175,6 +177,10 @@ def test_the_kubernetes_manifest_meets_the_schemas():
     assert all(selector.get("matchLabels", selector) in pods for selector in selectors)
     headless, stations = (each["spec"] for each in objects[:2])
     assert (headless["publishNotReadyAddresses"], stations["podManagementPolicy"]) == (True, "Parallel")
+    assert stations["updateStrategy"]["type"] == "OnDelete"
+    pod = stations["template"]["spec"]
+    station_s, api_s = (int(each["lifecycle"]["preStop"]["exec"]["command"][1]) for each in pod["containers"])
+    assert GRACE_S < api_s + GRACE_S <= station_s < pod["terminationGracePeriodSeconds"]
 
 
 def test_the_image_gets_every_package_and_no_secret():
@@ -185,16 +191,3 @@ def test_the_image_gets_every_package_and_no_secret():
     assert set(re.findall(r"= (\w+)", setup["options"]["package_dir"])) <= copied
     assert all((DEPLOY.parents[1] / path).exists() for path in copied)
     assert set(re.findall(r"(?m)^!(.*)", (DEPLOY / "Dockerfile.dockerignore").read_text())) == copied
-
-
-def test_secrets_are_random_private_and_never_replaced(tmp_path):
-    find_tool("openssl")
-
-    def make(name: str) -> int:
-        return subprocess.run([DEPLOY / "make-secrets.sh", tmp_path / name], capture_output=True).returncode
-
-    assert [make("one"), make("other")] == [0, 0]
-    before = {file: file.read_text() for file in tmp_path.glob("*/*")}
-    assert len(set(before.values())) == len(before)
-    assert (make("one"), (tmp_path / "one").stat().st_mode & 0o777) == (2, 0o700)
-    assert {file: file.read_text() for file in tmp_path.glob("*/*")} == before

@@ -45,8 +45,8 @@ class Container:
     variables: dict[str, str]
     volumes: dict[str, str]
     """Volume names by mount path."""
-    secrets: dict[str, tuple[list[str], int]]
-    """File names and their mode, by mount path."""
+    secrets: dict[str, tuple[str, int]]
+    """A folder of secrets and the mode of its files, by mount path."""
     probes: list[dict] = field(default_factory=list)
 
 
@@ -55,11 +55,10 @@ def compose_containers() -> Iterator[Container]:
     manifest = yaml.safe_load(text)
     for name, service in manifest["services"].items():
         if service["image"] == IMAGE:
-            volumes = {path: volume for volume, path in (each.split(":") for each in service.get("volumes", ()))}
-            files = [Path(manifest["secrets"][secret]["file"]).name for secret in service.get("secrets", ())]
-            assert files == service.get("secrets", [])
+            mounts = service.get("volumes", ())
+            volumes = {path: volume for volume, path in (each.split(":") for each in mounts if isinstance(each, str))}
             hostname, variables = service.get("hostname", "0123456789ab"), service.get("environment", {})
-            secrets = {"/run/secrets": (files, 0o644)}
+            secrets = {each["target"]: (Path(each["source"]).name, 0o644) for each in mounts if isinstance(each, dict)}
             yield Container(name, name, hostname, service["command"], variables, volumes, secrets)
 
 
@@ -78,7 +77,8 @@ def kubernetes_containers() -> Iterator[Container]:
                 volumes, secrets = {}, {}
                 for mount in container.get("volumeMounts", ()):
                     if secret := sources.get(mount["name"]):
-                        secrets[mount["mountPath"]] = ([item["key"] for item in secret["items"]], secret["defaultMode"])
+                        folder = secret["secretName"].removeprefix("roamcast-")
+                        secrets[mount["mountPath"]] = (folder, secret["defaultMode"])
                     elif mount["name"] not in sources:
                         volumes[mount["mountPath"]] = pod
                 variables = {variable["name"]: variable["value"] for variable in container.get("env", ())}
@@ -117,10 +117,10 @@ class Deployment:
             places[target] = str(DEPLOY.parents[1] / source)
         for path, volume in container.volumes.items():
             places[path] = str(self.home / "volumes" / volume)
-        for path, (files, mode) in container.secrets.items():
+        for path, (folder, mode) in container.secrets.items():
             places[path] = str(root)
-            for file in files:
-                Path(shutil.copy(self.secrets / file, root)).chmod(mode)
+            for file in (self.secrets / folder).iterdir():
+                Path(shutil.copy(file, root)).chmod(mode)
 
         def place(text: str) -> str:
             return re.sub("|".join(map(re.escape, places)), lambda found: places[found[0]], text)
