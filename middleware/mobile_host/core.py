@@ -321,6 +321,10 @@ class AgentCore:
         self._session.outbox.withdraw(first)
         self.keys.withdraw(first)
 
+    def keep_subscriptions(self) -> None:
+        """Let later incarnations ask for the host's subscriptions, and so for the topic messages that wait for it."""
+        self._identity.keeps_subscriptions = True
+
     def save_lazy_facts(self) -> None:
         """Save in this tick what could wait for the next fact, such as the confirmation of messages."""
         self._effects.save_lazy_facts()

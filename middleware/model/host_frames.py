@@ -47,6 +47,10 @@ VERSION_1_7 = (1, 7)
 """The version with a station's `proof` of its state, the fields that recover from a lost station, and lifetimes. It
 adds no frame, and each side skips the fields that it does not know. A station accepts lifetimes in WELCOME."""
 
+HEIR_MARK = 0x48454952
+"""The high 32 bits of an incarnation that asks for the subscriptions of the one that it replaces. As part of the
+incarnation, the request reaches whichever station completes the join, also after a restart."""
+
 PROTOCOL_VERSION = VERSION_1_1
 """The version that every agent and station supports. A station answers another major version with REFUSED."""
 

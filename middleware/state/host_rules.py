@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
+from roamcast.middleware.model.host_frames import HEIR_MARK
 from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Stage, Sub, pack_progress
 from roamcast.middleware.model.rows import Kind, Row, Vector, minimum, raised
 
@@ -68,9 +69,9 @@ def binding_payload(state: HostState, binding: HostProgress, rekeys: int, *, inh
     Args:
         binding: The fields that do not depend on a new key.
         rekeys: The number of times that the host has been given a new key.
-        inherits: Whether the first incarnation with a new key takes over the subscriptions.
+        inherits: Whether the first incarnation with a new key, or one with `HEIR_MARK`, takes over the subscriptions.
     """
-    if rekeys <= state.rekeys:
+    if rekeys <= state.rekeys and binding.incarnation >> 32 != HEIR_MARK:
         return pack_progress([binding]) if any(binding[2:]) else b""
     subs = applied(dict(state.subs), state.changes) if inherits else {}
     inherited = tuple(number for topic, sub in sorted(subs.items()) for number in (topic, sub.slot, sub.n))
