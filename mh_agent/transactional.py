@@ -67,6 +67,21 @@ class TransactionalAgent(Agent):
         """
         self._driver.on_rollback = callback
 
+    def keep_subscriptions(self) -> None:
+        """Keep the subscriptions and their waiting messages after a rollback. Stations up to 0.3.0 ignore this."""
+        self._driver.tick(AgentCore.keep_subscriptions)
+
+    def compact(self) -> None:
+        """Rewrite the state without the messages that stations have confirmed. The store's exceptions propagate."""
+        with self.lock:
+            self._driver.tick(AgentCore.save_lazy_facts)
+            self._driver.state.compact()
+
+    def queued_numbers(self) -> set[int]:
+        """Return the sequence numbers of the messages in the outbox."""
+        with self.lock:
+            return set(self._driver.core.session.outbox.entries)
+
     def queued(self) -> tuple[int, int]:
         """Return the number of messages in the outbox, and their bytes."""
         with self.lock:

@@ -11,8 +11,8 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
@@ -116,6 +116,21 @@ class Postgres:
         if self._process is not None:
             self._process.send_signal(signal.SIGQUIT)
             self._process.wait()
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Keep all of the server's processes from running. Its kernel still acknowledges data and connections."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGSTOP)
+        listing = subprocess.check_output(["ps", "-A", "-o", "pid=", "-o", "ppid="], text=True)
+        children = [
+            int(pid) for pid, parent in map(str.split, listing.splitlines()) if int(parent) == self._process.pid
+        ]
+        with ExitStack() as thaw:
+            for pid in (self._process.pid, *children):
+                os.kill(pid, signal.SIGSTOP)
+                thaw.callback(os.kill, pid, signal.SIGCONT)
+            yield
 
     def output(self) -> str:
         """Return the end of the log."""

@@ -263,7 +263,7 @@ class StateLog:
     def _catch_up(self) -> None:
         """Rewrite the store or, without room for that, append the facts that it lacks."""
         try:
-            self._compact()
+            self.compact()
         except NoRoom:
             if self._file is None or self._missed is None:
                 raise
@@ -404,7 +404,7 @@ class StateLog:
         self._has_headers = any(has_properties(payload) for _, payload, _ in image.outbox.values())
         self._reserve_for_keys()
         try:
-            self._compact()
+            self.compact()
         except NoRoom:
             if self._file is None or not intact_bytes:
                 raise
@@ -418,11 +418,12 @@ class StateLog:
 
     def _try_compact(self) -> None:
         try:
-            self._compact()
+            self.compact()
         except Exception:  # `replace` is atomic, so the log is intact; there may be no room for a second copy
             self._compact_at = self._size + COMPACT_BYTES
 
-    def _compact(self) -> None:
+    def compact(self) -> None:
+        """Rewrite the store, if it allows that, without the records that are obsolete."""
         if self._replace is not None:
             record = self._record(self._current.snapshot())
             with self._syncing:

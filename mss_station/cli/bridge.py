@@ -15,7 +15,7 @@ from roamcast.mss_station.cli.run import add_log_options, http_argument
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.limits import TOPIC_BYTES_MAX
-from roamcast.transport.values import seconds_argument, tidy
+from roamcast.transport.values import count_argument, read_size, seconds_argument, tidy
 
 VARIABLE: Final = "ROAMCAST_DATABASE"
 KEEP_S_MAX: Final = 36_500 * DAY // SECOND
@@ -61,6 +61,21 @@ def add_parsers(commands: Commands) -> None:
         metavar="DURATION",
         help="Delete finished rows after this time (default %(default)s).",
     )
+    parser.add_argument(
+        "--inbox-max",
+        type=count_argument,
+        default=0,
+        metavar="ROWS",
+        help="Leave messages at the stations while this many inbox rows wait for workers, and keep no more finished "
+        "ones than that (default 0, no limit).",
+    )
+    parser.add_argument(
+        "--inbox-bytes-max",
+        type=_size_argument,
+        default=0,
+        metavar="SIZE",
+        help="Likewise for the size of their bodies and headers, such as 1GiB (default 0, no limit).",
+    )
     parser.add_argument("--migrate", action="store_true", help="Only create or migrate the schema, and exit.")
     parser.add_argument(
         "--take-over",
@@ -88,6 +103,12 @@ def _topic_argument(text: str) -> str:
     return topic
 
 
+def _size_argument(text: str) -> int:
+    if (size := read_size(text)) is None:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a size; write for example 500MB or 1GiB")
+    return size
+
+
 def bridge(options: argparse.Namespace) -> int:
     """Run the bridge until SIGTERM or SIGINT, or only migrate its schema."""
     from roamcast.mss_station.backend.bridge import process
@@ -107,6 +128,8 @@ def bridge(options: argparse.Namespace) -> int:
         keep_s=options.keep,
         take_over=options.take_over,
         session_pooler=options.session_pooler,
+        inbox_max=options.inbox_max,
+        inbox_bytes_max=options.inbox_bytes_max,
     )
     start_logging(options.log_level, options.log_format)
     if options.migrate:

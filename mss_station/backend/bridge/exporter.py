@@ -36,6 +36,12 @@ def _age(*times: str) -> str:
 TABLE_GAUGES: Final = {
     "inbox_waiting": (f"Inbox rows that wait for a worker, up to {COUNT_MAX}.", _count("inbox", "waiting")),
     "inbox_failed": (f"Inbox rows that were set aside, up to {COUNT_MAX}.", _count("inbox", "failed")),
+    "inbox_expired": (
+        f"Inbox rows that have expired unhandled in the last 5 minutes, among the last {COUNT_MAX} finished ones.",
+        "(SELECT count(*) FROM (SELECT state FROM roamcast.inbox WHERE state IN ('done', 'expired') "
+        f"AND done_at > now() - interval '5 minutes' ORDER BY done_at DESC LIMIT {COUNT_MAX}) AS rows "
+        "WHERE state = 'expired')",
+    ),
     "inbox_oldest_seconds": (
         "Age of the oldest inbox row that waits for a worker; 0 if there is none.",
         _age(
@@ -88,6 +94,7 @@ class Exporter(Collector):
         for name, about, value in (
             ("active", "1 if this bridge owns the schema.", progress.role == "active"),
             ("attached", "1 if this bridge has a session with a station.", progress.is_attached),
+            ("inbox_paused", "1 if the inbox is full, so that messages wait at the stations.", progress.is_paused),
             ("database_up", "1 if this scrape could read the tables.", bool(tables)),
             ("subscriptions_missing", "Topics of --subscribe that are not confirmed.", progress.subscriptions_missing),
         ):
@@ -96,6 +103,9 @@ class Exporter(Collector):
             yield GaugeMetricFamily(PREFIX + name, about, sample)
         for name, about, value in (
             ("takeovers", "Times that this bridge has become active.", progress.takeovers),
+            ("yields", "Times that this bridge has made way for a standby that reaches a station.", progress.yields),
+            ("rollbacks", "Times that the database had an older state than the stations knew.", progress.rollbacks),
+            ("discontinuities", "Times that the stations have reported missing messages.", progress.discontinuities),
             ("database_errors", "Connections to the database that have failed.", progress.database_errors),
             ("received", "Rows that this bridge has added to the inbox.", progress.received),
         ):

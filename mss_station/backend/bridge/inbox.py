@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from roamcast.mh_agent import Discontinuity, Event, Live, Message, Presence, Subscription
+from roamcast.mss_station.backend.bridge.capacity import ROW_BYTES
 from roamcast.mss_station.backend.bridge.keys import key_text, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
 
@@ -15,12 +16,12 @@ TIME_MAX: Final = 250_000_000_000.0
 
 # The bridge is the only writer, so NOT EXISTS suffices. ON CONFLICT would wait for a worker who holds the known row.
 # schema_1.sql explains the heads.
-INSERT: Final = """
+INSERT: Final = f"""
 WITH added AS (
     INSERT INTO roamcast.inbox
         (key, kind, sender, direct, topic, retained, stamp, headers, raw_headers, in_reply_to, body, time, expires_at)
     SELECT key, coalesce(kind, 'message'), coalesce(sender, ''), coalesce(direct, false), topic,
-        coalesce(retained, false), stamp, coalesce(headers, '{}'), convert_to(raw_headers, 'UTF8'), in_reply_to,
+        coalesce(retained, false), stamp, coalesce(headers, '{{}}'), convert_to(raw_headers, 'UTF8'), in_reply_to,
         substr(%(bodies)b, start, size), to_timestamp(time), to_timestamp(expires_at)
     FROM ROWS FROM (json_to_recordset(%(rows)s::json) AS (
         key text, kind text, sender text, direct boolean, topic text, retained boolean, stamp bigint, headers jsonb,
@@ -28,17 +29,17 @@ WITH added AS (
     )) WITH ORDINALITY AS new
     WHERE NOT EXISTS (SELECT FROM roamcast.inbox AS known WHERE known.key = new.key COLLATE "C")
     ORDER BY ordinality
-    RETURNING id, sender
+    RETURNING id, sender, {ROW_BYTES} AS size
 ), headed AS (
     INSERT INTO roamcast.heads SELECT id, sender FROM (SELECT min(id) AS id, sender FROM added GROUP BY sender) AS first
     WHERE NOT EXISTS (SELECT FROM roamcast.heads WHERE sender = first.sender FOR KEY SHARE SKIP LOCKED)
 )
-SELECT count(*), pg_notify(%(channel)s, '') FROM added
+SELECT count(*), coalesce(sum(size), 0), pg_notify(%(channel)s, '') FROM added
 """
 
 
-def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> int:
-    """Add the rows of `events` to the open transaction, except those with known keys. Return their number."""
+def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> tuple[int, int]:
+    """Add the rows of `events` to the open transaction, except those with known keys. Return their number and size."""
     rows: dict[object, dict[str, Any]] = {}
     bodies = bytearray()
     for event in events:
@@ -48,9 +49,10 @@ def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> int:
             bodies += body
             rows.setdefault(row.get("key", len(rows)), row)
     if not rows:
-        return 0
+        return 0, 0
     values = {"rows": json.dumps(list(rows.values())), "bodies": bodies, "channel": session.database.inbox_channel}
-    return int(session.run(INSERT, values)[0][0])
+    [(count, size, _)] = session.run(INSERT, values)
+    return count, size
 
 
 def _row_of(event: Event, host: str) -> tuple[dict[str, Any], bytes] | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import logging
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -66,11 +67,20 @@ WITH free AS (SELECT id FROM roamcast.outbox WHERE key = %(key)s FOR NO KEY UPDA
     WHERE id = ANY (ARRAY(SELECT id FROM free)) AND state = 'stored' RETURNING id)
 SELECT (SELECT count(*) FROM revised), count(*) = (SELECT count(*) FROM free) FROM roamcast.outbox WHERE key = %(key)s
 """
+ANY_NEW: Final = "SELECT 1 FROM roamcast.outbox WHERE state = 'new' ORDER BY id + 0 LIMIT 1"
+# schema_2.sql explains the origins. If a bridge has attached from this one before, the later copy descends from it.
 DOUBT: Final = """
-WITH marked AS (
-    UPDATE roamcast.outbox SET state = 'unknown', reason = %s, done_at = now() WHERE state = 'new' AND id + 0 <= %s
+WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), fresh AS MATERIALIZED (
+    SELECT * FROM here WHERE %(spares_fresh)s AND NOT EXISTS (SELECT FROM here WHERE first_id IS NULL)
+), marked AS (
+    UPDATE roamcast.outbox SET state = 'unknown', reason = %(reason)s, done_at = now()
+    WHERE state = 'new' AND id + 0 <= %(last)s
+        AND NOT EXISTS (SELECT FROM fresh WHERE first_id <= id AND first_at <= created_at)
     RETURNING id)
 SELECT count(*) FROM marked
+"""
+ADOPT_ORIGIN: Final = """
+WITH cleared AS (DELETE FROM roamcast.origins) INSERT INTO roamcast.origins VALUES (roamcast.origin())
 """
 
 _log = logging.getLogger("roamcast.bridge")
@@ -80,6 +90,8 @@ class Outbox:
     """The outbox table during one session. `outcomes` counts the rows that reach each final state."""
 
     def __init__(self, session: DatabaseSession, agent: TransactionalAgent, outcomes: Counter[str]) -> None:
+        self.taken_at = 0.0
+        """The last time at which there were rows to send."""
         self._session = session
         self._agent = agent
         self._outcomes = outcomes
@@ -90,10 +102,23 @@ class Outbox:
         """The rows up to this id may come from a backup."""
         agent.on_rollback(self.doubt_inherited)
 
-    def doubt_inherited(self) -> None:
-        """Give up the unsent rows that were there when the session began: another copy may have sent them."""
+    def adopt_origin(self) -> None:
+        """Record that a station has accepted the state in this copy of the database."""
+        self._session.run(ADOPT_ORIGIN)
+
+    def poll(self) -> None:
+        """Look for new rows."""
+        if self._session.peek(ANY_NEW):
+            self._session.may_have_rows = True
+
+    def doubt_inherited(self, spares_fresh: bool = True) -> None:
+        """Give up the unsent rows that were there when the session began: another copy may have sent them.
+
+        `spares_fresh` excepts those that were written after the failover or restore.
+        """
         with suppress(SessionOver):  # the agent's next write fails too
-            [(count,)] = self._session.run(DOUBT, [RESTORED, self._inherited])
+            values = {"reason": RESTORED, "last": self._inherited, "spares_fresh": spares_fresh}
+            [(count,)] = self._session.run(DOUBT, values)
             self._outcomes["unknown"] += count
             _log.warning("restored: %d rows are now unknown, because another copy may have sent them", count)
 
@@ -104,9 +129,10 @@ class Outbox:
         room_bytes = LIMITS.outbox_bytes - ROW_BYTES_MAX - queued_bytes
         if room < BATCH // 2 or room_bytes < LIMITS.outbox_bytes // 4:
             return False
-        self._session.is_notified = False
+        self._session.may_have_rows = False
         if not (rows := self._session.run(TAKE, [room, room_bytes])):
             return False
+        self.taken_at = time.monotonic()
         messages: dict[int, Outgoing] = {}
         changes = []
         for id, *columns in rows:
@@ -124,8 +150,8 @@ class Outbox:
 
         self._agent.queue(list(messages.values()), record)
         may_be_cut = sum(row[4] + len(row[5] or "") * 4 + 200 for row in rows) > room_bytes
-        self._session.is_notified |= len(rows) == room or may_be_cut
-        return self._session.is_notified
+        self._session.may_have_rows |= len(rows) == room or may_be_cut
+        return self._session.may_have_rows
 
     def _change(self, id: int, receipt: Receipt) -> dict[str, Any]:
         """Return an element for `RECORD`, and count a final state."""

@@ -8,20 +8,26 @@ import time
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
-from roamcast.mh_agent import AgentClosed, AgentEnded, AgentSettings, StateError, Status
+from roamcast.mh_agent import AgentClosed, AgentEnded, AgentSettings, Discontinuity, StateError, StateLost, Status
 from roamcast.mh_agent.transactional import TransactionalAgent
 from roamcast.mss_station.backend.bridge import inbox
+from roamcast.mss_station.backend.bridge.capacity import Capacity
 from roamcast.mss_station.backend.bridge.database import Connection, Unusable
 from roamcast.mss_station.backend.bridge.outbox import Outbox
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
 from roamcast.mss_station.backend.bridge.subscriptions import Subscriptions
+from roamcast.mss_station.backend.bridge.yielding import Incumbent
 from roamcast.mss_station.system.loop import Wakeup
 from roamcast.transport.plain_text import printable
 
 BATCH: Final = 500
-POLL_S: Final = 0.05
-"""The longest pause between two statements. They also show the server that the owner is alive."""
+POLL_S_MIN: Final = 0.003
+POLL_S_MAX: Final = 0.05
+POLL_SHARE: Final = 0.1
+"""The pause between two looks at the outbox, as a part of the time since the last message in either direction. The
+looks also show the server that the owner is alive."""
+CHECK_S: Final = 0.5
 REVIEW_S: Final = 5.0
 PING_S: Final = 5.0
 """A backend has no battery to spare, and notices a silent station by its pings."""
@@ -34,7 +40,7 @@ _log = logging.getLogger("roamcast.bridge")
 
 
 def serve(connection: Connection, options: Options, progress: Progress) -> None:
-    """Run as the owner until `progress.stop` is set. Raises SessionOver, Unusable."""
+    """Run as the owner until `progress.stop` is set, or it yields to a standby. Raises SessionOver, Unusable."""
     with ExitStack() as stack:
         wakeup = stack.enter_context(closing(Wakeup()))
         session = DatabaseSession(connection, options.database, wakeup.set)
@@ -51,6 +57,7 @@ def serve(connection: Connection, options: Options, progress: Progress) -> None:
                 suspended=True,
             )
             stack.callback(_close, agent)
+            agent.keep_subscriptions()
             with agent.reader():
                 Owner(session, agent, options, progress).run(wakeup)
         except (AgentClosed, StateError) as error:
@@ -75,7 +82,12 @@ class Owner:
         self._options = options
         self._progress = progress
         self._may_rejoin = options.take_over
-        self._poll_at = self._review_at = 0.0
+        self._polled_at = self._review_at = self._check_at = self._received_at = 0.0
+        self._capacity = Capacity(session, options, progress)
+        self._incumbent = Incumbent(session.run, options)
+        self._must_yield = False
+        self._maybe_erased = agent.queued_numbers()
+        """The messages that were on their way when `erase` last ran, or may have run."""
         with agent.lock, session.guard():
             self._outbox = Outbox(session, agent, progress.outcomes)
             self._subscriptions = Subscriptions(session, agent, options.subscribe)
@@ -89,7 +101,7 @@ class Owner:
         for descriptor in (wakeup.descriptor, session.descriptor):
             poller.register(descriptor, select.POLLIN)
         has_more = True
-        while not self._progress.stop.is_set():
+        while not self._progress.stop.is_set() and not self._must_yield:
             pause_s = 0 if has_more else max(0.0, self._poll_at - time.monotonic())
             if wakeup.descriptor in dict(poller.poll(pause_s * 1_000)):
                 wakeup.clear()
@@ -98,13 +110,17 @@ class Owner:
                 has_more = self._turn()
                 session.sync()
 
+    @property
+    def _poll_at(self) -> float:
+        quiet_s = self._polled_at - max(self._received_at, self._outbox.taken_at)
+        return self._polled_at + min(max(POLL_S_MIN, POLL_SHARE * quiet_s), POLL_S_MAX)
+
     def _turn(self) -> bool:
         """Do the work that is due, and return whether there is more."""
         now = self._progress.turned_at = time.monotonic()
         if now >= self._poll_at:
-            self._poll_at = now + POLL_S
-            self._session.run("SELECT 1")
-            self._session.is_notified = True
+            self._outbox.poll()
+            self._polled_at = time.monotonic()
         if now >= self._review_at:
             self._review_at = now + REVIEW_S
             self._outbox.review()
@@ -112,29 +128,50 @@ class Owner:
         self._outbox.settle()
         # Only a station can tell whether the state is a restored backup, so nothing is queued without one.
         if (status := self._agent.status)["state"] == "open":
-            if self._session.is_notified:
+            if self._session.may_have_rows:
                 has_more |= self._outbox.send()
-            self._subscriptions.request()
+            self._subscriptions.request(may_repeat=not self._progress.is_paused)  # the answers wait unread
         self._report(status)
+        if now >= self._check_at:
+            self._check_at = now + CHECK_S
+            self._forget_erased()
+            self._must_yield = self._incumbent.must_yield(self._progress.is_attached)
         return has_more
 
+    def _forget_erased(self) -> None:
+        """Rewrite the state after an erasure, and again when the messages that were then on their way have left it."""
+        queued = self._agent.queued_numbers()
+        if self._session.has_erased or (self._maybe_erased and self._maybe_erased.isdisjoint(queued)):
+            self._maybe_erased = queued if self._session.has_erased else set()
+            self._session.has_erased = False
+            self._agent.compact()
+
     def _receive(self) -> bool:
+        room = self._capacity.room(BATCH)
+        if not room and self._agent.status["state"] != "ended":  # the reason for an end follows the unread events
+            return False
         try:
-            events = self._agent.receive_many(BATCH, timeout=0)
+            events = self._agent.receive_many(room or BATCH, timeout=0)
         except AgentEnded as end:
             self._ended(str(end))
             return True
         if events:
-            self._progress.received += inbox.insert(self._session, self._agent.name, events)
+            count, size = inbox.insert(self._session, self._agent.name, events)
+            self._capacity.use(count, size)
+            self._received_at = time.monotonic()
+            self._progress.received += count
+            kinds = list(map(type, events))
+            self._progress.rollbacks += kinds.count(StateLost)
+            self._progress.discontinuities += kinds.count(Discontinuity)
             self._subscriptions.observe(events)
             events[-1].ack()
-        return len(events) == BATCH
+        return len(events) == room
 
     def _ended(self, reason: str) -> None:
         code, name = reason.partition(":")[0], self._agent.name
         if code == "replaced" and self._may_rejoin and not self._progress.has_attached:
             self._may_rejoin = False
-            self._outbox.doubt_inherited()  # the copy that replaced this state may be a restore of the same backup
+            self._outbox.doubt_inherited(spares_fresh=False)  # the copy that replaced this state may descend from it
             self._agent.rejoin()
         elif code in ("replaced", "taken"):
             raise Unusable(ANOTHER_STATE.format(name=name, schema=self._options.database.schema))
@@ -147,6 +184,7 @@ class Owner:
         if is_attached and not progress.is_attached:
             _log.info("attached: at the station %s", status["station"])
             self._session.run("UPDATE roamcast.bridge SET has_attached = true WHERE NOT has_attached")
+            self._outbox.adopt_origin()
         progress.is_attached = is_attached
         progress.has_attached |= is_attached
         progress.subscriptions_missing = len(missing)

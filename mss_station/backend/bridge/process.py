@@ -19,6 +19,7 @@ from roamcast.mss_station.backend.bridge.database import Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import SessionOver
+from roamcast.mss_station.backend.bridge.yielding import Candidate
 from roamcast.mss_station.monitoring.server import HttpServer
 from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.transport.version import package_version
@@ -91,8 +92,7 @@ def _work(options: Options, progress: Progress) -> None:
             problem = f"no database: {options.database.explain(error)}"
             if problem != progress.problem:
                 _log.warning("database_failed: %s; trying again", problem.partition(": ")[2])
-            progress.role, progress.problem, progress.is_attached = "starting", problem, False
-            progress.subscriptions_missing = 0
+            progress.end_session("starting", problem)
             progress.database_errors += 1
             progress.turned_at = time.monotonic()
             progress.stop.wait(RECONNECT_S)
@@ -106,14 +106,20 @@ def _run_session(options: Options, progress: Progress) -> None:
             progress.problem, progress.turned_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
             if progress.stop.wait(pause_s):
                 return
-        while not ownership.try_acquire(connection, database):
+        candidate = Candidate(lambda query, values: connection.execute(database.sql(query), values).fetchall(), options)
+        while not (candidate.may_acquire() and ownership.try_acquire(connection, database)):
             if progress.role != "standby":
                 _log.info("standby: another bridge is active")
             progress.role, progress.problem, progress.turned_at = "standby", None, time.monotonic()
             if progress.stop.wait(STANDBY_POLL_S):
                 return
+        candidate.withdraw()
         schema.stored_revision(connection, database, options.credential)  # it may have changed during the wait
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1
         _log.info("active: this bridge owns the schema %s", database.schema)
         owner.serve(connection, options, progress)
+    if not progress.stop.is_set():
+        _log.warning("yielded: this bridge reaches no station, and a standby does")
+        progress.yields += 1
+        progress.end_session("standby", None)

@@ -23,6 +23,9 @@ class Options:
     keep_s: float
     take_over: bool
     session_pooler: bool
+    inbox_max: int = 0
+    inbox_bytes_max: int = 0
+    """0 is no limit."""
 
 
 @dataclass
@@ -37,10 +40,21 @@ class Progress:
     is_attached: bool = False
     has_attached: bool = False
     """Whether this process has ever had a session with a station."""
+    is_paused: bool = False
+    """Whether the inbox is full."""
     subscriptions_missing: int = 0
     turned_at: float = field(default_factory=time.monotonic)
     """The last time at which the thread was not stuck."""
     takeovers: int = 0
+    yields: int = 0
+    rollbacks: int = 0
+    discontinuities: int = 0
     database_errors: int = 0
     received: int = 0
     outcomes: Counter[str] = field(default_factory=Counter)
+
+    def end_session(self, role: str, problem: str | None) -> None:
+        """Forget what holds only for an owner."""
+        self.role, self.problem = role, problem
+        self.is_attached = self.is_paused = False
+        self.subscriptions_missing = 0

@@ -19,6 +19,7 @@ from psycopg.pq import TransactionStatus
 
 from roamcast.mss_station.backend.bridge.database import Connection, Database
 
+ERASED: Final = "erased"
 APPEND: Final = """
 INSERT INTO roamcast.state SELECT %(last)s::bigint + 1, %(data)b
 WHERE (SELECT coalesce(max(n), 0) FROM roamcast.state) = %(last)s::bigint RETURNING n
@@ -30,13 +31,15 @@ class SessionOver(Exception):
 
 
 class DatabaseSession:
-    """A `StateStore` on the connection that holds the lock. `wake` is called when the outbox has new rows."""
+    """A `StateStore` on the connection that holds the lock. `wake` is called after a notification."""
 
     def __init__(self, connection: Connection, database: Database, wake: Callable[[], None]) -> None:
         self.database = database
         self.failure: str | None = None
-        self.is_notified = True
+        self.may_have_rows = True
         """Whether the outbox may have new rows."""
+        self.has_erased = False
+        """Whether `erase` has run since the state was last rewritten."""
         self.descriptor = connection.fileno()
         self._connection = connection
         self._wake = wake
@@ -48,8 +51,9 @@ class DatabaseSession:
         connection.execute(f'LISTEN "{database.outbox_channel}"')
         connection.autocommit = False
 
-    def _notified(self, _: object) -> None:
-        self.is_notified = True
+    def _notified(self, notification: psycopg.Notify) -> None:
+        self.has_erased |= notification.payload == ERASED
+        self.may_have_rows = True
         self._wake()
 
     def _noticed(self, notice: Diagnostic) -> None:
@@ -75,12 +79,23 @@ class DatabaseSession:
             cursor = self._connection.execute(self.database.sql(query), values, binary=True)
             return cursor.fetchall() if cursor.rownumber is not None else []
 
+    def peek(self, query: str) -> bool:
+        """Return whether a query has rows. It opens no transaction, and so costs one round trip. Raises SessionOver."""
+        with self.guard():
+            if self._connection.pgconn.transaction_status != TransactionStatus.IDLE:
+                return bool(self.run(query))
+            self._connection.autocommit = True
+            rows = self.run(query)
+            self._connection.autocommit = False
+            return bool(rows)
+
     def read_notifications(self) -> None:
         """Read what the server has sent unasked. Raises SessionOver if it has closed the connection."""
         with self.guard():
             self._connection.pgconn.consume_input()
-            while self._connection.pgconn.notifies() is not None:
-                self.is_notified = True
+            while (notification := self._connection.pgconn.notifies()) is not None:
+                self.has_erased |= notification.extra == ERASED.encode()
+                self.may_have_rows = True
 
     def load(self) -> bytes:
         """Return the agent's state."""

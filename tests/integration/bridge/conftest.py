@@ -24,9 +24,9 @@ class Backend:
         self.credential = group.credential(self.name)
         self.cleanup = ExitStack()
 
-    def bridge(self, *options, role="active", url=None):
+    def bridge(self, *options, role="active", url=None, credential=None):
         log = self.home / f"bridge{next(_numbers)}.log"
-        bridge = BridgeProcess(self.credential, url or self.url, *options, log=log)
+        bridge = BridgeProcess(credential or self.credential, url or self.url, *options, log=log)
         self.cleanup.callback(bridge.close)
         if role is not None:
             bridge.wait_role(role)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import threading
 from types import SimpleNamespace
 
@@ -13,6 +14,7 @@ from roamcast.mss_station.backend.bridge import Worker, send
 from tests.integration.bridge.conftest import Backend, texts
 from tests.integration.bridge.test_recovery import NOTICES
 from tests.support.databases import new_server
+from tests.support.tools import find_tool
 from tests.support.waiting import TIMEOUT_S, until
 
 
@@ -30,7 +32,7 @@ def site(group, tmp_path):
                 backend.cleanup.callback(thread.join)
                 backend.cleanup.callback(worker.stop)
                 backend.cleanup.callback(primary.kill)  # ends a commit that waits for the replica
-                bridge, phone = backend.bridge(url=both), backend.phone()
+                bridge, phone = backend.bridge("--subscribe", "news", url=both), backend.phone()
                 phone.send(backend.name, "before")
                 assert (texts(phone, 1), backend.outcomes()) == (["before"], ["stored"])
                 yield SimpleNamespace(primary=primary, replica=replica, backend=backend, bridge=bridge, phone=phone)
@@ -88,8 +90,41 @@ def test_a_replica_that_lags_reports_its_loss_and_repeats_no_row(site):
     lose_replica(site)
     backend.group.restore()
     assert texts(phone, 1) == ["once"]
+    site.primary.kill()
+    until(lambda: site.bridge.get("/readyz")[1].startswith("no database"), "the bridge notices the failure")
+    site.bridge.process.send_signal(signal.SIGSTOP)  # so that the application reconnects first
+    assert phone.publish("news", "published").wait(TIMEOUT_S) == "stored"
     fail_over(site)
+    backend.send(phone, "fresh 1", "fresh 2")
+    site.bridge.process.send_signal(signal.SIGCONT)
     assert ("state_lost",) in backend.rows(1, NOTICES)
     site.bridge.wait_role("active")
     phone.send(backend.name, "after")
-    assert (texts(phone, 1), backend.outcomes()) == (["after"], ["stored", "unknown", "stored"])
+    assert texts(phone, 4) == ["fresh 1", "fresh 2", "published", "after"]
+    assert backend.outcomes() == ["stored", "unknown", *["stored"] * 4]
+    metrics = site.bridge.metrics()
+    assert (metrics["rollbacks_total"], metrics["sent_total unknown"]) == (1, 1)
+
+
+def test_a_bridge_and_a_worker_leave_a_server_that_hangs(site):
+    find_tool("ps")
+    lose_replica(site)
+    site.replica.start()
+    with site.primary.frozen():
+        site.replica.administer("SELECT pg_promote()")
+        site.phone.send(site.backend.name, "after")
+        assert texts(site.phone, 1) == ["after"]
+    assert "has not answered" in site.bridge.output()
+
+
+@pytest.mark.long
+def test_a_bridge_leaves_a_primary_that_waits_for_its_promoted_replica(site):
+    lose_replica(site)
+    site.replica.start()
+    site.replica.administer("SELECT pg_promote()")
+    site.primary.administer("ALTER SYSTEM SET synchronous_standby_names = '*'")
+    site.primary.administer("SELECT pg_reload_conf()")
+    until(lambda: ask(site.primary, "SHOW synchronous_standby_names") == [("*",)], "the setting is read")
+    site.primary.administer("CHECKPOINT")  # the checkpointer is the one that announces the setting
+    site.phone.send(site.backend.name, "after")
+    assert site.backend.texts(2) == ["before", "after"]
