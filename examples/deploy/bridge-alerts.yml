@@ -34,3 +34,47 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A subscription of {{ $labels.job }} is refused. Check the topic and its permissions."
+
+      - alert: RoamcastBridgeInboxFull
+        expr: max by (job) (max_over_time(roamcast_bridge_inbox_paused[1m])) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The inbox of {{ $labels.job }} is full, and messages wait at the stations. Check the workers."
+
+      - alert: RoamcastBridgeRowsExpired
+        expr: max by (job) (max_over_time(roamcast_bridge_inbox_expired[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Inbox rows of {{ $labels.job }} have expired before a worker handled them. Check the workers."
+
+      # increase() misses what a new process has counted before its first scrape, as it does after a restore.
+      - alert: RoamcastBridgeRolledBack
+        expr: |
+          sum by (job) (
+            increase(roamcast_bridge_rollbacks_total[1h]) > 0
+            or roamcast_bridge_rollbacks_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ $labels.job }} has lost commits in a failover or restore. Check its unknown outbox rows."
+
+      - alert: RoamcastBridgeMessagesMissing
+        expr: |
+          sum by (job) (
+            increase(roamcast_bridge_discontinuities_total[1h]) > 0
+            or roamcast_bridge_discontinuities_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "Messages for {{ $labels.job }} are missing. Check for a lost station, or an expiry of its host."
+
+      - alert: RoamcastBridgeRowsNotSent
+        expr: |
+          sum by (job, state) (
+            increase(roamcast_bridge_sent_total{state!="stored"}[1h]) > 0
+            or roamcast_bridge_sent_total{state!="stored"} > 0 and on (job, instance) time() - process_start_time_seconds < 3600
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Outbox rows of {{ $labels.job }} are {{ $labels.state }}. Read their reason; to send one again, insert a copy."
