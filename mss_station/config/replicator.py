@@ -108,12 +108,14 @@ class ConfigReplicator:
     def put(self, key: str, value: bytes | None) -> Version:
         """Write an entry in the open tick. None deletes it.
 
-        A station that most others do not answer cannot know their hosts, so its enrolments yield to theirs.
+        A station that most others do not answer cannot know their hosts, so its enrolments yield to theirs. A new key
+        for such a host yields too, because it would otherwise bring back a number that has lost elsewhere.
 
         Raises:
             LanRefused: The node accepts no local updates at present. Nothing has changed.
         """
-        yields = key.startswith(schema.HOSTS) and self.inquiries.is_in_minority(self._node.peers())
+        is_doubtful = key in self.entries or self.inquiries.is_in_minority(self._node.peers())
+        yields = key.startswith(schema.HOSTS) and is_doubtful
         version = self._node.put(key, value, yields=yields)
         self.confirmations.stage(key, version)
         return version

@@ -64,3 +64,13 @@ def test_a_silent_peer_is_awaited_once_and_one_that_is_down_never():
     assert not inquiries.is_in_minority(("down",)), "the survivor of two stations must outrank the one that crashed"
     inquiries.acknowledged("silent", 1)
     assert list(inquiries.begin([KEY], reachable, 0).questions) == ["silent"]
+
+
+def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):  # noqa: F811
+    pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
+    pair.one.now += REPEAT_AFTER
+    pair.one.tick(lambda port: port._node.put(KEY, schema.host_value(ANN), yields=True))
+    pair.one.tick(lambda port: port.put(KEY, schema.host_value(replace(ANN, rekeys=1))))
+    assert pair.one.port.entries[KEY].version.written_at > pair.other.port.entries[KEY].version.written_at
+    pair.settle()
+    assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == RIVAL
