@@ -1,7 +1,7 @@
 """The Expo example's backend for a station of `mss-station dev`. It enrols devices, and answers as the host `office`.
 
 It has no login, and listens only on this machine. A real backend takes the user from its own session, as
-docs/applications/web.md shows.
+docs/applications/web.md shows, and ends its hosts as in docs/operations/provisioning.md.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import sys
 import threading
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -42,8 +43,10 @@ def enrolment(admin: Admin) -> FastAPI:
 
     @app.post("/enrol")
     def enrol(asked: Device) -> PlainTextResponse:
+        # A host's name outlasts its account. The device id is random, so this one does not reveal the user.
+        name = "app-" + sha256(f"{asked.user} {asked.device}".encode()).hexdigest()[:24]
         try:
-            enrolled = admin.hosts.enrol(f"app-{asked.user}-{asked.device}", public_key=asked.public_key)
+            enrolled = admin.hosts.enrol(name, public_key=asked.public_key)
         except Error as error:
             return PlainTextResponse(str(error), 409)
         return PlainTextResponse(enrolled.credential)

@@ -70,6 +70,7 @@ class _Handler(LoopbackHandler):
                 case "/enrol", {"token": str(token), "device": str(device), "publicKey": str(public_key)}:
                     answer = {"credential": stations.enrol(sessions.host(token, device), public_key)}
                 case "/leave", {"token": str(token)}:
+                    stations.erase(sessions.hosts(token))  # here a sign-out also deletes the account
                     sessions.end(token)
                     answer = {}
                 case "/kill", {"station": str(station)}:

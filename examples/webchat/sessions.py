@@ -26,6 +26,7 @@ class Sessions:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._users: dict[str, str] = {}
+        self._hosts: dict[str, set[str]] = {}
 
     def begin(self, name: str) -> tuple[str, str]:
         """Return a new user id, which the next holder of the name will not share, and its secret token."""
@@ -42,13 +43,25 @@ class Sessions:
         """Make the token invalid, and its name available."""
         with self._lock:
             self._users.pop(token, None)
+            self._hosts.pop(token, None)
+
+    def hosts(self, token: str) -> list[str]:
+        """Return the host names that the session has been given."""
+        with self._lock:
+            return sorted(self._hosts.get(token, ()))
 
     def host(self, token: str, device: str) -> str:
-        """Return the host name for a device. Its user comes from the session, and never from the page."""
+        """Return the host name for a device. Its user comes from the session, and never from the page.
+
+        The chat shows it as the sender. A host's name outlasts its erasure, so use a random one for a real account.
+        """
         with self._lock:
             user = self._users.get(token)
         if user is None:
             raise Refused(HTTPStatus.FORBIDDEN, "the session has ended; sign out, and join again")
         if not DEVICE.fullmatch(device):
             raise Refused(HTTPStatus.BAD_REQUEST, "the device id must have 16 hex digits")
-        return f"{user}.{device}"
+        name = f"{user}.{device}"
+        with self._lock:
+            self._hosts.setdefault(token, set()).add(name)
+        return name

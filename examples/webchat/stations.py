@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from roamcast.mh_agent import Agent, Error, Message
-from roamcast.mss_station import NameTaken
+from roamcast.mss_station import NameTaken, NotFound
 from roamcast.mss_station.testing import LocalGroup
 
 DOWN_S: Final = 10
@@ -38,6 +38,13 @@ class Stations:
                 credential = hosts.rekey(name, public_key=public_key).credential
             self._group.sync()
             return self._group.route(credential)
+
+    def erase(self, names: list[str]) -> None:
+        """End hosts for good and delete their data, whether or not their devices have said goodbye."""
+        with self._lock:
+            for name in names:
+                with suppress(NotFound):  # its enrolment has failed
+                    self._group.admin.hosts.erase(name)
 
     def kill(self, station: str) -> str:
         """End a station with SIGKILL, and return a notice for the page."""

@@ -151,8 +151,9 @@ def test_two_people_chat_through_a_killed_station_and_without_a_network(tmp_path
         expect(bob.get_by_text("You said: a secret")).to_be_visible()
         other_tab = visit(bob.context)
         assert "You said: a secret" in str(bob.context.storage_state(indexed_db=True))
-        with other_tab.expect_response("**/leave"):
+        with other_tab.expect_response("**/leave") as erasure:
             other_tab.get_by_role("button", name="Sign out").click()
+        assert erasure.value.ok
         join(bob, "bob")  # somebody else, under the name that is free again
         say(bob, "hello", "Stored ✓")
         sees(bob, "echo", ["You said: hello"])
