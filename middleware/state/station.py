@@ -130,6 +130,8 @@ class StationState:
         """The numbers of the hosts that an operator has revoked."""
         self.erased: set[int] = set()
         """The numbers of the revoked hosts of which no presence and no retained message is kept."""
+        self.retained_of_nameless = 0
+        """The number of messages retained since the start whose sender's number had no name, or had lost it."""
         self.records: dict[HostId, dict[int, Record]] = {}
         """The custody records, by host incarnation and arrival epoch."""
         self._incarnations: dict[int, list[int]] = {}

@@ -715,6 +715,11 @@ class StationCore:
         owned = [topic for host in nameless for topic in station.retained.owned_by(host)]
         return [*station.retained.configured_topics(), *owned]
 
+    @property
+    def retained_of_nameless(self) -> int:
+        """The number of messages that this core has retained from host numbers without a name."""
+        return self.station.retained_of_nameless
+
     def subscriber_count(self, topic: int) -> int:
         """Return the number of attached hosts that subscribe to `topic`, or to any part of that family."""
         return self.subscriptions.subscriber_count(topic)

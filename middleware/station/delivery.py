@@ -111,8 +111,13 @@ class Delivery:
     def _retained(self, row: Row) -> list[Write]:
         station = self.station
         is_setting = row.kind in SETTING_KINDS and not station.is_abandoned(row.addressee)
-        writes = station.retained.placed(row) if is_setting else []
-        return writes + station.retained.erase(row.addressee) if writes and row.host in station.erased else writes
+        if not is_setting or not (writes := station.retained.placed(row)):
+            return []
+        if row.host in station.erased:
+            return writes + station.retained.erase(row.addressee)
+        if station.numbers.get(station.names.get(row.host, "")) != row.host:
+            station.retained_of_nameless += 1
+        return writes
 
     def _duplicate_placed(self, row: Row, place: PlaceRow) -> None:
         """Remember a duplicate as an alias of the first entry. Only a refusal is passed on, to the sender.

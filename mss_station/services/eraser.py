@@ -13,7 +13,6 @@ from typing import Final
 
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.rows import MessageId
-from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_updates import HostUpdates
 from roamcast.mss_station.config.hosts import HostRevoked
@@ -26,8 +25,6 @@ NAMES_PER_STEP: Final = 500
 BYTES_PER_STEP: Final = 16 << 20
 READ_BYTES_MIN: Final = 16 << 10
 """Reading a smaller payload counts as this many bytes."""
-SEARCH_INTERVAL: Final = 60 * SECOND
-"""The pause between searches without a new erasure. They find the late messages of a number that has lost its name."""
 
 
 class Eraser:
@@ -44,7 +41,8 @@ class Eraser:
         """The erased hosts whose configuration entries have yet to be checked, the newest last."""
         self._topics: deque[int] = deque()
         """The topics that the current search for retained messages has yet to visit."""
-        self._search_at = 0
+        self._searched: int | None = None
+        """The core's `retained_of_nameless` when the last search began; None if another search is due anyway."""
         self._senders: dict[int, tuple[MessageId, str]] = {}
         """The retained message that was last read on each topic, and its sender."""
         engine.on_first_tick(self._start)
@@ -73,7 +71,7 @@ class Eraser:
             self._engine.core.erase(record.number)
         self._names += names
         self._store.scrub_soon(self._engine.clock.now())
-        self._search_at = 0
+        self._searched = None
         self._search()
 
     def _correct_entries(self) -> None:
@@ -89,12 +87,12 @@ class Eraser:
 
     def _search(self) -> None:
         """Continue the search for retained messages of erased hosts, or begin one that is due."""
-        engine, now = self._engine, self._engine.clock.now()
-        if not self._registry.erased or (not self._topics and now < self._search_at):
+        engine = self._engine
+        if not self._registry.erased or (not self._topics and self._searched == engine.core.retained_of_nameless):
             return
         engine.open_tick()
         if not self._topics:
-            self._search_at = now + SEARCH_INTERVAL
+            self._searched = engine.core.retained_of_nameless
             self._topics.extend(engine.core.topics_with_unknown_sender())
             self._senders = {topic: self._senders[topic] for topic in self._topics if topic in self._senders}
         budget = BYTES_PER_STEP
@@ -108,7 +106,7 @@ class Eraser:
         id, cost = (message.slot, message.n), 0
         if topic not in self._senders or self._senders[topic][0] != id:
             if (payload := message.item or self._store.load_item(*id)) is None:
-                self._search_at = 0  # the payload is among the writes of the open tick
+                self._searched = None  # the payload is among the writes of the open tick
                 return 0
             self._senders[topic] = id, decode_item(payload).sender
             cost = max(len(payload), READ_BYTES_MIN)
