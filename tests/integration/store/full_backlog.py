@@ -16,6 +16,7 @@ from roamcast.mss_station.store import StationIdentity, Store
 
 SIZE = 200_000
 directory, identity = Path(sys.argv[1]), StationIdentity("north", 1, 7)
+is_erasing = "erasing" in sys.argv[2:]
 
 
 def row(n: int) -> Row:
@@ -59,6 +60,12 @@ with Store.open(directory, identity) as store:
     for n in range(1, last + 1):
         assert backlog.payload(1, n) == row(n).item
         store.commit([PutHostState(HostState(1, (0, n))), TrimBacklog(EVERYBODY, n)])
+        if is_erasing and n == last // 2:  # the scrub moves the later half of the backlog
+            store.scrub_soon(-60 * SECOND)
+            now = -50 * SECOND
+            while now < -48 * SECOND:
+                now = store.housekeep(now)
+            assert not store.unused_bytes() and not store.wal_bytes()
 
     now = 0
     while now < 10 * SECOND:

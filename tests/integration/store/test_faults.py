@@ -42,14 +42,15 @@ print("free", flush=True)
 """
 
 
-@pytest.mark.parametrize("child", ["full_disk", "full_backlog", "full_station"])
+@pytest.mark.parametrize("child", ["full_disk", "full_backlog", "full_backlog erasing", "full_station"])
 def test_disk_full_on_a_small_volume(tmp_path: Path, child: str) -> None:
     mount = f'mount -t tmpfs -o size=24m none "{tmp_path}"'
     enter = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
     if not shutil.which("unshare") or subprocess.run([*enter, mount], capture_output=True).returncode:
         lacking(*MOUNT_NAMESPACE)
-    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, "-m", f"{__package__}.{child}", str(tmp_path)]
-    run = subprocess.run(script, cwd=CHILDREN.parents[2], capture_output=True, text=True, timeout=120)
+    module, *options = child.split()
+    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, "-m", f"{__package__}.{module}", str(tmp_path)]
+    run = subprocess.run(script + options, cwd=CHILDREN.parents[2], capture_output=True, text=True, timeout=120)
     assert run.stdout == "fine\n", run.stderr
 
 

@@ -1,0 +1,171 @@
+"""The erasure of a host at real stations: what other hosts see, what the files hold, and what the audit finds."""
+
+from __future__ import annotations
+
+import pytest
+
+from examples.support.commands import station_command
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.mh_agent import Agent, Message, Presence
+from roamcast.mss_station import HostRevoked
+from roamcast.mss_station.testing import LocalGroup
+from tests.integration.test_delivery_logs import audited
+from tests.support.forking import run_forked
+from tests.support.remains import marked, marks_in
+from tests.support.waiting import TIMEOUT_S, until
+
+SETTINGS = {"failover": "on", "presence": "on", "presence-grace": "1s", "spool-grace": "100ms"}
+TOPICS = ["news", "motd", "pos.<host>"]
+SIZES = (30, 100, 1_500, 4_100, 200_000)
+SCRUBBED_S = 3 * TIMEOUT_S
+
+
+def stored(*receipts):
+    assert {receipt.wait(TIMEOUT_S) for receipt in receipts} == {"stored"}
+
+
+def bodies(agent):
+    return [event.body for event in agent.drain(timeout=TIMEOUT_S) if isinstance(event, Message)]
+
+
+def retained_at(group, station):
+    """Return the retained bodies, and the hosts with presence, that a new subscriber gets from the station."""
+    with group.agent(f"new-{len(group.credentials)}", station.id) as agent:
+        stored(*map(agent.subscribe, ("news", "motd", "pos.*", "$presence/*")))
+        events = list(agent.drain(timeout=TIMEOUT_S))
+    present = {event.host for event in events if isinstance(event, Presence)}
+    return [event.body for event in events if isinstance(event, Message)], present
+
+
+def wait_for_marks(group, labels):
+    for station in group.stations:
+        until(lambda s=station: marks_in(s.directory) == labels, f"{station.id} holds only {labels}", SCRUBBED_S)
+
+
+def assert_refused(credential):
+    """Assert that the station which enrolled the host, and which its agent tries first, refuses the key."""
+    with Agent(credential, state=None) as agent:
+        until(lambda: "unknown key" in (agent.status["problem"] or ""), f"the key in {credential} is refused")
+
+
+def assert_audit_is_clean(group, folder):
+    for station in group.stations:
+        assert station.stop() == 0
+        station_command("logs", "verify", station.directory)
+        station_command("logs", "upload", station.directory, folder)
+    report = audited(folder)
+    assert [row for row in report.findings.to_pylist() if row["severity"] != "info"] == []
+    assert report.verdict == CLEAN
+
+
+def test_no_file_of_any_station_keeps_a_body_of_an_erased_host(tmp_path):
+    with LocalGroup(3, topics=TOPICS, settings=SETTINGS, proxies=False) as group:
+        ada, office = group.agent("ada", "s3"), group.agent("office", "s2")
+        group.agent("sleeper", "s1").close()
+        group.admin.groups.add("phones", ["ada", "sleeper"])
+        stored(
+            *(ada.send("office", marked("sent", size)) for size in SIZES),
+            *(office.send("ada", marked("read", size)) for size in SIZES),
+            ada.send("sleeper", marked("unread")),
+            ada.broadcast(marked("news", 9_000), topic="news", retain=True),
+            ada.broadcast(marked("position"), topic="pos.ada", retain=True),
+            ada.broadcast(marked("superseded"), topic="motd", retain=True),
+        )
+        assert marks_in(*(station.directory for station in group.stations)) >= {"sent", "read", "superseded"}
+        for agent in (ada, office):
+            for _ in SIZES:
+                agent.receive(TIMEOUT_S).ack()
+        stored(ada.subscribe("pos.office"))
+        ada.close()
+        stored(office.broadcast(marked("waiting"), topic="pos.office"))
+        stored(office.broadcast(marked("kept"), topic="motd", retain=True))
+        for size in SIZES * 4:  # the two backlogs share pages
+            stored(office.send("ada", marked("waiting", size)), office.send("sleeper", marked("kept")))
+        for station in group.stations:
+            until(lambda s=station: s.status()["backlog"]["entries"] > 40, "the messages are in the backlog")
+            assert marks_in(station.directory) >= {"news", "position", "waiting"}
+
+        down = group.station("s3")
+        down.kill()
+        assert "erased host ada" in station_command("hosts", "erase", group.station("s1").directory, "ada")
+        down.admin.hosts.rekey("ada", out=tmp_path / "rekeyed.toml")
+        down.admin.groups.add("late", ["ada"])
+        group.start()
+
+        wait_for_marks(group, {"kept", "unread"})
+        assert bodies(group.agent("sleeper")) == [marked("unread"), *[marked("kept")] * 20]
+        assert office.send("ada", "hello?").wait(TIMEOUT_S) == "refused"
+        for credential in (group.credential("ada"), tmp_path / "rekeyed.toml"):
+            assert_refused(credential)
+        for station in group.stations:
+            retained, present = retained_at(group, station)
+            assert retained == [marked("kept")] and "office" in present and "ada" not in present
+            assert {one.name: one.hosts for one in station.admin.groups.list()} == {"phones": ("sleeper",), "late": ()}
+        wait_for_marks(group, {"kept"})
+
+        assert_audit_is_clean(group, tmp_path / "uploaded")
+        assert not any("<<mark" in station.output() for station in group.stations)
+
+
+@pytest.mark.long
+@pytest.mark.full("s1")
+@pytest.mark.parametrize("last", ["s1", "s2"])
+def test_an_erasure_wins_against_a_concurrent_enrolment(last, tmp_path):
+    with LocalGroup(2, topics=TOPICS, settings=SETTINGS) as group:
+        office = group.agent("office", "s2")
+        group.cut("s1", "s2")
+        for name in sorted(("s1", "s2"), key=last.__eq__):
+            group.station(name).admin.hosts.enrol("ada", out=tmp_path / f"{name}.toml", groups=[f"at-{name}"])
+        group.station("s1").admin.hosts.erase("ada")
+        with Agent(tmp_path / "s2.toml", acknowledge="manual") as ada:
+            stored(*(ada.broadcast(marked("retained"), topic=topic, retain=True) for topic in ("news", "pos.ada")))
+            stored(office.send("ada", marked("waiting")), office.broadcast(marked("kept"), topic="motd", retain=True))
+            group.restore()
+            until(lambda: ada.status["state"] == "ended" or ada.status["key_refused"], "ada is shut out")
+        wait_for_marks(group, {"kept"})
+        for station in group.stations:
+            assert_refused(tmp_path / f"{station.id}.toml")
+            retained, present = retained_at(group, station)
+            assert retained == [marked("kept")] and "ada" not in present
+            assert not any(one.hosts for one in station.admin.groups.list())
+            with pytest.raises(HostRevoked):
+                station.admin.hosts.enrol("ada")
+        assert_audit_is_clean(group, tmp_path / "uploaded")
+
+
+def test_a_revoked_host_is_erased_at_a_stopped_station_that_is_then_compacted():
+    with LocalGroup(topics=TOPICS, settings=SETTINGS, proxies=False) as group:
+        station = group.station("s1")
+        stored(group.agent("ada").broadcast(marked("news"), topic="news", retain=True))
+        group.admin.hosts.revoke("ada")
+        assert "ada" in retained_at(group, station)[1]
+        refused = run_forked("mss-station", "compact", station.directory)
+        assert refused.returncode == 3 and "stop" in refused.stderr
+        station.kill()
+        group.admin.hosts.erase("ada")
+        assert "compacted the store of s1" in station_command("compact", station.directory)
+        station.start()
+        retained, present = retained_at(group, station)
+        assert not retained and "ada" not in present
+
+
+@pytest.mark.long
+def test_the_audit_accepts_what_a_cut_off_station_still_delivers(tmp_path):
+    with LocalGroup(2, topics=TOPICS, settings=SETTINGS) as group:
+        ada, office = group.agent("ada", "s2"), group.agent("office", "s2")
+        stored(ada.subscribe("news"))
+        stored(office.broadcast(marked("before"), topic="news"))
+        assert bodies(ada) == [marked("before")]
+        erasing = group.station("s1")
+        until(lambda: marks_in(erasing.directory), "s1 has the subscription")
+        group.cut("s1", "s2")
+        erasing.admin.hosts.erase("ada")
+        erasing.restart()  # it restates its hosts
+        ada.resume()
+        stored(ada.subscribe("motd"))
+        stored(*(office.broadcast(marked("after"), topic=topic) for topic in ("news", "motd")))
+        assert bodies(ada) == [marked("after")] * 2
+        group.restore()
+        assert_refused(group.credential("ada"))
+        wait_for_marks(group, set())
+        assert_audit_is_clean(group, tmp_path / "uploaded")
