@@ -71,6 +71,7 @@ def act(row):
     if action == "raises" or (action == "stumbles" and not row.attempts):
         raise ValueError("no")
     if action == "kills":
+        print("dying", flush=True)
         os.kill(os.getpid(), signal.SIGKILL)
     return STATEMENTS.get(action, "SELECT 1"), suppress(Exception) if action == "swallows" else nullcontext()
 
