@@ -12,7 +12,8 @@ from tests.compat.releases import V0_2, V0_3, Release
 from tests.support.remains import marked, marks_in
 
 
-@pytest.mark.parametrize("old", [pytest.param(V0_2, marks=pytest.mark.long), V0_3], ids=["0.2.0", "0.3.0"])
+@pytest.mark.long
+@pytest.mark.parametrize("old", [V0_2, V0_3], ids=["0.2.0", "0.3.0"])
 def test_an_erasure_in_a_mixed_group(old: Release, code_of: Callable[[Release], Path], tmp_path: Path) -> None:
     with Deployment(tmp_path) as current, Deployment(tmp_path, code_of(old)) as released:
         released.create_group("ada", "bob")
