@@ -51,6 +51,8 @@ class Client(ServerConnection):
         super().connection_made(transport)
         if hasattr(transport, "set_read_buffer_limits"):  # TLS would read 256 KiB ahead, and never free that buffer
             transport.set_read_buffer_limits(SLICE_BYTES)
+        elif hasattr(transport, "max_size"):  # all of a read is parsed, and tiny messages then take 20 times their size
+            transport.max_size = SLICE_BYTES
         self._clients.enter(self, transport.get_extra_info("socket").fileno())
 
     def connection_lost(self, exc: Exception | None) -> None:

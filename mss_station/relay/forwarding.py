@@ -142,7 +142,6 @@ async def _upward(web: Connection, station: socket.socket, traffic: Traffic) -> 
         traffic.up += len(data)
         with suppress(OSError):  # `_downward` ends the connection, after the station's last frames
             await loop.sock_sendall(station, data)
-        del data  # an idle connection would keep its last message
     return Close.TEXT
 
 

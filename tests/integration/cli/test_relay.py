@@ -313,6 +313,17 @@ def test_the_default_limits_fit_the_memory_of_the_manifests(make_rig, tmp_path, 
     assert empty + rig.relay.metrics()["connections_max"] * used + server.WAITING_MAX * waiting < 0.85 * (1 << 20)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports resident memory")
+def test_tiny_messages_for_a_busy_station_wait_in_the_kernel(make_rig):
+    rig = make_rig()
+    clients = [(rig.dial(), rig.accept())[0] for _ in range(20)]
+    before = rig.relay.resident_kib()
+    for web in clients:
+        web.socket.sendall(b"\x82\x81mask!" * 8_000)
+    rig.ready()
+    assert (rig.relay.resident_kib() - before) / len(clients) < 256
+
+
 def test_a_full_relay_says_so_and_recovers(make_rig):
     rig = make_rig("--connections-max", 1)
     assert fetch(rig.relay.port, "/healthz")[:2] == (200, "ok\n")
