@@ -62,7 +62,7 @@ x-api: &api
 
 x-bridge: &bridge
   <<: *image
-  command: [python, /opt/start_bridge.py, /etc/roamcast, "--http=*:9466"]
+  command: [python, /opt/start_bridge.py, /etc/roamcast, "--http=*:9466", --inbox-max=1000000, --inbox-bytes-max=1GiB]
   environment:
     ROAMCAST_PEERS: *peers
     ROAMCAST_DATABASE: postgresql://roamcast@postgres:5432/roamcast

@@ -190,7 +190,14 @@ spec:
       containers:
         - name: bridge
           image: roamcast:0.4.0
-          command: [python, /opt/start_bridge.py, /etc/roamcast, "--http=*:9466", --log-format=json]
+          command:
+            - python
+            - /opt/start_bridge.py
+            - /etc/roamcast
+            - --http=*:9466
+            - --inbox-max=1000000
+            - --inbox-bytes-max=1GiB
+            - --log-format=json
           env:
             - name: ROAMCAST_PEERS
               value: https://station-0.stations:8081,https://station-1.stations:8081,https://station-2.stations:8081
