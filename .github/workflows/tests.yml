@@ -24,6 +24,8 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # a container test builds the previous release
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
@@ -33,6 +35,12 @@ jobs:
       - name: Full tier
         if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: sudo env "PATH=$PATH" bash .ci/run
+      - name: Container tools
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: |
+          sudo apt-get update
+          sudo apt-get install -y podman netavark aardvark-dns catatonit debootstrap debian-archive-keyring
+          sudo ln -sf /usr/libexec/docker/cli-plugins/docker-compose /usr/local/bin/docker-compose
       - name: Long tier
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: sudo env "PATH=$PATH" ROAMCAST_TOOLS=required python3 dev.py test --long --install-system-packages
