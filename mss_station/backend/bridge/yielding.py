@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from roamcast.mh_agent.network.probe import reaches_station
+from roamcast.mh_agent.probe import reaches_station
 from roamcast.mss_station.backend.bridge.ownership import LOCK_CLASS, lock_key
 from roamcast.mss_station.backend.bridge.progress import Options
 

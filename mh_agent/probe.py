@@ -1,4 +1,7 @@
-"""Find out whether a host reaches a station, without disturbing the agent that has its session."""
+"""Find out whether a host reaches a station, without disturbing the agent that has its session.
+
+This module is not part of the public interface.
+"""
 
 from __future__ import annotations
 
