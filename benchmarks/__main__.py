@@ -106,6 +106,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--erasure": "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure",
         "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",
         "--bridge": "rates, latency and takeover of the PostgreSQL bridge, against a plain agent; the cost of `claim`",
+        "--bridge-writers": "slow commits of 16 writers into the bridge's outbox, against a plain table",
         "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
     }.items():
         modes.add_argument(flag, action="store_true", help=description)
@@ -210,6 +211,14 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
 
         messages, rows = (10_000, 100_000) if args.quick else (50_000, 1_000_000)
         return lambda workdir, plan: bridge.measure(workdir, plan, messages, rows), bridge.report, bridge.passed
+    if args.bridge_writers:
+        from benchmarks.bridge import writers
+
+        return (
+            lambda workdir, plan: writers.measure(workdir, plan, 2 if args.quick else 4),
+            writers.report,
+            writers.passed,
+        )
     if args.startup:
         return lambda workdir, plan: startup.measure(workdir), startup.report, lambda results: True
     if args.audit is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from benchmarks.bridge import run as bridge
+from benchmarks.bridge import writers
 from benchmarks.rig.plan import quick_plan
 from tests.support.tools import find_tool
 
@@ -20,3 +21,11 @@ def test_a_small_run_is_measured_and_judged(tmp_path):
     missed = {"rate": {"": [3, 1]}, "idle_ms": {"": [1, 12]}, "takeover_s": {"SIGKILL": 3}, "claim_ms": {"": [1, 3]}}
     assert bridge.passed(met)
     assert not any(bridge.passed(met | {name: value}) for name, value in missed.items())
+
+
+def test_the_writers_are_measured_and_judged(tmp_path):
+    find_tool("postgres")
+    results = writers.measure(tmp_path, quick_plan(()), seconds=0.2)
+    assert all(results["commits_per_s"].values()) and "roamcast.outbox" in writers.report(results)
+    verdicts = [writers.passed({"commits_per_s": {"plain": 100, "roamcast.outbox": rate}}) for rate in (79, 80)]
+    assert verdicts == [False, True]
