@@ -66,7 +66,7 @@ BEGIN
     RETURN added;
 END $$;
 
--- Delete the rows from a host, for it, and on the given topics of its own. Return their number.
+-- Delete the rows from a host, for it, and on the given topics. Return their number.
 CREATE FUNCTION roamcast.erase(host text, topics text[] DEFAULT '{}') RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     received bigint;
