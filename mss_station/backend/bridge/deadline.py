@@ -6,6 +6,7 @@ statement. So whenever a statement has had no answer for `SILENCE_S`, further co
 
 from __future__ import annotations
 
+import selectors
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
@@ -17,6 +18,8 @@ from psycopg.errors import ConnectionTimeout
 from psycopg.pq import TransactionStatus
 
 SILENCE_S: Final = 5.0
+RESUMED_S: Final = 0.1
+"""psycopg resumes an exchange this often, even if the socket is not ready."""
 POOLED_SILENCE_S: Final = 120.0
 """A pooler whose sessions are all busy looks like a server that hangs. PgBouncer lets a client wait this long."""
 IDENTITY: Final = "SELECT pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())"
@@ -67,7 +70,7 @@ class WatchedConnection(psycopg.Connection[tuple[Any, ...]]):
             raise
 
     def _watched(self, exchange: PQGen[_Result]) -> PQGen[_Result]:
-        """Pass on the steps of an exchange. psycopg resumes it ten times a second, even if the socket is not ready."""
+        """Pass on the steps of an exchange. Raises NoAnswer."""
         heard_at = checked_at = time.monotonic()
         is_hung = False
         try:
@@ -75,7 +78,8 @@ class WatchedConnection(psycopg.Connection[tuple[Any, ...]]):
             while True:
                 ready = yield wanted
                 now = time.monotonic()
-                if ready or self.pgconn.transaction_status != TransactionStatus.ACTIVE:
+                is_heard = ready and (now - heard_at < RESUMED_S / 2 or self._is_ready(wanted))
+                if is_heard or self.pgconn.transaction_status != TransactionStatus.ACTIVE:
                     heard_at, checked_at, is_hung = now, now, False
                 elif is_hung and now - checked_at > SILENCE_S / 10:  # the answer may have been on its way
                     raise NoAnswer(f"the server has not answered for {now - heard_at:.0f} s")
@@ -86,6 +90,12 @@ class WatchedConnection(psycopg.Connection[tuple[Any, ...]]):
         except StopIteration as end:
             result: _Result = end.value
             return result
+
+    def _is_ready(self, events: int) -> bool:
+        """Ask the system, because the binary package of psycopg 3.2 reports readiness after every interval."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self.pgconn.socket, events)
+            return bool(selector.select(0))
 
 
 def _open(address: Address) -> closing[WatchedConnection]:
