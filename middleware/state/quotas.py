@@ -90,8 +90,6 @@ class Quotas:
 
         Entries in the message table may have been received already, so they cause no refusal. The message waits until
         a collection has deleted them, or has moved them to the backlog.
-
-        Refusals are stored until the sender has read them, so it also waits while they alone exceed the quota.
         """
         if (setting := self.exceeded_rate(host)) is not None:
             return setting
@@ -99,11 +97,21 @@ class Quotas:
         if not limit or kind not in MESSAGE_KINDS or self._is_exempt(host):
             return None
         station = self.station
-        if station.queues.refusal_bytes_of(host) + station.table.refusal_bytes_of(host) > max(limit, REFUSAL_BYTES_MIN):
+        if self._has_too_many_refusals(host):
             return "sender-backlog-max"
         room = limit - station.queues.bytes_of(host) - size
         is_undecided = not station.queues.has_counted or station.table.bytes_of(host) > room
         return "sender-backlog-max" if room >= 0 and is_undecided else None
+
+    def _has_too_many_refusals(self, host: int) -> bool:
+        """Return whether the host's unread refusals exceed its quota, and nothing else bounds them.
+
+        A program that only sends never reads them, so it is not stopped where `spool_bytes_max` limits its backlog.
+        """
+        if self._settings.spool_bytes_max:
+            return False
+        unread = self.station.queues.refusal_bytes_of(host) + self.station.table.refusal_bytes_of(host)
+        return unread > max(self._settings.sender_backlog_max, REFUSAL_BYTES_MIN)
 
     def has_too_many_changes(self, sender: HostId) -> bool:
         """Return whether a change of the host's subscriptions must wait until it has acknowledged earlier ones.

@@ -273,6 +273,20 @@ def test_a_sender_that_reads_no_refusals_waits_until_it_does(old, monkeypatch):
     assert outcomes(w) == {"refused": 50, "stored": 1} and w.hellos == [1]
 
 
+@any_agent
+def test_unread_refusals_do_not_stop_a_sender_while_backlogs_have_a_size_limit(old, monkeypatch):
+    monkeypatch.setattr(quotas, "REFUSAL_BYTES_MIN", 0)
+    net = Group(1, sender_backlog_max=2_000)
+    w, backend = net.attach(old, w=1, backend=1)
+    permit(net, broadcast=[])
+    w.acknowledges = False
+    backend.send("never acknowledged", "w")
+    flood(w, numbered(50), None)
+    w.send("allowed", "backend")
+    net.run(2 * COLLECTED)
+    assert backend.got == ["allowed"]
+
+
 def test_a_fast_sender_whose_messages_are_read_is_slowed_but_never_refused():
     net = Group(1, 2, sender_backlog_max=10_000)
     w, reader = net.attach(w=1, reader=2)
