@@ -66,6 +66,9 @@ class Arrival:
         if self._refuse(attempt, state):
             return Outcome.ANSWERED
         is_new = not station.is_current(attempt.host_id)
+        if is_new and self._had_losing_number(attempt):
+            self.reset(attempt)
+            return Outcome.ANSWERED
         delivered = station.registry.delivered.get(attempt.host_id, 0)
         if attempt.alone and (delivered < attempt.hello.first_unacked - 1 or (is_new and not self._may_join(attempt))):
             return Outcome.WAITING
@@ -110,6 +113,18 @@ class Arrival:
         else:
             return False
         return True
+
+    def _had_losing_number(self, attempt: Attempt) -> bool:
+        """Return whether the last session belonged to a number that has lost its name to a concurrent enrolment.
+
+        Its position has passed over the messages for the winning number. A former station that answers does not know
+        the session under this number, so the search is needed only without one, and only once.
+        """
+        if attempt.is_number_checked or not attempt.hello.last_epoch or not (attempt.alone or attempt.former == LOST):
+            return False
+        attempt.is_number_checked = True
+        station, incarnation = self.station, attempt.hello.incarnation
+        return any(one.incarnation == incarnation and station.is_nameless(one.number) for one in station.hosts.values())
 
     def reset(self, attempt: Attempt) -> None:
         """Send RESET: the named session is unknown, or the host's state has rolled back (restored or cloned)."""

@@ -39,6 +39,8 @@ class Attempt:
     """The time of the next WAIT to the host."""
     alone_at: int | None = None
     """The time from which this station may admit the host by itself; None if the former one must answer."""
+    is_number_checked: bool = False
+    """Whether the incarnation has been looked for among the numbers that have lost an enrolment."""
     alone: bool = False
     """True once the attempt proceeds without the former station."""
     state: State | None = None

@@ -82,7 +82,7 @@ class Expiry:
         station, host = self.station, state.number
         if state.has_expired or not station.has_left(host) or station.view.successor_of(host >> 32) != station.own:
             return False
-        return station.numbers.get(station.name_of(host)) != host
+        return station.is_nameless(host)
 
     def _cause(self, state: HostState, is_informed: bool) -> str | None:
         """Return why this station must expire the host, or None.

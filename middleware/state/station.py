@@ -313,6 +313,10 @@ class StationState:
         """Return the host's name, or its number as text if the configuration does not name it yet."""
         return self.names.get(number, str(number))
 
+    def is_nameless(self, number: int) -> bool:
+        """Return whether the number's name has not arrived yet, or belongs to the number of another enrolment."""
+        return self.numbers.get(self.names.get(number, "")) != number
+
     def topic_name(self, number: int) -> str:
         """Return the display name of the topic `number`, which may be a member or a wildcard of a family."""
         return self.topics.name(number, self.name_of)

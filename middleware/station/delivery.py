@@ -115,7 +115,7 @@ class Delivery:
             return []
         if row.host in station.erased:
             return writes + station.retained.erase(row.addressee)
-        if station.numbers.get(station.names.get(row.host, "")) != row.host:
+        if station.is_nameless(row.host):
             station.retained_of_nameless += 1
         return writes
 
