@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from examples.support.commands import station_command
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.mh_agent import Agent, Message, Presence
 from roamcast.mss_station import HostRevoked
+from roamcast.mss_station.store.scrubbing import REBUILD_BYTES_MAX
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.test_delivery_logs import audited
 from tests.support.forking import run_forked
@@ -147,6 +150,27 @@ def test_a_revoked_host_is_erased_at_a_stopped_station_that_is_then_compacted():
         station.start()
         retained, present = retained_at(group, station)
         assert not retained and "ada" not in present
+
+
+@pytest.mark.long
+def test_a_large_store_keeps_few_fragments_and_none_once_it_is_compacted():
+    rng = random.Random(1)
+    waiting = [marked(f"waiting {number}", int(2 ** rng.uniform(5, 16))) for number in range(1_500)]
+    kept = [marked("kept", int(2 ** rng.uniform(5, 16))) for _ in waiting]
+    assert sum(map(len, kept)) > REBUILD_BYTES_MAX
+    with LocalGroup(hosts=["ada", "sleeper"], settings=SETTINGS, proxies=False) as group:
+        station, office = group.station("s1"), group.agent("office")
+        for one, other in zip(waiting, kept, strict=True):
+            stored(office.send("ada", one), office.send("sleeper", other))
+        until(lambda: station.status()["backlog"]["entries"] >= 2 * len(kept), "the messages are in the backlog")
+        assert len(marks_in(station.directory)) > len(waiting)
+        group.admin.hosts.erase("ada")
+        until(lambda: len(marks_in(station.directory)) < len(waiting) // 100, "the store is scrubbed", SCRUBBED_S)
+        assert station.stop() == 0
+        station_command("compact", station.directory)
+        assert marks_in(station.directory) == {"kept"}
+        station.start()
+        assert bodies(group.agent("sleeper")) == kept
 
 
 @pytest.mark.long
