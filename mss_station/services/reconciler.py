@@ -93,6 +93,7 @@ class Reconciler:
                 if (winner := self._registry.named(host.name)) is not None and winner.number != host.number:
                     self._engine.hosts.disconnect(host.number)  # its device must try again, instead of ending for good
                     fields = {"host": host.name, "key": "same" if winner.key == host.key else "different"}
+                    fields["groups"] = ",".join(sorted(self._registry.topic_registry.host_groups.groups_of(host.name)))
                     self._metrics.notice(Notice("warning", "enrolment_superseded", fields))
                 self._engine.hosts.forget(host.number)
             case HostShut(host):

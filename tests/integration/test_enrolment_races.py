@@ -160,7 +160,7 @@ def test_devices_that_have_used_a_losing_enrolment_are_told_and_recover(group, o
             for name, keys in ((twice, twice_keys), (taken, taken_keys))
         )
         converse(same, other)
-        alone.enrol(asleep := new_name())
+        alone.enrol(asleep := new_name(), groups=["staff"])
         assert same.send(asleep, "for the losing number").wait(TIMEOUT_S) == "stored"
         linked.enrol(twice, public_key=twice_keys.public)
         linked.enrol(taken)
@@ -179,5 +179,5 @@ def test_devices_that_have_used_a_losing_enrolment_are_told_and_recover(group, o
         linked.revoke(taken)
         until(lambda: other.status["key_refused"], "the revocation")
     lines = [line for line in group.station("s1").output().splitlines() if asleep in line]
-    assert any("enrolment_superseded" in line for line in lines), lines
+    assert any("enrolment_superseded" in line and "groups=staff" in line for line in lines), lines
     assert any("discarded" in line and "messages=1" in line for line in lines), lines
