@@ -44,7 +44,7 @@ def guess_reader() -> Reader:
     frame = entry_point.f_back
     while frame is not None:
         module, code = frame.f_globals.get("__name__"), frame.f_code
-        if module in _LAUNCHERS or (module == _ANYIO and code.co_qualname == "WorkerThread.run"):
+        if module in _LAUNCHERS or (module == _ANYIO and code.co_qualname.startswith("WorkerThread")):
             break
         if not code.co_flags & _RESUMABLE:  # a generator can move to another caller
             entry_point = frame
