@@ -17,8 +17,8 @@ from roamcast.mss_station.cli.bridge import VARIABLE
 from roamcast.mss_station.cli.output import ExitCode, Result, counted
 from roamcast.mss_station.doctor.availability import check_availability, check_open_files, file_limit
 from roamcast.mss_station.doctor.containment import check_containment
+from roamcast.mss_station.doctor.credentials import check_certificate, check_tokens
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
-from roamcast.mss_station.doctor.secrets import check_certificate, check_tokens
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import tidy
 

@@ -3,6 +3,6 @@
 - `findings`: the checks' names, and the form of a result.
 - `containment`: permissions and quotas.
 - `availability`: stations, copies, open files and relays.
-- `secrets`: token files and certificates.
+- `credentials`: token files and certificates.
 - `database`: the bridge's PostgreSQL. It needs the `backend` extra.
 """
