@@ -41,6 +41,8 @@ LIBRARIES = {
     },
 }
 """Package -> third-party libraries that it may import."""
+FRAMEWORKS = {"django", "sqlalchemy"}
+"""The application's own libraries, which no extra installs. Only the bridge's workers may import them."""
 
 CORE_LIBRARY = {
     "__future__",
@@ -85,6 +87,7 @@ def test_libraries(package_sources):
         if (top := name.split(".")[0]) != "roamcast"
         and top not in sys.stdlib_module_names
         and top not in LIBRARIES[source.path.split("/")[0]]
+        and not (top in FRAMEWORKS and is_under(source.module, "roamcast.mss_station.backend.bridge.workers"))
     ]
     assert not wrong
 
