@@ -49,15 +49,16 @@ class Worker:
     ) -> None:
         if not isinstance(url, str):
             raise WrongConnection(url, "pass a URL, or use DjangoWorker, SQLAlchemyWorker or AsyncWorker")
-        self._loop = Loop(PsycopgLink(Database(url, schema)), handler, schema, batch, attempts_max, timeout=None)
+        link = PsycopgLink(Database(url, schema))
+        self._claim_loop = Loop(link, handler, schema, batch, attempts_max, timeout=None)
 
     def stop(self) -> None:
         """Make `run` return after the current transaction. Safe in any thread, and in a signal handler."""
-        self._loop.is_stopping = True
+        self._claim_loop.is_stopping = True
 
     def run(self) -> None:
         """Handle rows until `stop`. While the database or its schema is missing, log that and keep trying."""
-        run_blocking(self._loop.run())
+        run_blocking(self._claim_loop.run())
 
 
 class DjangoWorker(Worker):
@@ -84,7 +85,7 @@ class DjangoWorker(Worker):
     ) -> None:
         from roamcast.mss_station.backend.bridge.workers.django_link import DjangoLink
 
-        self._loop = Loop(DjangoLink(using), handler, schema, batch, attempts_max, timeout)
+        self._claim_loop = Loop(DjangoLink(using), handler, schema, batch, attempts_max, timeout)
 
 
 class SQLAlchemyWorker(Worker):
@@ -111,7 +112,7 @@ class SQLAlchemyWorker(Worker):
     ) -> None:
         from roamcast.mss_station.backend.bridge.workers.sqlalchemy_link import SQLAlchemyLink
 
-        self._loop = Loop(SQLAlchemyLink(engine), handler, schema, batch, attempts_max, timeout)
+        self._claim_loop = Loop(SQLAlchemyLink(engine), handler, schema, batch, attempts_max, timeout)
 
 
 class AsyncWorker:
@@ -148,12 +149,12 @@ class AsyncWorker:
             link = AsyncLink(database)
         else:
             raise WrongConnection(database, "pass a URL, an AsyncEngine, or a function that opens a connection")
-        self._loop = Loop(link, handler, schema, batch, attempts_max, timeout)
+        self._claim_loop = Loop(link, handler, schema, batch, attempts_max, timeout)
 
     def stop(self) -> None:
         """Make `run` return after the current transaction. Safe in any thread, and in a signal handler."""
-        self._loop.is_stopping = True
+        self._claim_loop.is_stopping = True
 
     async def run(self) -> None:
         """Handle rows until `stop`, as `Worker.run` does. Cancelling it rolls the current transaction back."""
-        await self._loop.run()
+        await self._claim_loop.run_cancellable()

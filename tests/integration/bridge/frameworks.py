@@ -29,11 +29,13 @@ RIDES = """
 CREATE TABLE rides (id serial, rider text, pickup text, batch text DEFAULT pg_current_xact_id());
 CREATE TABLE once (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)
 """
+STRAY = "INSERT INTO rides (pickup) VALUES ('outside the transaction')"
 STATEMENTS = {
     "commits": "COMMIT",
     "rolls-back": "ROLLBACK",
     "disconnects": "SELECT pg_terminate_backend(pg_backend_pid())",
     "defers": "INSERT INTO once VALUES (1), (1)",
+    "drafts": "CREATE TEMP TABLE draft () ON COMMIT DROP",
     "divides": "SELECT 1 / 0",
     "swallows": "SELECT 1 / 0",
     "waits": "SELECT pg_advisory_xact_lock(1)",
@@ -86,6 +88,8 @@ def handle_blocking(book, execute, db, row):
     statement, block = act(row)
     with block:
         execute(db, statement)
+    if statement == "ROLLBACK":
+        execute(db, STRAY)
 
 
 async def handle_async(db, row):
@@ -99,6 +103,8 @@ async def handle_async(db, row):
     statement, block = act(row)
     with block:
         await db.execute(text(statement) if is_session else statement)
+    if statement == "ROLLBACK" and not isinstance(db, asyncpg.Connection):  # which has no way to refuse a statement
+        await db.execute(text(STRAY) if is_session else STRAY)
 
 
 def django_worker(kind, url, options):

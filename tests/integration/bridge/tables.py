@@ -53,7 +53,9 @@ class Tables:
         return dict(self.all("SELECT roamcast.utf8(body), error FROM roamcast.inbox WHERE attempts > 0"))
 
     def start_worker(self, handler, **options):
-        worker = Worker(self.url, handler, **options)
+        self.run(Worker(self.url, handler, **options))
+
+    def run(self, worker):
         (thread := threading.Thread(target=worker.run)).start()
         self._cleanup.callback(thread.join)
         self._cleanup.callback(worker.stop)

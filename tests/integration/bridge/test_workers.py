@@ -134,6 +134,16 @@ def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres,
     assert site.all("SELECT * FROM roamcast.suspects") == []
 
 
+@pytest.mark.long
+@pytest.mark.full("django", "sqlalchemy-psycopg2", "asyncpg")
+@pytest.mark.parametrize("kind", KINDS)
+def test_each_row_has_its_own_temporary_tables(site, kind):
+    site.add(bodies := f"{QUICK} a-drafts b-drafts c-drafts")
+    site.start(kind, attempts_max=1)
+    site.wait_finished()
+    assert (site.booked(), site.errors()) == (bodies, {})
+
+
 def by_sender(bodies):
     return sorted(bodies.split(), key=lambda body: body[0])
 

@@ -10,6 +10,7 @@ from typing import Any
 from django.db import connections, reset_queries, transaction
 
 from roamcast.mss_station.backend.bridge.workers.errors import SWALLOWED, Reconnect, WrongConnection
+from roamcast.mss_station.backend.bridge.workers.leftovers import Leftovers
 from roamcast.mss_station.backend.bridge.workers.links import Link
 
 _log = logging.getLogger("roamcast.bridge.worker")
@@ -57,10 +58,18 @@ class DjangoLink(Link):
             self._callbacks = [callback for _, callback, *_ in self.db.run_on_commit]
             self.db.run_on_commit = []
 
+    def watch(self, leftovers: Leftovers) -> None:
+        """Report the statements within `scope`. Django's connection object outlives the worker."""
+        self._leftovers = leftovers
+
+    def _execute(self, execute: Callable[..., object], statement: object, *arguments: object) -> object:
+        self._leftovers.before_statement(statement)
+        return execute(statement, *arguments)
+
     @asynccontextmanager
     async def scope(self) -> AsyncIterator[Any]:
         """Run a nested atomic block, so that a failed row's `on_commit` callbacks are dropped."""
-        with transaction.atomic(self._using):
+        with transaction.atomic(self._using), self.db.execute_wrapper(self._execute):
             yield self.db
             if self.db.needs_rollback:  # the block would discard the writes without a word
                 raise RuntimeError(f"{SWALLOWED}, or called set_rollback")

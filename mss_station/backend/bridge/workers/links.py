@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -13,6 +14,7 @@ import psycopg
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.workers import errors
 from roamcast.mss_station.backend.bridge.workers.drivers import is_a
+from roamcast.mss_station.backend.bridge.workers.leftovers import Leftovers
 
 
 class Link(ABC):
@@ -32,6 +34,10 @@ class Link(ABC):
     @abstractmethod
     def transaction(self) -> AbstractAsyncContextManager[object]:
         """Return a block that is one READ COMMITTED transaction."""
+
+    @abstractmethod
+    def watch(self, leftovers: Leftovers) -> None:
+        """Report the statements of the open connection."""
 
     def scope(self) -> AbstractAsyncContextManager[Any]:
         """Return a block for one row, inside its savepoint, that yields the handler's first argument."""
@@ -55,6 +61,26 @@ async def blocking(block: AbstractContextManager[Any]) -> AsyncIterator[Any]:
         yield value
 
 
+def _watch_psycopg(db: Any, leftovers: Leftovers) -> None:
+    """psycopg has no public hook that sees every kind of cursor, but they all report to its cache of statements."""
+    wait, cache = db.wait, getattr(getattr(db, "_prepared", None), "maybe_add_to_cache", None)
+
+    def guarded(*arguments: Any, **options: Any) -> Any:
+        leftovers.before_statement()
+        return wait(*arguments, **options)
+
+    db.wait = guarded
+    if cache is None:
+        leftovers.forbid_batches("this version of psycopg does not show a handler's statements")
+        return
+
+    def noted(query: Any, *arguments: Any, **options: Any) -> Any:
+        leftovers.note(query.query)
+        return cache(query, *arguments, **options)
+
+    db._prepared.maybe_add_to_cache = noted
+
+
 class PsycopgLink(Link):
     """A blocking connection of psycopg, to a URL."""
 
@@ -75,6 +101,10 @@ class PsycopgLink(Link):
     def transaction(self) -> AbstractAsyncContextManager[object]:
         """Return psycopg's block, within which it refuses `commit` and `rollback`."""
         return blocking(self.db.transaction())
+
+    def watch(self, leftovers: Leftovers) -> None:
+        """Report the statements of every cursor."""
+        _watch_psycopg(self.db, leftovers)
 
     def explain(self, error: BaseException) -> str:
         """Return an error without the URL's password."""
@@ -113,6 +143,21 @@ class AsyncLink(Link):
         options = {} if isinstance(self.db, psycopg.AsyncConnection) else {"isolation": "read_committed"}
         block: AbstractAsyncContextManager[object] = self.db.transaction(**options)
         return block
+
+    def watch(self, leftovers: Leftovers) -> None:
+        """Report the statements, which asyncpg does only after they have run."""
+        if isinstance(self.db, psycopg.AsyncConnection):
+            _watch_psycopg(self.db, leftovers)
+        elif hasattr(self.db, "add_query_logger"):
+            self.db.add_query_logger(lambda record: leftovers.note(record.query))
+        else:
+            leftovers.forbid_batches("asyncpg before 0.29 does not show a handler's statements")
+
+    @asynccontextmanager
+    async def scope(self) -> AsyncIterator[Any]:
+        """Yield the connection, and then let asyncpg report the last statement."""
+        yield self.db
+        await asyncio.sleep(0)
 
     def explain(self, error: BaseException) -> str:
         """Return an error without the URL's password."""

@@ -59,19 +59,32 @@ class Loop:
         self._inspect = qualified(INSPECT, schema)
         self._timeout_s = timeout
         self._logged: str | None = None
-        self._new_job: Callable[[], Job] = lambda: Job(
-            copy(link), handler, schema, attempts_max, Pace(batch), RememberedSuspects(schema)
-        )
+        self._options = link, handler, schema, batch, attempts_max
 
-    async def run(self) -> None:
+    async def run_cancellable(self) -> None:
+        """Run in a further task, so that the caller's cancellation can be told from those within a handler."""
+        caller = asyncio.current_task()
+        assert caller is not None
+        earlier = caller.cancelling()
+
+        def raise_if_cancelled() -> None:
+            if caller.cancelling() > earlier:
+                raise asyncio.CancelledError
+
+        await asyncio.create_task(self.run(raise_if_cancelled), name="roamcast worker")
+
+    async def run(self, raise_if_cancelled: Callable[[], None] = lambda: None) -> None:
         """Handle rows until `is_stopping`. Calls may overlap, and each has its own connection."""
-        job = self._new_job()
+        link, handler, schema, batch, attempts_max = self._options
+        remembered = RememberedSuspects(schema)
+        job = Job(copy(link), handler, schema, attempts_max, Pace(batch), remembered, raise_if_cancelled)
         while not self.is_stopping:
             try:
                 await self._connect_and_serve(job)
             except WrongConnection:
                 raise
             except Exception as error:  # each driver and framework has classes of its own
+                raise_if_cancelled()
                 if (problem := job.link.explain(error) or type(error).__name__) != self._logged:
                     _log.warning("database_failed: %s; trying again", problem)
                     self._logged = problem
@@ -109,6 +122,7 @@ class Loop:
                 await driver.listen(f"{job.schema}_inbox")
         inspected = time.monotonic()
         while not self.is_stopping:
+            job.raise_if_cancelled()
             async with job.link.transaction():
                 if time.monotonic() - inspected >= INSPECT_S:
                     await self._inspect_server(job, driver, batches)

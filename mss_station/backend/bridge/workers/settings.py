@@ -2,6 +2,7 @@
 
 PostgreSQL does not list custom settings such as `app.user`, so only RESET ALL reaches every one. The session's own
 settings must then be set again. Its custom ones are found by the names that the database's objects read.
+Once a handler has changed the session itself, `leftovers.py` ends the batches, and nothing is reset.
 """
 
 from __future__ import annotations
@@ -36,15 +37,15 @@ class SessionSettings:
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self._custom: list[str] | None = None
-        self._script: str | None = None
+        self._script: tuple[str, str] | None = None
 
-    async def restoration(self) -> str:
-        """Return the statements that restore them. Call it before the transaction's first handler."""
+    async def restoration(self) -> tuple[str, str]:
+        """Return the statements that restore the role, and the settings. Call it before a batch's first handler."""
         if self._custom is None:
             self._custom = [name for (name,) in await self._driver.fetch(CUSTOM_NAMES)]
         if self._script is None:
-            [statements] = await self._driver.fetch(OWN, self._custom)
-            self._script = "; ".join(filter(None, statements))
+            [(role, *settings)] = await self._driver.fetch(OWN, self._custom)
+            self._script = role, "; ".join(filter(None, settings))
         return self._script
 
     def forget(self) -> None:

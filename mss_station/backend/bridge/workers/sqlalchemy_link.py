@@ -10,10 +10,11 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
-from sqlalchemy import Engine
+from sqlalchemy import Connection, Engine, event
 from sqlalchemy.orm import sessionmaker
 
 from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
+from roamcast.mss_station.backend.bridge.workers.leftovers import Leftovers
 from roamcast.mss_station.backend.bridge.workers.links import Link
 
 BEGIN: Final = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
@@ -30,6 +31,10 @@ def _engine_and_sessions(source: Any, engines: type, makers: type) -> tuple[Any,
             "SQLAlchemyWorker takes the synchronous kinds, and AsyncWorker the asynchronous ones",
         )
     return engine, sessions
+
+
+def _watch(connection: Connection, leftovers: Leftovers) -> None:
+    event.listen(connection, "before_cursor_execute", lambda _db, _cursor, sql, *_: leftovers.before_statement(sql))
 
 
 class SQLAlchemyLink(Link):
@@ -49,6 +54,10 @@ class SQLAlchemyLink(Link):
         self.db.close()
         if has_hung:
             self._engine.dispose()
+
+    def watch(self, leftovers: Leftovers) -> None:
+        """Report the statements that pass through SQLAlchemy."""
+        _watch(self.db, leftovers)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -91,6 +100,10 @@ class AsyncSQLAlchemyLink(Link):
         await self.db.close()
         if has_hung:
             await self._engine.dispose(close=False)
+
+    def watch(self, leftovers: Leftovers) -> None:
+        """Report the statements that pass through SQLAlchemy."""
+        _watch(self.db.sync_connection, leftovers)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
