@@ -92,6 +92,8 @@ class Outbox:
     def __init__(self, session: DatabaseSession, agent: TransactionalAgent, outcomes: Counter[str]) -> None:
         self.taken_at = 0.0
         """The last time at which there were rows to send."""
+        self.taken = 0
+        """The number of those rows."""
         self._session = session
         self._agent = agent
         self._outcomes = outcomes
@@ -132,7 +134,7 @@ class Outbox:
         self._session.may_have_rows = False
         if not (rows := self._session.run(TAKE, [room, room_bytes])):
             return False
-        self.taken_at = time.monotonic()
+        self.taken_at, self.taken = time.monotonic(), len(rows)
         messages: dict[int, Outgoing] = {}
         changes = []
         for id, *columns in rows:

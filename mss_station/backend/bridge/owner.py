@@ -27,6 +27,8 @@ POLL_S_MAX: Final = 0.05
 POLL_SHARE: Final = 0.1
 """The pause between two looks at the outbox, as a part of the time since the last message in either direction. The
 looks also show the server that the owner is alive."""
+GATHER_S_PER_ROW: Final = 0.001
+"""After a large batch the next one gathers for longer, so that a busy database gets fewer commits from the bridge."""
 CHECK_S: Final = 0.5
 REVIEW_S: Final = 5.0
 PING_S: Final = 5.0
@@ -113,7 +115,8 @@ class Owner:
     @property
     def _poll_at(self) -> float:
         quiet_s = self._polled_at - max(self._received_at, self._outbox.taken_at)
-        return self._polled_at + min(max(POLL_S_MIN, POLL_SHARE * quiet_s), POLL_S_MAX)
+        gathered_at = self._outbox.taken_at + min(self._outbox.taken * GATHER_S_PER_ROW, POLL_S_MAX)
+        return max(gathered_at, self._polled_at + min(max(POLL_S_MIN, POLL_SHARE * quiet_s), POLL_S_MAX))
 
     def _turn(self) -> bool:
         """Do the work that is due, and return whether there is more."""
