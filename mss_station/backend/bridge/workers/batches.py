@@ -128,7 +128,7 @@ class Batches:
                 await self._driver.run(f"{RELEASE}; {ALLOW_COMMIT}")
                 await self._give_back(rows[index:])
                 return
-            following = (lambda: ALLOW_COMMIT) if row is rows[-1] else between
+            following: Callable[[], str] = (lambda: ALLOW_COMMIT) if row is rows[-1] else between
             # The sender's earlier row may have failed, or a handler may have erased the sender.
             if (row.sender in senders or self._leftovers.may_erase) and not await self._fetch(IS_HELD, row.id):
                 await self._driver.run(f"{RELEASE}; {following()}")
