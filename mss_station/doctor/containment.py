@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from roamcast.mss_station.admin.tokens import ApiToken
@@ -19,6 +20,7 @@ PERMISSIONS: Final = {
     "topic-default": "use any topic that has no list",
 }
 QUOTAS: Final = ("sender-rate", "sender-byte-rate", "sender-backlog-max", "retained-bytes-max")
+NAME_IT: Final = "Set BACKEND to your backend's host name."
 
 
 def backend_groups(group: Group) -> set[str]:
@@ -34,6 +36,9 @@ def check_containment(group: Group, tokens: Iterable[ApiToken]) -> Iterator[Find
     if opened := [name for name in PERMISSIONS if public.intersection(group.lists[name])]:
         rights = "; ".join(f"{PERMISSIONS[name]} ({name})" for name in opened)
         yield _finding(group, Check.OPEN_PERMISSIONS, f"Every user may {rights}.", opened, "open-recipients")
+    if group.lists["open-recipients"] == (GROUP_PREFIX + BACKEND,) and _lacks_backend(group):
+        text = f"No member of the host group {BACKEND} is enrolled, so users have no backend to write to. {NAME_IT}"
+        yield Finding(Check.BACKEND, text, (_add_backend(group),))
     yield from _check_topics(group)
     causes = {name: f"{name} is 0" for name in QUOTAS if not group.values[name]}
     if public.intersection(group.lists["quota-exempt"]):
@@ -55,7 +60,7 @@ def _check_topics(group: Group) -> Iterator[Finding]:
             if RECEIVE in opened:
                 text += " The other hosts' subscriptions end, and their waiting messages are discarded."
             fix = (group.command("topics grant", name, each, GROUP_PREFIX + BACKEND, "--only") for each in opened)
-            yield Finding(Check.OPEN_TOPIC, text, tuple(fix), name)
+            yield _sparing_backend(group, Finding(Check.OPEN_TOPIC, text, tuple(fix), name))
 
 
 def _finding(group: Group, check: Check, text: str, settings: Sequence[str], exception: str | None = None) -> Finding:
@@ -64,8 +69,26 @@ def _finding(group: Group, check: Check, text: str, settings: Sequence[str], exc
     `exception` is the list that must name the backend first, so that the new restriction does not shut it out.
     """
     if BACKEND not in group.registry.topic_registry.host_groups:
-        text += f" The profile lets users write only to the host group {BACKEND}, so first add your backend to it."
-        return Finding(check, text, (group.command("config apply", OPEN_SIGNUP.name),))
+        return _sparing_backend(group, Finding(check, text, (group.command("config apply", OPEN_SIGNUP.name),)))
     first = [exception] if exception is not None and not group.lists[exception] else []
     fix = (group.set_command(name, OPEN_SIGNUP.settings[name]) for name in (*first, *settings))
-    return Finding(check, text, tuple(fix))
+    return _sparing_backend(group, Finding(check, text, tuple(fix)))
+
+
+def _sparing_backend(group: Group, finding: Finding) -> Finding:
+    """Return `finding` with commands that restrict nothing until the operator has named the backend."""
+    if not _lacks_backend(group):
+        return finding
+    fix = tuple(f"{_add_backend(group)} && {command}" for command in finding.fix)
+    return replace(finding, text=f"{finding.text} {NAME_IT}", fix=fix)
+
+
+def _lacks_backend(group: Group) -> bool:
+    """Return whether hosts are enrolled, but none of them is in the profile's host group."""
+    registry = group.registry
+    members = registry.topic_registry.host_groups.members(BACKEND)
+    return registry.host_count() > 0 and not any(map(registry.named, members))
+
+
+def _add_backend(group: Group) -> str:
+    return group.command("host-groups add", BACKEND) + ' "${BACKEND:?}"'

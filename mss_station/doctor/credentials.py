@@ -12,6 +12,7 @@ from typing import Final
 from cryptography import x509
 
 from roamcast.mss_station.admin.tokens import ApiToken, Scope
+from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.doctor.containment import backend_groups
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
 from roamcast.mss_station.errors import UsageError
@@ -35,7 +36,7 @@ def check_tokens(group: Group, path: Path, tokens: Iterable[ApiToken]) -> Iterat
             yield Finding(
                 Check.TOKEN_PREFIX,
                 f"The token {token.label} has no prefix, so it can take any unused host name. With a prefix, it "
-                "reaches only the hosts whose names start with it.",
+                "can no longer enrol or rekey a host with another name, so first check the names that your app uses.",
                 (_edit_groups(path, token, f"& prefix={_prefix_for(group, users or token.groups)}"),),
                 token.label,
             )
@@ -47,6 +48,20 @@ def check_tokens(group: Group, path: Path, tokens: Iterable[ApiToken]) -> Iterat
                 (_edit_groups(path, token, f" groups={','.join(sorted(users))}"),),
                 token.label,
             )
+        elif not users and token.prefix and not _names_backends(group, token):
+            yield Finding(
+                Check.TOKEN_GROUPS,
+                f"The token {token.label} makes a backend of every host whose name starts with {token.prefix}. Accept "
+                "this if those are backends. If they are users, also drop the enrolled ones from that host group.",
+                (_edit_groups(path, token, " groups=phones"),),
+                token.label,
+            )
+
+
+def _names_backends(group: Group, token: ApiToken) -> bool:
+    """Return whether the token's prefix says that it is for backends, or is the whole name of one."""
+    own_groups = group.registry.topic_registry.host_groups.groups_of(token.prefix)
+    return token.prefix.startswith((BACKEND, *token.groups)) or bool(own_groups & token.groups)
 
 
 def _edit_groups(path: Path, token: ApiToken, replacement: str) -> str:

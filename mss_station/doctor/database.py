@@ -57,7 +57,7 @@ def _check_role(connection: Connection, schema: str) -> Iterator[Finding]:
     yield Finding(
         Check.SUPERUSER,
         "The role is a superuser, so its password gives access to every database and to the server's files. Give the "
-        f"schema to the role {role}, and restart the bridges with it. {ADMIN_NOTE}",
+        f"schema to the role {role}, and restart the bridges with it. Workers keep their role. {ADMIN_NOTE}",
         _psql(*statements, rf"\password {role}"),
     )
 

@@ -16,6 +16,7 @@ class Check(StrEnum):
     """A check, by the name that the output and `--accept` use."""
 
     OPEN_PERMISSIONS = "open-permissions"
+    BACKEND = "backend"
     OPEN_TOPIC = "open-topic"
     QUOTAS = "quotas"
     BACKLOG_EXPIRY = "backlog-expiry"

@@ -7,6 +7,7 @@ import os
 import resource
 import shlex
 import subprocess
+import sys
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -56,7 +57,7 @@ class Doctor:
 
     def run_fixes(self):
         for command in [line.strip() for line in self.run()[1].splitlines() if line.startswith("    ")]:
-            if command.startswith("mss-station "):
+            if command.startswith("mss-station ") and "$" not in command:
                 assert main(shlex.split(command)[1:]) == 0, command
             else:
                 typed = f"{PASSWORD}\n".encode() * 2
@@ -137,6 +138,24 @@ def test_a_fix_does_not_shut_the_backend_out(doctor):
         doctor.admin.settings.reset(name)
     doctor.cure("open-permissions", "quotas")
     assert {doctor.admin.settings.get(name).text for name in ["open-recipients", "quota-exempt"]} == {"@backend"}
+
+
+def test_no_fix_restricts_a_group_with_hosts_until_its_backend_is_named(doctor):
+    doctor.admin.hosts.enrol("office")
+    doctor.admin.topics.add("orders", receive=["*"])
+    doctor.environment.pop("BACKEND", None)
+    doctor.environment["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    for command in [command for each in doctor.findings() for command in each["fix"]]:
+        assert subprocess.run(command, shell=True, env=doctor.environment).returncode
+    doctor.environment["BACKEND"] = "office"
+    doctor.cure("backend", "open-topic")
+
+
+def test_a_login_token_must_not_make_backends(doctor):
+    doctor.admin.groups.add("backend", ["office"])
+    path = doctor.use_tokens("{} enrol groups=backend prefix=phone-\n{} enrol groups=backend prefix=office\n")
+    doctor.cure("token-groups")
+    assert [token.groups for token in read_tokens(path)] == [{"phones"}, {"backend"}]
 
 
 def test_accepting_one_topic_accepts_no_other(doctor):
