@@ -262,3 +262,22 @@ def test_messages_carried_into_a_new_incarnation_keep_their_order_but_not_their_
 
 def test_a_message_to_a_host_that_left_need_not_be_delivered() -> None:
     checked("h1 mails m1 to h2", "h1 learns m1 stored", "h2 leaves", "h1 is wiped").finish(["h1"])
+
+
+def test_a_refusal_for_an_expired_addressee_may_reach_its_sender_late_but_must_reach_it():
+    def overtaken(*, life, is_refused):
+        checker = checked(gaps=True)
+        checker.lives = lambda host: [life]
+        checker.resends = SimpleNamespace(is_refused=lambda label: is_refused, is_disputed=lambda label: False)
+        for time, line in enumerate(["h1 mails m1 to h2", "h1 learns m1 stored", "h1 sends m2", *everybody("m2")], 10):
+            observe(checker, time, line)
+        return checker
+
+    for life, is_refused in [(0, True), (1, False)]:
+        with pytest.raises(Violation, match="order"):
+            overtaken(life=life, is_refused=is_refused)
+    checker = overtaken(life=1, is_refused=True)
+    with pytest.raises(Violation, match="lost"):
+        checker.finish(HOSTS)
+    observe(checker, 30, "h1 learns m1 refused by r1")
+    checker.finish(HOSTS)

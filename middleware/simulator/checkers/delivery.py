@@ -255,7 +255,8 @@ class DeliveryChecker:
                         and before.label not in identity.delivered
                         and before.to in (None, identity.host)
                     ):
-                        if self._must_receive(before, identity) and not self.is_gone(before):
+                        is_due = self._must_receive(before, identity) and not self.is_gone(before)
+                        if is_due and not self._is_refusal_under_way(before):
                             self._out_of_order(identity, before, message)
                         if self._is_unnoticed(before, identity):
                             skipped = f"{identity.host} received {message.label} without {before.label} or a gap"
@@ -306,6 +307,15 @@ class DeliveryChecker:
         """Return whether any station has taken the addressee for expired since the message was sent."""
         before = self._life_when_sent.get(label, 0)
         return before % 2 == 1 or max(self.lives(addressee), default=0) > before
+
+    def _is_refusal_under_way(self, message: Sent) -> bool:
+        """Return whether a station has refused a direct message whose addressee had expired.
+
+        An old agent learns of that only from its stream. If it never does, `finish` reports the message as lost.
+        """
+        if self.resends is None or message.to is None or not self.resends.is_refused(message.label):
+            return False
+        return self._was_expired(message.label, message.to)
 
     def _refused(self, time: int, host: str, label: str, reference: object) -> None:
         """Check a refusal. Receipts are not acknowledged, so it may repeat, but only for the same entry `reference`."""

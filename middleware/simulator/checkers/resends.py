@@ -31,6 +31,10 @@ class Resends:
         """Return whether one station has accepted the message and another has refused it. Any host may then lack it."""
         return len({kind in (Kind.REFUSED, Kind.NOSUB) for kind in self._entries.get(label, {}).values()}) > 1
 
+    def is_refused(self, label: str) -> bool:
+        """Return whether the message is in the log, and only as a refusal."""
+        return set(self._entries.get(label, {}).values()) == {Kind.REFUSED}
+
     def label_of(self, message: MessageId) -> str | None:
         """Return the label of the host's message in the log entry with this id, or None."""
         return self._labels.get(message)
