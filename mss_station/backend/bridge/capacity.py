@@ -19,6 +19,7 @@ ROW_BYTES: Final = "octet_length(body) + pg_column_size(headers) + coalesce(octe
 MEASURE: Final = f"SELECT count(*), coalesce(sum({ROW_BYTES}), 0) FROM roamcast.inbox WHERE state = 'waiting'"
 MESSAGE_BYTES_MAX: Final = AgentSettings().message_bytes_max
 MEASURE_S_MIN: Final = 0.05
+MEASURE_S_MAX: Final = 30.0
 MEASURE_SHARE: Final = 0.05
 """The part of its time that a paused bridge spends on counting."""
 FULL: Final = 0.95
@@ -37,7 +38,7 @@ class Capacity:
         self._rows_max = options.inbox_max or math.inf
         self._bytes_max = options.inbox_bytes_max or math.inf
         self._rows_left = self._bytes_left = 0 if options.inbox_max or options.inbox_bytes_max else math.inf
-        self._measure_at = self._log_at = 0.0
+        self._measure_at = self._measure_s = self._log_at = 0.0
 
     def room(self, wanted: int) -> int:
         """Return how many of `wanted` messages may be inserted now. The last one may exceed the limit of bytes."""
@@ -58,7 +59,9 @@ class Capacity:
         started = time.monotonic()
         [(rows, size)] = self._session.run(MEASURE)
         now = time.monotonic()
-        self._measure_at = now + max(MEASURE_S_MIN, (now - started) / MEASURE_SHARE)
+        cost_s = min(self._measure_s, now - started)  # a single slow count may only have waited for a lock
+        self._measure_s = now - started
+        self._measure_at = now + min(max(MEASURE_S_MIN, cost_s / MEASURE_SHARE), MEASURE_S_MAX)
         self._rows_left, self._bytes_left = self._rows_max - rows, self._bytes_max - size
         self._progress.is_paused = rows >= FULL * self._rows_max or size >= FULL * self._bytes_max
         if self._progress.is_paused and now >= self._log_at:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
-from roamcast.mss_station.backend.bridge import pruning
+from roamcast.mss_station.backend.bridge import capacity, pruning
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.transport.identity.credential import read_credential
@@ -30,6 +32,32 @@ def test_messages_wait_at_the_station_while_the_outbox_flows(backend, limit, siz
         handled += [text for (text,) in rows]
     assert handled == bodies
     until(lambda: not bridge.metrics()["inbox_paused"], "the pause ends")
+
+
+def test_a_count_that_was_held_up_does_not_prolong_the_pause(monkeypatch):
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    counts = iter([(0.001, 10), (60, 10), (0.001, 0)])
+
+    def count(query):
+        seconds, rows = next(counts)
+        clock.now += seconds
+        return [(rows, 0)]
+
+    monkeypatch.setattr(capacity, "time", clock)
+    inbox = capacity.Capacity(SimpleNamespace(run=count), SimpleNamespace(inbox_max=10, inbox_bytes_max=0), Progress())
+    for room in (0, 0, 10):
+        assert inbox.room(500) == room
+        clock.now += 1
+
+
+def test_erasing_a_sender_whose_rows_fail_ends_the_pause(backend):
+    bridge, eve, ada = backend.bridge("--inbox-max=3"), backend.phone(), backend.phone()
+    eve.send_many(backend.name, ["bad"] * 3)
+    until(lambda: bridge.metrics()["inbox_paused"], "the bridge pauses")
+    backend.sql("SELECT roamcast.fail(id, 'invalid', delay => '1 hour') FROM roamcast.claim(1)")
+    assert ada.send(backend.name, "good").wait(TIMEOUT_S) == "stored"
+    assert backend.sql("SELECT roamcast.erase(%s)", eve.name) == [(3,)]
+    assert backend.rows(1, "SELECT roamcast.utf8(body) FROM roamcast.claim(10)") == [("good",)]
 
 
 def test_a_paused_bridge_notices_its_revocation(backend):
