@@ -79,6 +79,7 @@ WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), 
     RETURNING id)
 SELECT count(*) FROM marked
 """
+IS_ADOPTED: Final = "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin() AND first_id IS NULL"
 ADOPT_ORIGIN: Final = """
 WITH cleared AS (DELETE FROM roamcast.origins) INSERT INTO roamcast.origins VALUES (roamcast.origin())
 """
@@ -106,7 +107,8 @@ class Outbox:
 
     def adopt_origin(self) -> None:
         """Record that a station has accepted the state in this copy of the database."""
-        self._session.run(ADOPT_ORIGIN)
+        if not self._session.run(IS_ADOPTED):
+            self._session.run(ADOPT_ORIGIN)
 
     def poll(self) -> None:
         """Look for new rows."""

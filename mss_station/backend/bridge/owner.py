@@ -127,6 +127,8 @@ class Owner:
         if now >= self._review_at:
             self._review_at = now + REVIEW_S
             self._outbox.review()
+            if self._progress.is_attached:
+                self._outbox.adopt_origin()  # VACUUM FULL begins a new one
         has_more = self._receive()
         self._outbox.settle()
         # Only a station can tell whether the state is a restored backup, so nothing is queued without one.

@@ -126,15 +126,28 @@ def test_only_rows_from_before_the_copy_are_doubted(group, tmp_path, way):
             assert "unwanted" not in backend.texts(1)
 
 
-def test_a_database_that_was_left_for_its_copy_repeats_no_row(backend, postgres):
+@pytest.mark.long
+@pytest.mark.full("nothing", "rewrite")
+@pytest.mark.parametrize("event", ["nothing", "rewrite", "restarts"])
+def test_a_database_that_was_left_for_its_copy_repeats_no_row(backend, postgres, event):
+    def restart():
+        if event == "restarts":
+            postgres.kill()
+            postgres.start()
+
     bridge, phone, original = backend.bridge(), backend.phone(), backend.url
     exchange(backend, phone, "before")
     backend.outcomes()
+    if event == "rewrite":
+        assert run_tool("psql", "-c", "VACUUM FULL roamcast.origins", backend.url)[0] == 0
+        backend.rows(1, "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin()")
     assert bridge.stop() == 0
+    restart()
     backend.send(phone, "once")
     bridge = backend.bridge(url=postgres.create_database(f"TEMPLATE {original.rpartition('/')[2]}"))
     assert texts(phone, 1) == ["once"]
     assert bridge.stop() == 0
+    restart()  # as the reference demands before a return
     backend.bridge()
     exchange(backend, phone, "after")
     assert backend.outcomes() == ["stored", "unknown", "stored"]
