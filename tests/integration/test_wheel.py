@@ -19,6 +19,8 @@ FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
 TYPESCRIPT = ROOT / "mh_agent/typescript"
 """An npm package of its own."""
 DATA = (".cddl", ".css", ".html", ".js", ".sql", "py.typed")
+BACKEND = ("mss_station/backend/", "mss_station/doctor/database.py")
+"""The modules that need the extra `backend`."""
 
 IMPORT_ALL = """
 import importlib, importlib.util, sys
@@ -190,7 +192,7 @@ def modules(*folders: str) -> list[str]:
 
 def test_every_module_imports(station_python):
     names = modules(*(folder for folder in FOLDERS if folder != "analytics"))
-    names = sorted(set(names) - set(modules("mss_station/backend/")))
+    names = sorted(set(names) - set(modules(*BACKEND)))
     check(station_python, "-c", IMPORT_ALL, *names, cwd=station_python.parent)
 
 
@@ -213,4 +215,8 @@ def test_every_module_of_the_audit_imports(audit_python):
 
 @pytest.mark.long
 def test_every_module_of_the_backend_imports(backend_python):
-    check(backend_python, "-c", IMPORT_ALL, *modules("mss_station/backend/"), cwd=backend_python.parent)
+    links = {name: f"roamcast.mss_station.backend.bridge.workers.{name}_link" for name in ("django", "sqlalchemy")}
+    names = sorted(set(modules(*BACKEND)) - set(links.values()))
+    check(backend_python, "-c", IMPORT_ALL, *names, cwd=backend_python.parent)
+    for framework, link in links.items():
+        check(install(backend_python, framework), "-c", IMPORT_ALL, link, cwd=backend_python.parent)
