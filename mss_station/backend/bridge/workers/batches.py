@@ -51,7 +51,7 @@ _log = logging.getLogger("roamcast.bridge.worker")
 
 @dataclass(frozen=True)
 class Job:
-    """What a worker keeps from one connection to the next."""
+    """The state that a worker keeps from one connection to the next."""
 
     link: Link
     handler: Callable[[Any, InboxRow], object]

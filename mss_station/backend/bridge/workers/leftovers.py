@@ -40,7 +40,7 @@ _log = logging.getLogger("roamcast.bridge.worker")
 
 
 class Leftovers:
-    """What the handlers of one connection, and the functions that they might call, are known to do."""
+    """The known side effects of one connection's handlers, and of the functions that they might call."""
 
     def __init__(self, driver: Driver) -> None:
         self.forbids_batches = False

@@ -1,4 +1,4 @@
-"""How a worker connects, begins a transaction and calls its handler; and the links that need no framework."""
+"""The interface for a worker's connections and transactions, and its implementations that need no framework."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ _log = logging.getLogger("roamcast.bridge.worker")
 
 
 class Loop:
-    """What all workers do. `timeout` is None if the link's connection notices a hang by itself."""
+    """The base of all workers. `timeout` is None if the link's connection notices a hang by itself."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""How many rows share a transaction.
+"""The number of rows that share a transaction.
 
 A finished row cannot commit while a later row's handler runs. So rows share one only where that pays and is likely to
 be harmless: in a backlog whose rows have been quick.
