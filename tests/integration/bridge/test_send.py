@@ -18,6 +18,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from roamcast.mss_station.backend.bridge import AsyncWorker, SQLAlchemyWorker, Worker, send, send_async
 from tests.integration.bridge.tables import Tables
+from tests.support.waiting import until
 
 TEXT = "C:\\new\"é'%s:p1\0"
 
@@ -78,7 +79,8 @@ def test_a_cancelled_worker_leaves_its_row_to_the_next_and_frees_its_pool(tables
             worker = AsyncWorker(pool.acquire, handle)
             first = asyncio.create_task(worker.run())
             await sent.wait()
-            await asyncio.sleep(0.1)
+            sleeping = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'"
+            await asyncio.to_thread(until, lambda: tables.all(sleeping), "the handler's statement is running")
             first.cancel()
             await worker.run()
             assert first.cancelled()
