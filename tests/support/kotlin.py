@@ -1,0 +1,43 @@
+"""The Kotlin agent for tests. Without a JDK or Maven, the tests that need it are skipped."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from functools import cache
+
+from benchmarks.rig import jvm
+from tests.support.tools import lacking
+
+JDK_VERSION_MIN = 17
+JUNIT_CONSOLE = "org.junit.platform:junit-platform-console:1.10.1"
+
+
+@cache
+def has_tools() -> bool:
+    if not all(map(shutil.which, ("java", "javac", "mvn"))):
+        return False
+    found = re.search(r"javac (\d+)", subprocess.run(["javac", "-version"], capture_output=True, text=True).stdout)
+    return found is not None and int(found[1]) >= JDK_VERSION_MIN
+
+
+def need_tools() -> None:
+    if not has_tools():
+        lacking(f"Maven and a JDK of version {JDK_VERSION_MIN} or newer", "install the packages maven and default-jdk")
+
+
+def built() -> jvm.Build:
+    need_tools()
+    return jvm.build()
+
+
+def junit(*selection: str, **variables: str) -> str:
+    """Run the Kotlin tests that options of JUnit's console select. At least one must run, and all must pass."""
+    class_path = [*built().tests, *jvm.resolve(JUNIT_CONSOLE)]
+    options = ["execute", "--disable-banner", "--disable-ansi-colors", "--details=summary", *selection]
+    output = jvm.run(
+        jvm.java(class_path, "org.junit.platform.console.ConsoleLauncher", *options), jvm.PROJECT, **variables
+    )
+    assert re.search(r" [1-9]\d* tests successful", output), output
+    return output
