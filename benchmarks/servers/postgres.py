@@ -26,6 +26,8 @@ from roamcast.mss_station.testing import wait_for
 USER = "app"
 PASSWORD = "correct-horse-7"
 PR_SET_PDEATHSIG = 1
+START_S = 300
+"""A crash recovery syncs over a thousand files one by one, which is slow while others use the disk."""
 
 
 class Postgres:
@@ -109,7 +111,7 @@ class Postgres:
                 return True
             return False
 
-        wait_for(answers, "PostgreSQL to start")
+        wait_for(answers, "PostgreSQL to start", START_S)
 
     def kill(self) -> None:
         """End all of the server's processes at once, without a checkpoint. The next start is a crash recovery."""

@@ -29,6 +29,7 @@ def postgres() -> Iterator[Postgres]:
 
 
 @pytest.fixture
-def database(postgres: Postgres) -> str:
-    """The URL of a new database."""
-    return postgres.create_database()
+def database(postgres: Postgres) -> Iterator[str]:
+    """The URL of a new database. It is dropped, because checkpoints and crash recoveries sync all of its 300 files."""
+    yield (url := postgres.create_database())
+    postgres.administer(f"DROP DATABASE {url.rpartition('/')[2]} WITH (FORCE)")
