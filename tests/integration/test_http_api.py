@@ -324,16 +324,15 @@ def test_a_changed_token_file_takes_effect(api):
 
 
 def test_logins_outlast_restarts_and_move_to_a_station_that_is_up(group, apis):
-    done = threading.Event()
+    done, logged_in = threading.Event(), threading.Event()
 
-    def log_in() -> int:
-        for count in itertools.count(1):
+    def log_in() -> None:
+        while not done.is_set():
             host = new_host("riders")
             while (answer := apis[0].ask("POST", "/v1/hosts", host, LOGIN)).status_code == 504:
                 pass  # the station stopped during the request
             assert answer.status_code == 201, answer.text
-            if done.wait(0.1):
-                return count
+            logged_in.set()
 
     with ThreadPoolExecutor() as pool:
         logins = pool.submit(log_in)
@@ -341,9 +340,11 @@ def test_logins_outlast_restarts_and_move_to_a_station_that_is_up(group, apis):
             for _ in range(3):
                 group.station("s1").restart()
                 group.sync()
+                logged_in.clear()
+                until(lambda: logged_in.is_set() or logins.done(), "a login after the restart")
         finally:
             done.set()
-        assert logins.result() > 1
+        logins.result()
 
     group.station("s2").kill()
     host = new_host("riders")
