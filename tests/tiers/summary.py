@@ -42,6 +42,7 @@ BUDGETS = {
 }
 """CPU seconds for `dev.py test` and `dev.py test --full`. Their sums fit into 10 and 25 minutes on two cores."""
 COSTLIEST = 10
+REASON_CHARS_MAX = 300
 
 
 @dataclass(frozen=True)
@@ -51,7 +52,7 @@ class Result:
     cpu_s: float
     outcome: str
     reason: str
-    """Why the test was skipped."""
+    """Why the test was skipped or failed."""
 
 
 def part_of(test: str, *, starts_spark: bool) -> str:
@@ -63,7 +64,7 @@ def read_results(folder: Path) -> list[Result]:
     for file in sorted(folder.glob("*.xml")):
         for case in ElementTree.parse(file).iter("testcase"):
             recorded = {each.attrib["name"]: each.attrib["value"] for each in case.iter("property")}
-            reasons = [skip.get("message", "") for skip in case.iter("skipped")]
+            reasons = [child.get("message", "") for child in case if child.tag in ("skipped", "failure", "error")]
             failed = any(child.tag in ("failure", "error") for child in case)
             result = Result(
                 test=recorded.get("test", case.get("name", "")),
@@ -95,7 +96,8 @@ def cost_lines(results: Sequence[Result], total_s: float, tier: str | None) -> l
 
 def outcome_lines(results: Sequence[Result]) -> list[str]:
     counts = Counter(result.outcome for result in results)
-    failures = [f"FAILED {result.test}" for result in results if result.outcome == "failed"]
+    failed = [result for result in results if result.outcome == "failed"]
+    failures = [f"FAILED {result.test} - {' '.join(result.reason.split())[:REASON_CHARS_MAX]}" for result in failed]
     return [*failures, ", ".join(f"{counts[outcome]} {outcome}" for outcome in ("passed", "failed", "skipped"))]
 
 

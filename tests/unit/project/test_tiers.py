@@ -75,7 +75,10 @@ def test_a_failure_is_named_before_the_next_test_runs(run_pytest):
     output, results = run_pytest({"folder/test_a.py": tests}, "-s")
     order = ["FAILED folder/test_a.py::test_one", "assert 1 == 2", "the next test", "folder   ", "1 failed, 1 passed"]
     assert sorted(order, key=output.index) == order
-    assert summary.outcome_lines(results) == ["FAILED folder/test_a.py::test_one", "1 passed, 1 failed, 0 skipped"]
+    assert summary.outcome_lines(results) == [
+        "FAILED folder/test_a.py::test_one - assert 1 == 2",
+        "1 passed, 1 failed, 0 skipped",
+    ]
 
 
 BUSY_CHILD = """
