@@ -29,6 +29,7 @@ from tests.tiers import summary
 ROOT = Path(__file__).resolve().parent
 VENV = ROOT / ".venv"
 TYPING_ROOT = ROOT / ".typing-root"
+KOTLIN = "mh_agent/kotlin"
 RESULTS = "build/results"
 """The folder in which pytest leaves its results as JUnit XML."""
 PYTHON_MIN = (3, 11)
@@ -52,7 +53,7 @@ class Command:
 
     summary: str
     steps: Sequence[str]
-    """Command lines of programs in `.venv`. The user's options are appended to the last one."""
+    """Command lines of programs in `.venv`, or of Maven. The user's options are appended to the last one."""
     extras: Sequence[str] = ()
     """Extras of setup.cfg that the command needs."""
     option_extras: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -87,6 +88,10 @@ COMMANDS = {
         ["python examples/courier"],
         ["station", "courier"],
         {"--database": ["backend"]},
+    ),
+    "kotlin": Command(
+        "build the Kotlin agent and install it into the local Maven repository; needs a JDK and Maven",
+        [f"mvn --no-transfer-progress -f {KOTLIN} -Dmaven.test.skip install"],
     ),
     "test": Command(
         "run the quick tier of tests; --full runs what CI runs, and --long everything",
@@ -149,7 +154,9 @@ def has_option(options: Sequence[str], name: str) -> bool:
 
 
 def program(name: str) -> str:
-    """Return the path of a program in `.venv`."""
+    """Return the path of Maven, or of a program in `.venv`."""
+    if name == "mvn":
+        return shutil.which(name) or name
     return str(VENV / "bin" / name)
 
 
@@ -254,6 +261,11 @@ def brokers_for(options: Sequence[str]) -> list[str]:
 
 def prepare(name: str, options: list[str]) -> None:
     """Install what the command needs."""
+    if name == "kotlin":
+        if shutil.which("mvn") is None:
+            raise SetUpError("Maven and a JDK 17 or newer are needed. On Debian: apt install maven default-jdk")
+        shutil.rmtree(ROOT / KOTLIN / "target", ignore_errors=True)  # stale classes would get into the JAR
+        return
     install(COMMANDS[name].extras_for(options))
     link_typing_root()
     if name == "bench":

@@ -16,7 +16,7 @@ from packaging.requirements import Requirement
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
-TYPESCRIPT = ROOT / "mh_agent/typescript"
+OTHER_AGENTS = (ROOT / "mh_agent/typescript", ROOT / "mh_agent/kotlin")
 """An npm package of its own."""
 DATA = (".cddl", ".css", ".html", ".js", ".sql", "py.typed")
 BACKEND = ("mss_station/backend/", "mss_station/doctor/database.py")
@@ -106,7 +106,7 @@ def our_files() -> set[str]:
         for folder in FOLDERS
         for path in (ROOT / folder).rglob("*")
         if path.suffix == ".py" or path.name.endswith(DATA)
-        if not path.is_relative_to(TYPESCRIPT)
+        if not any(map(path.is_relative_to, OTHER_AGENTS))
     }
 
 

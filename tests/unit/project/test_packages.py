@@ -43,7 +43,7 @@ def test_console_scripts_exist(setup_cfg, package_sources):
 
 
 def test_every_command_of_dev_has_its_target(setup_cfg, project_files):
-    tools = {"tox", "ruff", "mypy", "lint-imports", "mkdocs"}
+    tools = {"tox", "ruff", "mypy", "lint-imports", "mkdocs", "mvn"}
     scripts = {line.split("=")[0].strip() for line in setup_cfg["options.entry_points"]["console_scripts"].split("\n")}
     for name, command in dev.COMMANDS.items():
         assert command.extras_for(list(command.option_extras)) <= set(setup_cfg["options.extras_require"]), name
@@ -83,6 +83,12 @@ def test_dev_names_a_missing_venv_module(monkeypatch):
     monkeypatch.setattr(dev.importlib.util, "find_spec", lambda name: None)
     with pytest.raises(dev.SetUpError, match="python3-venv"):
         dev.check_python()
+
+
+def test_dev_names_a_missing_maven(monkeypatch, tmp_path, capsys):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert dev.main(["kotlin"]) == 3
+    assert "apt install maven" in capsys.readouterr().err
 
 
 def test_dev_help_and_unknown_command(capsys):
