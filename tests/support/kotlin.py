@@ -41,3 +41,7 @@ def junit(*selection: str, **variables: str) -> str:
     )
     assert re.search(r" [1-9]\d* tests successful", output), output
     return output
+
+
+if __name__ == "__main__" and has_tools():
+    jvm.build()

@@ -22,6 +22,8 @@ PASSES = {"quick": [("quick",)], "full": [("quick",), ("full",)], "long": [TIERS
 """The tiers of each pass through the stages."""
 WITH_PROCESSES = ("tests/docs", "tests/conformance", "tests/compat", "tests/integration")
 READABLE = ("-q", "-rfE", "-o", "console_output_style=classic", "-p", "tests.tiers.progress")
+BUILD_KOTLIN = (sys.executable, "-m", "tests.support.kotlin")
+"""The longer tiers run this beside their first stages. Within a test, it could exceed the test's time limit."""
 WORKERS_MAX = 8
 """Each worker collects all tests of its stage, so that more of them would mostly cost memory."""
 
@@ -93,10 +95,12 @@ def main(tier: str, *arguments: str) -> int:
     paths, options = split_arguments(arguments)
     harmless = {ExitCode.OK, ExitCode.NO_TESTS_COLLECTED} | (set() if "-x" in options else {ExitCode.TESTS_FAILED})
     codes: set[int] = set()
+    builds = [BUILD_KOTLIN] if tier != "quick" and not arguments else []
     for together in rounds(tier, paths, in_turn=tier == "long" or bool(options)):
         print(f"\nRunning {', '.join(together)}", flush=True)
         programs = [[sys.executable, "-m", "pytest", *READABLE, *each, *options] for each in together.values()]
-        codes.update(run_forwarding_signals(programs))
+        codes.update(run_forwarding_signals([*programs, *builds]))
+        builds.clear()
         if fatal := codes - harmless:
             return max(fatal)
     if codes <= {ExitCode.NO_TESTS_COLLECTED}:

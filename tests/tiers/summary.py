@@ -21,12 +21,13 @@ PARTS = {
     "tests/compat/": "Compatibility",
     "tests/docs/": "The manual's code",
     "tests/integration/benchmarks/": "Tests of benchmarks",
+    "tests/integration/kotlin/": "Kotlin",
     "tests/integration/": "Other real processes",
     "": "Other unit tests",
 }
 """The part of the suite that a test belongs to, by the first prefix that matches."""
 BUDGETS = {
-    OVERHEAD: {"quick": 170, "full": 240},
+    OVERHEAD: {"quick": 170, "full": 350},
     "Lint, mypy and the site": {"quick": 60, "full": 60},
     AGENT59: {"quick": 0, "full": 10},
     "Unit tests of the audit": {"quick": 50, "full": 280},
@@ -37,10 +38,11 @@ BUDGETS = {
     "Compatibility": {"quick": 20, "full": 130},
     "The manual's code": {"quick": 15, "full": 90},
     "Tests of benchmarks": {"quick": 0, "full": 5},
+    "Kotlin": {"quick": 0, "full": 130},
     "Other real processes": {"quick": 100, "full": 735},
     SPARK: {"quick": 100, "full": 250},
 }
-"""CPU seconds for `dev.py test` and `dev.py test --full`. Their sums fit into 10 and 25 minutes on two cores."""
+"""CPU seconds for `dev.py test` and `dev.py test --full`. Their sums fit into 10 and 30 minutes on two cores."""
 COSTLIEST = 10
 REASON_CHARS_MAX = 300
 

@@ -1,0 +1,62 @@
+"""The Kotlin agent's own checks, and its JAR as Android's build tools see it. See also tests/conformance."""
+
+import configparser
+import re
+import zipfile
+from xml.etree import ElementTree
+
+import pytest
+
+from benchmarks.rig import jvm
+from tests.support import android_api
+from tests.support.kotlin import built, junit, need_tools
+
+KTLINT = "com.pinterest.ktlint:ktlint-cli:1.8.0:jar:all"
+JAVA_8 = 52
+NOT_RUN_ON_ANDROID = (
+    # OkHttp loads these only if it finds the platform or the TLS provider.
+    r"okhttp3/internal/platform/(BouncyCastle|Conscrypt|Jdk9|OpenJSSE)Platform",
+    r"okhttp3/internal/platform/android/(Android10|BouncyCastle|Conscrypt)SocketAdapter",
+    # These fetch certificates by LDAP. test_shrunk.py shows that the agent cannot reach them.
+    r"org/bouncycastle/(jce/provider|x509/util)/",
+)
+
+
+def test_unit_tests_vectors_and_fuzzing(seed):
+    junit("--select-package=roamcast", "--exclude-tag=station | long", ROAMCAST_SEED=str(seed))
+
+
+def test_lint_and_format():
+    need_tools()
+    sources = [
+        each for folder in ("benchmarks", "examples", "mh_agent/kotlin") for each in (jvm.ROOT / folder).rglob("*.kt")
+    ]
+    assert sources
+    jvm.run(["java", *jvm.SHORT_LIVED, "-jar", jvm.resolve(KTLINT)[0], "--relative", *sources])
+
+
+def test_the_agent_and_its_dependencies_need_only_android_8():
+    found = android_api.findings(built().runtime, [])
+    assert [line for line in found if not any(re.search(rf"\.jar:{each}", line) for each in NOT_RUN_ON_ANDROID)] == []
+    assert any("setApplicationProtocols" in line for line in found), "the check misses a method of level 29"
+
+
+def test_the_jar_is_plain_java_8_without_android():
+    with zipfile.ZipFile(built().jar) as jar:
+        files = {name: jar.read(name) for name in jar.namelist() if not name.endswith("/")}
+    classes = [content for name, content in files.items() if name.endswith(".class")]
+    assert {int.from_bytes(content[6:8]) for content in classes} == {JAVA_8}
+    assert not any(re.search(rb"androidx?/", content) for content in classes)
+    assert {"META-INF/proguard/roamcast.pro", "META-INF/roamcast/LICENSE"} <= set(files)
+
+
+def test_no_dependency_has_native_code():
+    for path in built().runtime:
+        with zipfile.ZipFile(path) as jar:
+            assert not [name for name in jar.namelist() if name.endswith((".so", ".dll", ".dylib"))], path
+
+
+@pytest.mark.quick
+def test_the_version_is_that_of_the_release():
+    (setup := configparser.ConfigParser(interpolation=None)).read(jvm.ROOT / "setup.cfg")
+    assert ElementTree.parse(jvm.PROJECT / "pom.xml").findtext("{*}version") == setup["metadata"]["version"]
