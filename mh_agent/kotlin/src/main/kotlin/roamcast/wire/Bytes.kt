@@ -15,6 +15,9 @@ internal fun latin1(text: String): ByteArray = text.toByteArray(Charsets.ISO_885
 
 internal fun bigEndian(value: Long): ByteArray = ByteBuffer.allocate(Long.SIZE_BYTES).putLong(value).array()
 
+internal fun readBigEndian(bytes: ByteArray): Long =
+    bytes.fold(0L) { value, byte -> (value shl 8) or byte.toUByte().toLong() }
+
 /** Compares in variable time: not for secrets. */
 internal fun ByteArray.startsWith(prefix: ByteArray): Boolean =
     size >= prefix.size && prefix.indices.all { this[it] == prefix[it] }

@@ -90,7 +90,12 @@ internal sealed interface UpFrame
 /** A frame from a station to the agent. */
 internal sealed interface DownFrame
 
-internal data class Fragment(val offset: Int, val total: Int, val data: ByteArray, val tag: Long = 0) : UpFrame, DownFrame
+internal data class Fragment(
+    val offset: Int,
+    val total: Int,
+    val data: ByteArray,
+    val tag: Long = 0,
+) : UpFrame, DownFrame
 
 /** [incarnation] holds the 64 bits of an unsigned number. [retained] is a SUB's number and where to continue. */
 internal data class Hello(
