@@ -133,6 +133,7 @@ nav:
           - internals/delta-causal.md
           - internals/causal-unicast.md
           - internals/lan-update.md
+      - internals/kotlin-agent.md
       - internals/audit.md
       - internals/testing.md
       - internals/simulator.md
