@@ -1,0 +1,313 @@
+package roamcast.core
+
+import roamcast.wire.Hello
+import roamcast.wire.LinkOptions
+import roamcast.wire.Station
+import roamcast.wire.VERSION
+
+internal enum class Phase { OFF, ATTACHING, PAUSED, OPEN, ENDED }
+
+/** With twice the duration of the last handshake, the time for a redial before the next station is dialled too. */
+private const val HEAD_START = 250 * MS
+
+/** The pause after another process has attached with this identity is between this and twice as much. */
+private const val HOLD = 15 * SECOND
+private const val STALE_MAX = 3
+private const val EPOCH_STEP_MAX = 1L shl 32
+private const val REDIRECTED = "the station redirects its hosts to other stations"
+
+/**
+ * Attaches to a station: opens a connection, sends HELLO, times the attempt out, and pauses after a failed round.
+ *
+ *     OFF --start--> ATTACHING --WELCOME--> OPEN
+ *                     |  ^  ^                 |
+ *        round failed |  |  +--session lost---+
+ *                     v  | pause over
+ *                    PAUSED
+ *
+ * Suspending leads from any phase to OFF. A final refusal, or leaving, leads to ENDED.
+ */
+internal class Attachment(private val host: Host, stations: List<Station>, enrolledAt: Int) {
+    private val context = host.context
+
+    var phase = Phase.OFF
+        private set
+
+    /** The number of the latest attempt. */
+    var epoch = 0L
+        private set
+
+    /** The slot of the last session's station. */
+    var last = enrolledAt
+
+    /** The slot of the current connection's station. */
+    var station = 0
+        private set
+
+    /** The reason why the host is not attached. */
+    var problem: String? = null
+
+    /** Whether a handshake has been refused for this host's key since the last session. */
+    var isKeyRefused = false
+        private set
+
+    /** The options of the current connection. */
+    var options: LinkOptions? = null
+
+    /** The station that the application asked for. Its handshake continues during a session elsewhere. */
+    var preferred: Int? = null
+    val roaming = Roaming(context, stations)
+    private val handshakes = Handshakes(context)
+    private var current: Handshake? = null
+    private var staleAnswers = 0
+
+    /** Set if this round has met a station that is too old. That says more than the failures of the others. */
+    private var versionProblem: String? = null
+
+    /** The end of the attempt or the pause. */
+    private var dueAt = NEVER
+    private var holdUntil = 0L
+
+    init {
+        context.state.cell("attachment", save = { mapOf("epoch" to epoch, "last" to last) }) {
+            fields("epoch", "last") {
+                epoch = natural()
+                last = slot()
+            }
+        }
+    }
+
+    val nextDeadline: Long
+        get() = when (phase) {
+            Phase.ATTACHING -> maxOf(dueAt, host.liveness.waitUntil)
+            Phase.PAUSED -> dueAt
+            else -> NEVER
+        }
+
+    fun runTimers() {
+        if (context.now < nextDeadline) return
+        val current = current ?: return startRound()
+        moveOn(if (current.isAccepted) "no answer from the station" else "no answer to the connection request")
+    }
+
+    // ---- connections ----
+
+    fun accepted(connection: Int) {
+        handshakes.find(connection)?.isAccepted = true
+    }
+
+    /** Handles a completed handshake. Returns it if it should replace the current connection. */
+    fun established(connection: Int): Handshake? {
+        val current = current
+        val handshake = handshakes.find(connection) ?: return null
+        handshakes.complete(handshake)
+        when {
+            handshake === current -> use(handshake)
+            current == null || !current.isEstablished -> return handshake
+            handshake.station.slot == preferred && current.station.slot != preferred -> return handshake
+            phase == Phase.OPEN -> closeUnused()
+        }
+        return null
+    }
+
+    fun keyRefused() {
+        if (phase != Phase.OPEN) isKeyRefused = true
+    }
+
+    /** Forgets a connection other than the current one. */
+    fun unusedFailed(connection: Int, reason: String) {
+        if (handshakes.find(connection) != null && phase != Phase.OPEN) problem = versionProblem ?: reason
+        handshakes.keep { it.connection != connection }
+    }
+
+    /** Gives up all unused connections. The next attempt or [stop] closes them. */
+    fun abandonHandshakes() {
+        handshakes.keep { false }
+        preferred = null
+    }
+
+    /** Closes the current connection, and enters a phase without one. */
+    fun stop(phase: Phase, isPolite: Boolean = false) {
+        this.phase = phase
+        host.liveness.stopWaiting()
+        select(null, isPolite)
+    }
+
+    // ---- attempts ----
+
+    fun startRound(first: List<Int> = listOf(last), avoid: Int? = null) {
+        versionProblem = null
+        if (context.now < holdUntil) {
+            problem = "another process has attached with this host's identity"
+            pauseFor(holdUntil - context.now)
+            return
+        }
+        roaming.beginRound(first, avoid)
+        nextAttempt()
+    }
+
+    /** Makes this the current connection. HELLO follows once it is established. */
+    fun attempt(handshake: Handshake) {
+        phase = Phase.ATTACHING
+        station = handshake.station.slot
+        staleAnswers = 0
+        options = null
+        host.liveness.newConnection()
+        select(handshake)
+        restartTimeout()
+        if (handshake.isEstablished) use(handshake)
+    }
+
+    /** Gives the station the full time to answer HELLO, from now. */
+    fun restartTimeout() {
+        if (phase == Phase.ATTACHING) dueAt = roundUp(context.now + ATTACH_TIMEOUT + host.liveness.delay.allowance)
+    }
+
+    /** Handles STALE: an earlier run or another process used the epoch [highest]. */
+    fun stale(highest: Long) {
+        if (highest - epoch > EPOCH_STEP_MAX) return failed("$BAD_FRAME: an epoch out of range")
+        epoch = highest
+        if (++staleAnswers > STALE_MAX) failed("stale") else hello()
+    }
+
+    /** Enters the open phase. The list in WELCOME shows if another station has taken the dialled address and key. */
+    fun welcomed(stations: List<Station>) {
+        val dialled = current?.station
+        if (dialled != null && stations.none { it.slot == station }) {
+            station = stations.find { it.endpoint == dialled.endpoint && it.key == dialled.key }?.slot ?: station
+        }
+        phase = Phase.OPEN
+        last = station
+        problem = null
+        versionProblem = null
+        isKeyRefused = false
+        roaming.attached(station)
+        roaming.update(stations)
+        closeUnused()
+        host.liveness.pings.idle.attached(station, current?.started ?: context.now)
+    }
+
+    /**
+     * Declines the WELCOME of a station below host link 1.7. To the group that looks like a lost WELCOME, so it keeps
+     * the host's messages. Stations are upgraded one by one, and the list may name one that already is.
+     */
+    fun outdated(stations: List<Station>) {
+        val reason = "station ${current?.station?.id} is too old for this agent; upgrade it to Roamcast 0.3.0 or newer"
+        versionProblem = reason
+        roaming.update(stations)
+        failed(reason)
+    }
+
+    /** Gives up the current connection, and tries the next station. */
+    fun failed(reason: String) {
+        handshakes.keep { it !== current }
+        moveOn(reason)
+    }
+
+    /** Backs off after a failed round or a refusal. */
+    fun pause() = pauseFor(roaming.pauseAfterRound())
+
+    // ---- after a session ----
+
+    fun afterSession(age: Long) {
+        val pause = roaming.pauseAfterSession(age)
+        if (pause > 0) pauseFor(pause) else startRound()
+    }
+
+    /**
+     * Attaches again with a resume token. A silent station looks like a gap in radio coverage, so it is redialled
+     * first, but with only a short head start. One that answers pings and accepts no messages is stuck, and comes last.
+     */
+    fun failOver(age: Long, isStuck: Boolean) {
+        val pause = roaming.pauseAfterFailure(station, age)
+        when {
+            pause > 0 -> pauseFor(pause)
+            isStuck -> startRound(emptyList(), avoid = last)
+            else -> redial(headStart = HEAD_START + 2 * (current?.duration ?: 0))
+        }
+    }
+
+    /** Handles MOVE. [age] is that of the session, or null for an attempt. */
+    fun redirected(stations: List<Station>, age: Long?) {
+        roaming.update(stations)
+        problem = REDIRECTED
+        when {
+            roaming.redirected(station, age ?: 0, host.inbox.token.isValid) -> startRound()
+            age != null -> afterSession(age)
+            else -> failed(REDIRECTED)
+        }
+    }
+
+    /** Pauses, because another process has attached with this identity. The two would otherwise alternate rapidly. */
+    fun hold() {
+        holdUntil = context.now + HOLD + context.randomUpTo(HOLD)
+        abandonHandshakes()
+        startRound()
+    }
+
+    private fun redial(headStart: Long) {
+        startRound()
+        val dialled = current ?: return
+        val isRedial = dialled.station.slot == last && !dialled.isEstablished
+        if (isRedial && roaming.stations.size > 1) dueAt = minOf(dueAt, context.now + headStart)
+    }
+
+    private fun use(handshake: Handshake) {
+        handshakes.keep { it.station != handshake.station }
+        select(handshake)
+        host.liveness.delay.addRoundTrip((handshake.duration ?: 0).toDouble() / ROUND_TRIPS)
+        hello()
+    }
+
+    private fun closeUnused() {
+        handshakes.keep { it.station.slot == preferred && it.station.slot != station }
+        if (handshakes.unused.isEmpty()) preferred = null
+        select(current)
+    }
+
+    /** Sets the current connection, and closes those that are neither current nor unused. */
+    private fun select(handshake: Handshake?, isPolite: Boolean = false) {
+        current = handshake
+        context.connection = handshake?.connection ?: 0
+        context.emit(Effect.Keep(listOf(context.connection) + handshakes.unused.map { it.connection }, isPolite))
+    }
+
+    private fun moveOn(reason: String) {
+        problem = versionProblem ?: reason
+        nextAttempt()
+    }
+
+    private fun nextAttempt() {
+        val next = handshakes.ready() ?: roaming.nextStation()?.let(handshakes::reuseOrOpen)
+        if (next != null) attempt(next) else pause()
+    }
+
+    private fun pauseFor(duration: Long) {
+        dueAt = context.now + duration
+        stop(Phase.PAUSED)
+    }
+
+    private fun hello() {
+        val inbox = host.inbox
+        val token = inbox.token.forHello()
+        inbox.cursor.isFrozen = true
+        restartTimeout()
+        val hello = Hello(
+            version = VERSION,
+            name = context.name,
+            incarnation = host.identity.incarnation,
+            ephemeral = false,
+            epoch = ++epoch,
+            last = last,
+            lastEpoch = inbox.cursor.epoch,
+            cursor = inbox.cursor.report(),
+            firstUnacked = host.outbox.firstUnacked,
+            pingS = (context.settings.pingIdle - 1) / SECOND + 1,
+            token = token,
+            retained = inbox.pages.forHello(),
+            proof = host.identity.proof,
+            unchangedFrom = if (token != null) host.outbox.lastChange + 1 else 0,
+        )
+        context.send(hello)
+    }
+}

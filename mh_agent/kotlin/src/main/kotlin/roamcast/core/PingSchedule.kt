@@ -1,0 +1,77 @@
+package roamcast.core
+
+private const val ACTIVE_PERIOD = 30 * SECOND
+private const val EXCHANGE = 3 * SECOND
+
+/**
+ * The time of the next PING: every few seconds while something is unacknowledged and once after traffic, otherwise at
+ * the idle interval. A host with a resume token keeps pinging for a while after traffic, because it can fail over.
+ *
+ * A lone exchange, a few messages after a quiet period, causes no PING, which would keep a phone's radio awake.
+ */
+internal class PingSchedule(private val context: Context, private val hasToken: () -> Boolean) {
+    val idle = IdlePing(context.settings.pingIdle.toDouble())
+    var at = NEVER
+        private set
+    private var isActive = false
+    private var trafficAt = -NEVER
+    private var exchangeAt = -NEVER
+    private var expectsUntil = 0L
+
+    fun open() {
+        isActive = false
+        postpone()
+        recordTraffic()
+    }
+
+    /** Applies the group's limit on the idle interval; 0 for none. */
+    fun limitIdle(seconds: Long) {
+        idle.limit(seconds.toDouble() * SECOND)
+        at = minOf(at, nextIdle)
+    }
+
+    fun recordTraffic() {
+        trafficAt = context.now
+        activate()
+    }
+
+    /** Records a durable message in either direction. It counts as traffic unless it belongs to a lone exchange. */
+    fun recordMessage() {
+        if (isResting) {
+            if (context.now >= exchangeAt + ACTIVE_PERIOD) exchangeAt = context.now
+            if (context.now <= exchangeAt + EXCHANGE) return
+        }
+        recordTraffic()
+    }
+
+    /** Records an acknowledgement in either direction. It prolongs traffic, but starts none. */
+    fun recordAnswer() {
+        if (!isResting) recordTraffic()
+    }
+
+    fun expectMessages(duration: Long) {
+        expectsUntil = maxOf(expectsUntil, context.now.saturatingPlus(duration))
+        activate()
+    }
+
+    fun pinged(hasUnacknowledged: Boolean) {
+        isActive = hasUnacknowledged || (hasToken() && !isResting) || context.now < expectsUntil
+        postpone()
+    }
+
+    /** Sets the next PING one interval from now. */
+    fun postpone() {
+        at = if (isActive) minOf(nextActive, nextIdle) else nextIdle
+    }
+
+    private fun activate() {
+        isActive = true
+        at = minOf(at, nextActive)
+    }
+
+    private val nextActive get() = context.now + (if (hasToken()) 3 else 5) * SECOND
+
+    private val nextIdle get() = roundUp(context.now + idle.interval)
+
+    private val isResting get() = context.now >= trafficAt + ACTIVE_PERIOD
+}
