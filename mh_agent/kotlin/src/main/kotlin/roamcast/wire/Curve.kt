@@ -56,6 +56,9 @@ internal class CurveClient(
     /** The greeting and HELLO. */
     val opening: ByteArray = GREETING + hello()
 
+    /** Whether READY has arrived. */
+    val isOpen: Boolean get() = state == State.OPEN
+
     /** Encrypts a frame of the host link. That is allowed from INITIATE on, without waiting for READY. */
     fun seal(frame: ByteArray): ByteArray = message(flags = 0, frame)
 
