@@ -1,0 +1,81 @@
+package roamcast.agent
+
+import roamcast.core.Core
+import roamcast.core.Delivery
+
+/** A delivery that has left the core. */
+internal class Taken(val delivery: Delivery, isRedelivered: Boolean) {
+    /** Whether the application may have seen it. A reader sets this when it passes the event on. */
+    @Volatile
+    var wasSeen = isRedelivered
+
+    /** Whether it has expired while it waited for another reader. */
+    var isSkipped = false
+}
+
+/** The deliveries between the core and their acknowledgement. Only the core's thread uses this. */
+internal class Handover(private val core: Core) {
+    private val inbox = core.host.inbox
+
+    /** The deliveries that the current reader has, and behind them those that an earlier reader has left. */
+    private val given = ArrayDeque<Taken>()
+    private val returned = ArrayDeque<Taken>()
+    private var acknowledged = 0L
+
+    fun take(limit: Int): List<Taken> {
+        // No acknowledgement need ever come for a live message.
+        if (given.lastOrNull()?.isSpentLive == true) given.removeAt(given.lastIndex)
+        return buildList {
+            while (size < limit) add(next()?.also(given::add) ?: break)
+        }
+    }
+
+    /** Acknowledges all deliveries up to [number], and the skipped ones that follow them. */
+    fun acknowledge(number: Long) {
+        acknowledged = maxOf(acknowledged, number)
+        while (given.firstOrNull()?.let { it.isSkipped || it.isDone } == true) {
+            acknowledged = maxOf(acknowledged, given.removeAt(0).delivery.number)
+        }
+        inbox.acknowledge(acknowledged)
+    }
+
+    /** Keeps the current reader's deliveries for the next reader. */
+    fun takeBack() {
+        returned.addAll(0, given)
+        given.clear()
+    }
+
+    private fun next(): Taken? {
+        while (true) {
+            val first = returned.firstOrNull() ?: return core.take()?.let { Taken(it.delivery, it.isRedelivered) }
+            val hasExpired = !first.isDone && (first.isSkipped || hasExpired(first.delivery))
+            if (hasExpired && first.delivery is Delivery.OfItem && inbox.clock.isInDoubt) return null
+            returned.removeAt(0)
+            when {
+                hasExpired -> skip(first)
+                !first.isDone -> return first
+            }
+        }
+    }
+
+    private fun hasExpired(delivery: Delivery) = when (delivery) {
+        is Delivery.OfItem -> inbox.clock.hasExpired(delivery.item, core.context.now)
+        is Delivery.OfLive -> core.context.now > delivery.deadline
+        is Delivery.OfNotice -> false
+    }
+
+    private fun skip(taken: Taken) {
+        if (taken.delivery is Delivery.OfLive) {
+            inbox.live.given--
+            inbox.live.expired++
+        } else {
+            taken.isSkipped = true
+            given.add(taken)
+            acknowledge(acknowledged)
+        }
+    }
+
+    private val Taken.isSpentLive get() = delivery is Delivery.OfLive && wasSeen
+
+    private val Taken.isDone get() = if (delivery is Delivery.OfLive) wasSeen else delivery.number <= acknowledged
+}

@@ -1,0 +1,120 @@
+package roamcast.agent
+
+import kotlinx.coroutines.channels.Channel
+import kotlinx.coroutines.flow.Flow
+import kotlinx.coroutines.flow.MutableStateFlow
+import kotlinx.coroutines.flow.flow
+import roamcast.core.Core
+import roamcast.core.Numbered
+import roamcast.core.Outcome
+import java.util.concurrent.CopyOnWriteArrayList
+import roamcast.core.ReceiptState as CoreState
+
+/** The receipts that are kept up to date after they have left `PENDING`, for durable and for live messages each. */
+private const val SETTLED_MAX = 1000
+
+/** The outcome that all receipts of one message show. Only the core's thread changes it. */
+internal class Tracker(val host: String, @Volatile var outcome: Outcome) {
+    val state = MutableStateFlow(publicState(outcome.state))
+    val isAwaitable = MutableStateFlow(false)
+
+    /** The state that `Agent.receiptChanges` has last reported. A lookup can be ahead of the report. */
+    var reported = CoreState.PENDING
+
+    /** A second tracker of the message, which was asked for under its new number before this one had got that. */
+    var twin: Tracker? = null
+
+    val isPending: Boolean get() = outcome.state == CoreState.PENDING
+
+    fun show(latest: Outcome, isFinal: Boolean) {
+        outcome = latest
+        state.value = publicState(latest.state)
+        isAwaitable.value = isPending && !isFinal
+        twin?.show(latest, isFinal)
+    }
+}
+
+/** The index through which the core's thread updates the receipts. */
+internal class Receipts(private val host: String) {
+    private val pending = HashMap<Numbered, Tracker>()
+    private val settled = LinkedHashMap<Numbered, Tracker>()
+    private val live = LinkedHashMap<Numbered, Tracker>()
+    private val listeners = CopyOnWriteArrayList<Channel<Receipt>>()
+
+    @Volatile
+    private var isClosed = false
+
+    /** Whether the pending messages will stay so, because the agent has stopped or ended. */
+    var isFinal = false
+        set(value) {
+            if (field != value) pending.values.forEach { it.show(it.outcome, value) }
+            field = value
+        }
+
+    val changes: Flow<Receipt> = flow {
+        val listener = Channel<Receipt>(Channel.UNLIMITED)
+        listeners.add(listener)
+        if (isClosed) listener.close()
+        try {
+            while (true) emit(awaitCore { listener.receiveCatching() }.getOrNull() ?: break)
+        } finally {
+            listeners.remove(listener)
+        }
+    }
+
+    /** Returns the message's tracker. A new one starts with this outcome. */
+    fun of(outcome: Outcome): Tracker = outcome.message.let { pending[it] ?: settled[it] ?: live[it] }
+        ?: Tracker(host, outcome).also { index(it, outcome) }
+
+    /** Returns the trackers of the messages that wait for a station. */
+    fun ofOutbox(core: Core): List<Tracker> =
+        with(core.host) { outbox.pending.map { of(outcomes.find(outcomes.numbered(it))) } }
+
+    fun update(outcome: Outcome) {
+        val tracker = remove(outcome.message) ?: Tracker(host, outcome)
+        index(tracker, outcome.copy(id = outcome.id ?: tracker.outcome.id))
+        if (tracker.reported != outcome.state) report(tracker)
+    }
+
+    fun renumber(message: Numbered, became: Numbered) {
+        val tracker = remove(message) ?: return
+        generateSequence(tracker) { it.twin }.last().twin = remove(became)
+        index(tracker, tracker.outcome.copy(message = became))
+        report(tracker)
+    }
+
+    fun close() {
+        isFinal = true
+        isClosed = true
+        listeners.forEach { it.close() }
+    }
+
+    private fun report(tracker: Tracker) {
+        tracker.reported = tracker.outcome.state
+        listeners.forEach { it.trySend(Receipt(tracker)) }
+    }
+
+    private fun remove(message: Numbered) = pending.remove(message) ?: settled.remove(message) ?: live.remove(message)
+
+    private fun index(tracker: Tracker, outcome: Outcome) {
+        tracker.show(outcome, isFinal)
+        val index = when {
+            tracker.isPending -> pending
+            outcome.message.number < 0 -> live
+            else -> settled
+        }
+        index[outcome.message] = tracker
+        if (index !== pending && index.size > SETTLED_MAX) index.remove(index.keys.first())
+    }
+}
+
+private fun publicState(state: CoreState) = when (state) {
+    CoreState.PENDING -> ReceiptState.PENDING
+    CoreState.STORED -> ReceiptState.STORED
+    CoreState.REFUSED -> ReceiptState.REFUSED
+    CoreState.EXPIRED -> ReceiptState.EXPIRED
+    CoreState.LOST -> ReceiptState.LOST
+    CoreState.UNKNOWN -> ReceiptState.UNKNOWN
+    CoreState.SENT -> ReceiptState.SENT
+    CoreState.DROPPED -> ReceiptState.DROPPED
+}

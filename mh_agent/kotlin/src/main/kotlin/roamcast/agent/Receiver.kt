@@ -1,0 +1,138 @@
+package roamcast.agent
+
+import kotlinx.coroutines.currentCoroutineContext
+import kotlinx.coroutines.flow.Flow
+import kotlinx.coroutines.flow.flow
+import kotlinx.coroutines.withContext
+import kotlin.coroutines.AbstractCoroutineContextElement
+import kotlin.coroutines.CoroutineContext
+
+/**
+ * The application's end of the stream. An event is passed on only when the state that covers it is durable.
+ *
+ * Only one reader at a time has events, which keeps their order. The oldest loop reads; a drain reads only if there is
+ * no loop. The core's thread records what a reader has taken, and takes it back when the reader leaves. A cancellation
+ * therefore loses nothing, wherever it strikes.
+ */
+internal class Receiver(private val driver: Driver, private val link: LinkDemand) {
+    private val handover = Handover(driver.core)
+    private val loops = ArrayList<Reader>()
+    private var holder: Reader? = null
+
+    /** Set on the core's thread to end all readers at their next request. */
+    var isClosing = false
+
+    /** On the core's thread: whether a handler is running whose return will acknowledge its event. */
+    val isHandling: Boolean get() = holder?.isManual == false
+
+    /** Marks the coroutines of this agent's handlers. */
+    private val handlerKey = object : CoroutineContext.Key<CoroutineContext.Element> {}
+    private val handlerMark = object : AbstractCoroutineContextElement(handlerKey) {}
+
+    /** A reader with a [limit] of 0 only waits for its [catchUp]. */
+    private class Reader(val limit: Int, val isManual: Boolean = false, val catchUp: CatchUp? = null)
+
+    suspend fun isInHandler(): Boolean = currentCoroutineContext()[handlerKey] != null
+
+    suspend fun receive(limit: Int, handler: suspend (List<Event>) -> Unit) = handle(Reader(limit), handler)
+
+    fun events(): Flow<Event> = flow {
+        checkNotInHandler()
+        read(Reader(1, isManual = true)) { emit(it.single()) }
+    }
+
+    suspend fun drain(timeout: Long, handler: (suspend (Event) -> Unit)?): Boolean {
+        val catchUp = CatchUp(driver, timeout)
+        handle(Reader(if (handler == null) 0 else 1, catchUp = catchUp)) { handler?.invoke(it.single()) }
+        link.awaitClosedSockets()
+        return catchUp.isComplete
+    }
+
+    private suspend fun checkNotInHandler() = check(!isInHandler()) {
+        "a handler cannot wait for later events, because they follow its return; make this call in another coroutine"
+    }
+
+    private suspend fun handle(reader: Reader, handler: suspend (List<Event>) -> Unit) {
+        checkNotInHandler()
+        withContext(handlerMark) {
+            // A call that the handler makes on the closed agent ends the loop just as the closing itself does.
+            unlessClosed { read(reader, handler) }
+        }
+    }
+
+    private suspend fun read(reader: Reader, consume: suspend (List<Event>) -> Unit) {
+        driver.post { join(reader) }
+        try {
+            var batch = next(reader, null)
+            while (batch.isNotEmpty()) {
+                consume(batch.map(::eventFor))
+                batch = next(reader, batch.last().takeUnless { reader.isManual })
+            }
+        } finally {
+            driver.post { leave(reader) }
+        }
+    }
+
+    /**
+     * Acknowledges [handled] and waits for more, in one call. Returns no deliveries at the reader's end.
+     *
+     * A cancelled reader acknowledges nothing, because its handler may have swallowed the cancellation of its work.
+     */
+    private suspend fun next(reader: Reader, handled: Taken?): List<Taken> = unlessClosed {
+        driver.await(
+            watchesEffects = reader.catchUp != null,
+            begin = {
+                if (handled != null) finish(handled)
+                null
+            },
+            poll = { poll(reader) },
+        )
+    }.orEmpty()
+
+    private inline fun <T> unlessClosed(action: () -> T): T? = try {
+        action()
+    } catch (error: AgentClosedException) {
+        if (driver.isStopped && driver.failure == null) null else throw error
+    }
+
+    private fun eventFor(taken: Taken): Event {
+        val number = taken.delivery.number
+        val ticket = Ticket(taken.wasSeen) { driver.call { handover.acknowledge(number) } }
+        taken.wasSeen = true
+        return eventOf(taken.delivery, ticket)
+    }
+
+    // ---- on the core's thread ----
+
+    private fun join(reader: Reader) {
+        if (reader.catchUp == null) {
+            loops.add(reader)
+        } else {
+            link.beginDrain()
+            reader.catchUp.begin()
+        }
+    }
+
+    private fun leave(reader: Reader) {
+        if (holder === reader) {
+            holder = null
+            handover.takeBack()
+        }
+        if (reader.catchUp == null) loops.remove(reader) else link.endDrain()
+    }
+
+    private fun finish(handled: Taken) {
+        handover.acknowledge(handled.delivery.number)
+        holder = null
+    }
+
+    private fun poll(reader: Reader): List<Taken>? {
+        val step = if (isClosing) CatchUp.Step.END else reader.catchUp?.next() ?: CatchUp.Step.TAKE
+        if (step == CatchUp.Step.END) return emptyList()
+        val hasTurn = (holder ?: loops.firstOrNull() ?: reader) === reader
+        val batch = if (hasTurn && step == CatchUp.Step.TAKE) handover.take(reader.limit) else emptyList()
+        if (batch.isNotEmpty()) return batch.also { holder = reader }
+        val end = driver.core.end ?: return null
+        return if (end.reason == EndReason.LEFT) emptyList() else throw AgentEndedException(end.reason, end.text)
+    }
+}
