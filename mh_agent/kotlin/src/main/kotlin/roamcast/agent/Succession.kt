@@ -29,7 +29,8 @@ internal class Succession private constructor(private val directory: File) {
     suspend fun open(start: suspend () -> Agent): Agent = mutex.withLock {
         current.get()?.let { previous ->
             withTimeoutOrNull(GRACE) { previous.awaitRelease() }
-            if (previous.isUnderWay) previous.awaitRelease()
+            // Only waiting could deadlock, because its user may be queued behind this call with an erasure.
+            if (previous.isUnderWay) previous.close(null)
         }
         start().apply {
             current.set(closing)
