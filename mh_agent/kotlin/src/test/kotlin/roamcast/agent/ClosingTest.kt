@@ -1,0 +1,126 @@
+package roamcast.agent
+
+import kotlinx.coroutines.awaitAll
+import kotlinx.coroutines.job
+import roamcast.wire.Ack
+import roamcast.wire.Ping
+import java.io.IOException
+import kotlin.test.Test
+import kotlin.test.assertContains
+import kotlin.test.assertEquals
+import kotlin.test.assertFailsWith
+import kotlin.test.assertFalse
+import kotlin.test.assertIs
+import kotlin.test.assertNull
+import kotlin.test.assertTrue
+import kotlin.time.Duration
+import kotlin.time.Duration.Companion.minutes
+import kotlin.time.Duration.Companion.seconds
+
+class ClosingTest {
+    @Test
+    fun `closing waits for the running handler and its reply`() = agentTest {
+        station.mail("1", "2")
+        val agent = attached()
+        agent.receive {
+            begin { agent.close(60.seconds) }
+            agent.settle()
+            agent.send("bob", "re ${it.bodyText}")
+        }
+        agent.reaches(LinkState.CLOSED)
+        assertEquals(listOf("re 1"), station.stored)
+        assertEquals(listOf("2"), open().backlogTexts())
+    }
+
+    @Test
+    fun `a handler may close its agent, and keeps its event unless it acknowledges`() = agentTest {
+        station.mail("quit", "next")
+        for (acknowledges in listOf(false, true)) {
+            val agent = attached()
+            agent.receive {
+                assertEquals("quit", it.bodyText)
+                if (acknowledges) it.ack()
+                agent.close(Duration.INFINITE)
+                agent.send("bob", "this ends the loop")
+            }
+        }
+        assertEquals(listOf("next"), open().backlogTexts())
+    }
+
+    @Test
+    fun `closing continues wherever its caller is cancelled`() = atEveryPoint { point ->
+        val agent = attached()
+        begin { agent.send("bob", "last words") }
+        val wasCancelled = cancelAt(point + 1) { agent.close(60.seconds) }
+        agent.reaches(LinkState.CLOSED)
+        assertFalse(store.isOpen)
+        assertEquals(listOf("last words"), station.stored)
+        wasCancelled
+    }
+
+    @Test
+    fun `a cancelled coroutine can still suspend and close`() = agentTest {
+        val agent = attached()
+        for (state in listOf(LinkState.OFF, LinkState.CLOSED)) {
+            begin {
+                coroutineContext.job.cancel()
+                if (state == LinkState.OFF) agent.suspend() else agent.close()
+            }
+            assertNull(agent.reaches(state).failure)
+        }
+    }
+
+    @Test
+    fun `the least patient close prevails and ends every wait`() = agentTest {
+        station.isSilent = true
+        val agent = open()
+        agent.send("bob", "hello")
+        val waits = listOf(begin { agent.flush() }, begin { agent.drain(10.minutes) {} })
+        val patient = begin { agent.close(Duration.INFINITE) }
+        agent.settle()
+        agent.close(Duration.ZERO)
+        patient.await()
+        assertEquals(listOf(false, false), waits.awaitAll())
+        assertEquals(1, open(suspended = true).status.value.outbox)
+    }
+
+    @Test
+    fun `listeners may outlive the agent`() = agentTest {
+        val agent = attached()
+        agent.close()
+        agent.suspend()
+        agent.resume()
+        agent.networkChanged()
+        agent.expectMessages(1.seconds)
+        agent.receive { error("no event") }
+        agent.receiptChanges.collect { error("no receipt") }
+        assertEquals(LinkState.CLOSED, agent.status.value.state)
+        assertFailsWith<AgentClosedException> { agent.send("bob", "late") }
+    }
+
+    @Test
+    fun `a full disk stops the agent, and the next one has all that was saved`() = agentTest {
+        val agent = open(suspended = true)
+        val saved = agent.send("bob", "saved")
+        val reader = begin { assertFailsWith<StateWriteException> { agent.receive {} } }
+        store.failure = IOException("No space left on device")
+        val error = assertFailsWith<StateWriteException> { agent.send("bob", "failed") }
+        assertContains(error.message, Regex("No space left on device.*open it again"))
+        assertFalse(store.isOpen)
+        assertIs<StateWriteException>(agent.status.value.failure)
+        assertEquals(ReceiptState.PENDING, saved.await())
+        reader.await()
+        store.failure = null
+        assertTrue(open().flush())
+        assertEquals(listOf("saved"), station.stored)
+    }
+
+    @Test
+    fun `an acknowledgement that cannot be written is not reported to the station`() = agentTest {
+        station.mail("1")
+        assertFailsWith<StateWriteException> { attached().drain { store.failure = IOException("full") } }
+        assertTrue(station.frames.none { (it is Ack && it.cursor > 0) || (it is Ping && it.cursor > 0) })
+        store.failure = null
+        assertEquals(listOf("1" to true), open().backlog().map { it.bodyText to it.redelivered })
+    }
+}
