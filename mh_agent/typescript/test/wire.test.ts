@@ -37,6 +37,12 @@ test("later kinds and further elements are skipped", () => {
   assert.deepEqual(decodeDown(encode([14, 5, "later", [1]])), { type: "stale", highest: 5 });
 });
 
+test("a vector has at most one counter for each slot", () => {
+  const unsubscribed = (size: number) => decodeDown(encode([25, 1, [], new Array(size).fill(1)]));
+  assert.ok(unsubscribed(1024));
+  assert.throws(() => unsubscribed(1025), /too many slots/);
+});
+
 test("CBOR outside the subset is refused", () => {
   const nested = `${"81".repeat(10_000)}00`;
   for (const hex of [
@@ -166,6 +172,23 @@ test("ZMTP's PING is answered with its context, and other commands are ignored",
   const { sent, frames, error } = replay([READY, command(2, "\x04PING\0\0abc"), command(3, "\x03NEW"), message(4)]);
   assert.deepEqual([frames, error, sent.length], [[Uint8Array.of(4)], null, SENT.length + 1]);
   assert.deepEqual(unboxed(sent[SENT.length]?.subarray(2) ?? filled(0, 0)), latin1("\x02\x04PONGabc"));
+});
+
+test("a PONG echoes at most 16 bytes, and a PING without its TTL is refused", () => {
+  const ping = (data: string) => replay([READY, boxed("MESSAGE", 2, latin1(`\x02\x04PING${data}`))]);
+  const pong = ping(`\0\0${"a".repeat(17)}`).sent[SENT.length] ?? filled(0, 0);
+  assert.deepEqual(unboxed(pong.subarray(2)), latin1(`\x02\x04PONG${"a".repeat(16)}`));
+  assert.match(String(ping("\0").error), /without its TTL/);
+});
+
+test("an ERROR has a status only if it is three digits that answer INITIATE", () => {
+  const refusal = (before: Uint8Array, reason: string) =>
+    String(replay([before, framed({ isCommand: true, body: latin1(`\x05ERROR${reason}`) })]).error);
+  assert.match(refusal(OPENING_ANSWER, "\x03400"), /\(400\)/);
+  assert.match(refusal(OPENING_ANSWER.subarray(0, 64), "\x03400"), /no reason/);
+  for (const reason of ["\x044001", "\x0b400 call us", "\x00400", "\x09400", ""]) {
+    assert.match(refusal(OPENING_ANSWER, reason), /no reason/);
+  }
 });
 
 test("nothing is sealed before WELCOME or after a failure", () => {

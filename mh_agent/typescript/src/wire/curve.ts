@@ -14,6 +14,8 @@ const MESSAGE_OVERHEAD = 8 + 8 + 16 + 1;
 /** RFC 26 reserves this flag of a MESSAGE. libzmq marks ZMTP's commands with it. */
 const COMMAND = 2;
 const PING = latin1("\x04PING");
+const PING_TTL_BYTES = 2;
+const PING_CONTEXT_BYTES_MAX = 16;
 const METADATA = latin1("\x0bSocket-Type\0\0\0\x06DEALER");
 
 /** Return bytes from a cryptographically secure generator. */
@@ -104,9 +106,7 @@ export class CurveClient {
       const frame = plain.subarray(1);
       if (plain[0] === 0) output({ frame });
       else if (plain[0] !== COMMAND) throw new DecodeError("a multipart message, or reserved flags");
-      else if (equal(frame.subarray(0, PING.length), PING)) {
-        output({ pong: this.seal(command("PONG", frame.subarray(PING.length + 2)), COMMAND) }); // without the TTL
-      }
+      else if (equal(frame.subarray(0, PING.length), PING)) output({ pong: this.pong(frame.subarray(PING.length)) });
     } else if (this.state === "open" || !isCommand) {
       throw new DecodeError("an unexpected frame");
     } else if (this.state === "welcome" && name === "WELCOME" && data.length === WELCOME_BYTES) {
@@ -115,10 +115,22 @@ export class CurveClient {
       if (socketTypeIn(this.unbox("CurveZMQREADY---", data)) !== "ROUTER") throw new DecodeError("not a station");
       this.state = "open";
     } else if (name === "ERROR") {
-      throw new HandshakeRefused(/^\d{3}/.exec(decodeText(data.subarray(1)))?.[0] ?? "");
+      throw new HandshakeRefused(this.zapStatusIn(data));
     } else {
       throw new DecodeError("an unexpected command");
     }
+  }
+
+  private pong(ping: Uint8Array): Uint8Array {
+    if (ping.length < PING_TTL_BYTES) throw new DecodeError("a PING without its TTL");
+    const context = ping.subarray(PING_TTL_BYTES, PING_TTL_BYTES + PING_CONTEXT_BYTES_MAX);
+    return this.seal(command("PONG", context), COMMAND);
+  }
+
+  /** A station learns the host's key from INITIATE, so an earlier ERROR says nothing about that key. */
+  private zapStatusIn(error: Uint8Array): string {
+    const reason = decodeText(error.subarray(1));
+    return this.state === "ready" && error[0] === reason.length && /^\d{3}$/.test(reason) ? reason : "";
   }
 
   private initiate(welcome: Uint8Array): Uint8Array {

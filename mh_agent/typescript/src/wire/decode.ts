@@ -20,14 +20,22 @@ import {
   type Station,
 } from "./frames.js";
 
+const SLOT_MAX = 1023;
+
 const natural = integer(0, 2 ** 63);
 const position = integer(-(2 ** 63), 2 ** 63);
-const slot = integer(0, 1023);
+const slot = integer(0, SLOT_MAX);
 const counter = integer(0, 2 ** 40 - 1);
 const uint32 = integer(0, 2 ** 32 - 1);
 const body = bytes(0, BODY_BYTES_MAX);
 const proof = bytes(0, 64);
-const vector = list(counter);
+const counters = list(counter);
+/** The agent stores vectors and returns them in HELLO, which every station would refuse with a longer one. */
+const vector: typeof counters = (value) => {
+  const all = counters(value);
+  if (all.length > SLOT_MAX + 1) throw new DecodeError("a vector has too many slots");
+  return all;
+};
 const itemKind = oneOf(Object.values(Kind));
 const liveKind = oneOf<Kind>([Kind.broadcast, Kind.mail, Kind.topic]);
 const pair = record((e) => [e.next(natural), e.next(natural)] as const);

@@ -36,6 +36,21 @@ internal class HandshakeRefused(val status: String) :
  *
  * Only one thread may use it at a time. After an exception it accepts and seals nothing more. The constructor throws
  * [DecodeError] if the station's key is invalid.
+ *
+ * It departs from RFC 26 on purpose in these ways:
+ * - [seal] works before READY, because WELCOME has already proved the station's key. Only a relay holds such frames.
+ * - The agent tries again after ERROR, which anybody on the path can forge.
+ * - A dial that got no answer passes its client to the next dial. The transient key still serves at most one session,
+ *   but an observer of both dials can tell that they come from one device.
+ * - The station's nonces must be consecutive, frames have a limited size, and multipart messages are refused.
+ *
+ * It follows libzmq where that differs from RFCs 25, 26 and 37, or where they contradict themselves:
+ * - A command's name follows its length, and HELLO has 72 bytes of padding.
+ * - The nonce prefix of a MESSAGE ends in C or S, for its direction.
+ * - A MESSAGE is sent without ZMTP's command flag. PING and PONG travel inside one, marked by a reserved flag.
+ * - The greeting's as-server byte is not checked.
+ *
+ * A PING's time to live is ignored, because the host link has its own timeouts.
  */
 internal class CurveClient(
     private val permanent: KeyPair,
@@ -92,10 +107,14 @@ internal class CurveClient(
             state == State.OPEN || !frame.isCommand -> throw DecodeError("an unexpected frame")
             state == State.AWAITING_WELCOME && name == "WELCOME" -> output(readWelcome(fields))
             state == State.AWAITING_READY && name == "READY" -> readReady(fields)
-            name == "ERROR" -> throw HandshakeRefused(ZAP_STATUS.matchAt(fields.text(), 0)?.value.orEmpty())
+            name == "ERROR" -> throw HandshakeRefused(zapStatusIn(fields.text()))
             else -> throw DecodeError("an unexpected command")
         }
     }
+
+    /** A station learns the host's key from INITIATE, so an earlier ERROR says nothing about that key. */
+    private fun zapStatusIn(reason: String): String =
+        if (state == State.AWAITING_READY && ZAP_STATUS.matches(reason)) reason else ""
 
     private fun hello(): ByteArray {
         val version = byteArrayOf(1, 0)

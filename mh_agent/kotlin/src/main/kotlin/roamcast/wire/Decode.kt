@@ -157,7 +157,9 @@ private fun Elements.ended() = list { record { EndedSubscription(slot(), counter
 
 private fun Elements.ids() = list { MessageId(slot(), counter()) }
 
-private fun Elements.vector() = list { counter() }
+/** The agent stores vectors and returns them in HELLO, which every station would refuse with a longer one. */
+private fun Elements.vector(): Vector =
+    list { counter() }.takeIf { it.size <= SLOT_MAX + 1 } ?: throw DecodeError("a vector has too many slots")
 
 private fun Elements.natural() = long(least = 0)
 

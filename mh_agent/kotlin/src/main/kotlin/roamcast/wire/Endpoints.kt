@@ -9,11 +9,6 @@ private const val PORT_MAX = 65_535
 internal fun tcpAddressOf(endpoint: String): InetSocketAddress? {
     val (bracketed, port) = ENDPOINT.matchEntire(endpoint)?.destructured ?: return null
     val host = bracketed.removeSurrounding("[", "]")
-    return if (host.isEmpty() ||
-        port.toInt() > PORT_MAX
-    ) {
-        null
-    } else {
-        InetSocketAddress.createUnresolved(host, port.toInt())
-    }
+    if (host.isEmpty() || port.toInt() > PORT_MAX) return null
+    return InetSocketAddress.createUnresolved(host, port.toInt())
 }

@@ -61,6 +61,13 @@ class CodecTest {
     }
 
     @Test
+    fun `a vector has at most one counter for each slot`() {
+        fun decode(size: Int) = decodeDown(frame(25, 1, emptyList<Any>(), List(size) { 1 })) as Unsubscribed
+        assertEquals(1024, decode(1024).past.size)
+        assertFailsWith<DecodeError> { decode(1025) }
+    }
+
+    @Test
     fun `only a subscription's retained message shares its position`() {
         fun decode(first: Any, second: Any) = decodeDown(frame(9, 0, 1, listOf(1, first, 0, second))) as Msg
         assertEquals(listOf(1L, 1L), decode(item(Kind.SUB), item(Kind.RETAINED)).entries.map { it.first })

@@ -46,10 +46,10 @@ class CurveTest {
 
     @Test
     fun `what RFC 26 and the web link forbid is refused`() {
-        val error = framed(latin1("\u0005ERROR\u0003400"), isCommand = true)
         listOf(
             "does not speak" to latin1("HTTP/1.1 200 OK".padEnd(64)),
             "does not speak" to (GREETING.copyOf(12) + latin1("NULL")).copyOf(64),
+            "does not speak" to GREETING.copyOf().also { it[10] = 2 },
             "invalid public key" to GREETING + welcome(ByteArray(KEY_BYTES)),
             "wrong size" to GREETING + welcome(TRANSIENT.publicKey + 0),
             "unexpected" to GREETING + ready(METADATA),
@@ -58,12 +58,14 @@ class CurveTest {
             "more than 1024" to WELCOMED + hex("06 0000000000000401"),
             "not a station" to WELCOMED + ready(latin1("\u000bSocket-Type\u0000\u0000\u0000\u0003PUB")),
             "not a station" to WELCOMED + ready(EMPTY),
-            "unexpected" to OPENED + error,
+            "unexpected" to OPENED + refusal("400"),
             "dropped, repeated" to OPENED + message(3),
             "dropped, repeated" to OPENED + message(2) + message(2),
             "authentication" to OPENED + framed(boxed("MESSAGE", "CurveZMQMESSAGEC", 2, hex("00")), isCommand = false),
             "ends inside" to OPENED + message(2, EMPTY),
             "multipart" to OPENED + message(2, hex("01")),
+            "ends inside" to OPENED + message(2, latin1("\u0002\u0004PING\u0000")),
+            "unexpected" to OPENED + ready(METADATA),
             "multipart" to OPENED + hex("01"),
             "reserved" to OPENED + hex("80"),
             "more than" to OPENED + hex("02 ffffffffffffffff"),
@@ -71,7 +73,34 @@ class CurveTest {
         ).forEach { (expected, bytes) ->
             assertContains(assertFailsWith<DecodeError>(expected) { replay(bytes) }.message, expected)
         }
-        assertEquals("400", assertFailsWith<HandshakeRefused> { replay(WELCOMED + error) }.status)
+    }
+
+    @Test
+    fun `an ERROR has a status only if it is three digits that answer INITIATE`() {
+        val streams = listOf("400", "4001", "400 call us", "").map { WELCOMED + refusal(it) } +
+            listOf(GREETING + refusal("400"))
+        val statuses = streams.map { assertFailsWith<HandshakeRefused> { replay(it) }.status }
+        assertEquals(listOf("400", "", "", "", ""), statuses)
+    }
+
+    @Test
+    fun `the transient secret is overwritten by WELCOME, by a failure and by destroy`() {
+        listOf<CurveClient.() -> Unit>(
+            { feed(WELCOMED) {} },
+            { assertFailsWith<DecodeError> { feed(GREETING + refusal("")) {} } },
+            { destroy() },
+        ).forEach { end ->
+            val drawn = mutableListOf<ByteArray>()
+            CurveClient(HOST, STATION.publicKey) { filled(it, 3).also(drawn::add) }.end()
+            assertContentEquals(ByteArray(KEY_BYTES), drawn.first())
+        }
+    }
+
+    @Test
+    fun `a PONG echoes at most 16 bytes`() {
+        val pong = boxed("MESSAGE", "CurveZMQMESSAGEC", 5, latin1("\u0002\u0004PONGabc") + ByteArray(13))
+        val sent = replay(OPENED + message(2, PING + ByteArray(14))).sent
+        assertEquals(framed(pong, isCommand = false).toHexString(), sent.last())
     }
 
     @Test
@@ -137,6 +166,9 @@ class CurveTest {
             val box = sealBox(WELCOME_KEY, latin1("WELCOME-") + nonce, transientKey + filled(96, 6))
             return framed(command("WELCOME", nonce, box), isCommand = true)
         }
+
+        fun refusal(reason: String) =
+            framed(command("ERROR", byteArrayOf(reason.length.toByte()), latin1(reason)), isCommand = true)
 
         fun ready(metadata: ByteArray) = framed(boxed("READY", "CurveZMQREADY---", 1, metadata), isCommand = true)
 
