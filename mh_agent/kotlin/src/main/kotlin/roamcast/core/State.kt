@@ -24,6 +24,7 @@ internal typealias Changes = Map<String, ByteArray?>
 internal class State(stored: Records, owner: String) {
     /** The stored records that no part of the core has asked for yet. */
     private val unclaimed = HashMap(stored)
+    private val isNew = stored.isEmpty()
     private val cells = ArrayList<Cell>()
     private var rows = LinkedHashMap<String, Any?>()
     private var isDue = false
@@ -34,9 +35,6 @@ internal class State(stored: Records, owner: String) {
             if (format > FORMAT) {
                 throw StateException("the state has format $format, from a later release; upgrade this library")
             }
-        }
-        if (stored.isNotEmpty() && ("format" !in stored || "owner" !in stored)) {
-            throw damaged("its first records are missing")
         }
         cell("owner", save = { owner }) {
             val found = text()
@@ -50,6 +48,8 @@ internal class State(stored: Records, owner: String) {
      */
     fun cell(name: String, save: () -> Any?, restore: Elements.() -> Unit) {
         val saved = unclaimed.remove(name)
+        // The first transaction writes every cell. One that a later release adds must be exempt from this check.
+        if (saved == null && !isNew) throw damaged("its record $name is missing")
         cells += Cell(name, save, saved)
         if (saved != null) decode(name, saved, restore)
     }
