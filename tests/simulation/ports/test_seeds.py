@@ -1,11 +1,10 @@
-"""The TypeScript core satisfies the simulator's checkers, and fails them with a planted fault."""
+"""The ported cores satisfy the simulator's checkers, and fail them with a planted fault."""
 
 import pytest
 
 from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
-from tests.mutation.typescript import FAULTS
-from tests.simulation.typescript.core import node_process
-from tests.simulation.typescript.host import RESTLESS, run
+from tests.simulation.ports.host import RESTLESS, run
+from tests.simulation.ports.processes import FAULTS, started
 
 KILLS = {
     "undelivered-is-given": ("failover", 1, "order"),
@@ -19,9 +18,9 @@ KILLS = {
 
 
 @pytest.fixture(scope="module")
-def node():
-    with node_process() as node:
-        yield node
+def port(request):
+    with started(request.param) as port:
+        yield port
 
 
 def assert_passes(result):
@@ -29,24 +28,30 @@ def assert_passes(result):
     return result
 
 
-def test_a_seed_determines_the_run(node):
-    first, second = (assert_passes(run(node, "few", 3, RESTLESS)) for _ in range(2))
+@pytest.mark.parametrize("port", ["typescript"], indirect=True)
+def test_a_seed_determines_the_run(port):
+    first, second = (assert_passes(run(port, "few", 3, RESTLESS)) for _ in range(2))
     assert first.sha256 == second.sha256 and first.counts["deliveries"]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_the_guarantees_hold(node, scenario, seed):
+@pytest.mark.parametrize("port", ["typescript", "both"], indirect=True)
+def test_the_guarantees_hold(port, scenario, seed):
+    """With `both`, the Kotlin core must also give the TypeScript core's answer to every input."""
     seeds = range(seed, seed + {"failover": 6, "long": 1}.get(scenario, 2))
-    results = [assert_passes(run(node, scenario, each, options)) for each in seeds for options in (None, RESTLESS)]
+    results = [assert_passes(run(port, scenario, each, options)) for each in seeds for options in (None, RESTLESS)]
     assert any(result.counts["deliveries"] for result in results)
     assert scenario != "failover" or any(result.counts["failovers"] for result in results)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("fault", KILLS)
-def test_a_planted_fault_is_found(node, fault):
+@pytest.mark.parametrize(
+    ("language", "fault"), [(language, fault) for language in FAULTS for fault in KILLS if fault in FAULTS[language]]
+)
+def test_a_planted_fault_is_found(language, fault):
     scenario, seed, rule = KILLS[fault]
-    assert_passes(run(node, scenario, seed, RESTLESS))
-    with node_process([FAULTS[fault]]) as faulty:
+    with started(language) as port:
+        assert_passes(run(port, scenario, seed, RESTLESS))
+    with started(language, fault) as faulty:
         assert run(faulty, scenario, seed, RESTLESS).rule == rule

@@ -1,4 +1,4 @@
-"""A simulated host with the TypeScript core. Its application, its faults and its checkers are the Python host's."""
+"""A simulated host with a ported core. Its application, its faults and its checkers are the Python host's."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
 from roamcast.middleware.simulator.scenarios.runner import play
 from roamcast.middleware.simulator.scenarios.stations.options import draw
 from roamcast.middleware.simulator.scenarios.stations.run import Simulation
-from tests.simulation.typescript.core import Addressed, Node, TypeScriptCore
-from tests.simulation.typescript.records import Records
+from tests.simulation.ports.core import Addressed, PortedCore
+from tests.simulation.ports.processes import Port
+from tests.simulation.ports.records import Records
 
 RESTLESS = {
     "stations": 3,
@@ -31,18 +32,18 @@ RESTLESS = {
 """Options for short runs that concentrate on the agent: slow readers that keep moving during bursts of messages."""
 
 
-class TypeScriptHost(LiveHost):
-    def __init__(self, node: Node, *arguments: Any) -> None:
+class PortedHost(LiveHost):
+    def __init__(self, port: Port, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.offers_token = True
         self.disk = Disk(Records(), Records.apply, Records, Random(self._rng.random()))
-        self._node = node
+        self._port = port
         self._connections: dict[int, Connection] = {}
         """The current connection and the unused ones, by the core's numbers."""
 
-    def _new_core(self) -> TypeScriptCore:
+    def _new_core(self) -> PortedCore:
         state, seed = self.disk.load(), self._rng.getrandbits(31) + 1
-        return TypeScriptCore(self._node, self.name, self._enrolled, self.home, state, self._instant(), seed)
+        return PortedCore(self._port, self.name, self._enrolled, self.home, state, self._instant(), seed)
 
     def kill(self) -> None:
         self._disconnect(Disconnect(keep=(0,)))
@@ -80,8 +81,8 @@ class TypeScriptHost(LiveHost):
             self._radio.send_up(connection, addressed.frame)
 
 
-def run(node: Node, scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
+def run(port: Port, scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
     """Run a seed of a full-system scenario in which only every fourth host keeps the Python core."""
     simulation = Simulation(seed, draw(scenario, seed, overrides))
-    simulation.deployment.host_type = lambda count: partial(TypeScriptHost, node) if count % 4 else LiveHost
+    simulation.deployment.host_type = lambda count: partial(PortedHost, port) if count % 4 else LiveHost
     return play(scenario, seed, simulation)

@@ -1,4 +1,4 @@
-"""The TypeScript core's state on a simulated disk."""
+"""A ported core's state on a simulated disk."""
 
 from __future__ import annotations
 

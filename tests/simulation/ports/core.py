@@ -1,18 +1,12 @@
-"""A TypeScript core in a Node process, behind the methods of `AgentCore` that a simulated host calls.
+"""A core in another process, behind the methods of `AgentCore` that a simulated host calls.
 
-mh_agent/typescript/test/simulated-host.ts is the other end of the pipe. Frames pass through both real codecs.
+Frames pass through both real codecs.
 """
 
 from __future__ import annotations
 
-import json
-import math
-import subprocess
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from roamcast.middleware.errors import LocalProtocolError
@@ -23,27 +17,10 @@ from roamcast.middleware.model.host_frames import DownFrame, Hello, Move, Welcom
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.wire.host import UP, encode_down
-from tests.simulation.typescript.records import Records, id_of
-from tests.support.bundles import Edit, edited_bundle, node_command
+from tests.simulation.ports.processes import Port
+from tests.simulation.ports.records import Records, id_of
 
-FASTER_TIMERS = (
-    Edit("core/settings.ts", "MS = 1000;", "MS = 50;"),
-    Edit("core/settings.ts", "SECOND = 1_000_000;", "SECOND = 50_000;"),
-)
-"""The scenarios shorten the Python core's timers about twentyfold. Those of this core are constants."""
 PING_S = 1
-
-Node = subprocess.Popen[str]
-
-
-@contextmanager
-def node_process(faults: Iterable[Edit] = ()) -> Iterator[Node]:
-    """Run the process that holds the cores of one simulation at a time. It ends with its input."""
-    with TemporaryDirectory() as folder:
-        program = edited_bundle("test/simulated-host.ts", [*FASTER_TIMERS, *faults], Path(folder))
-        pipe = subprocess.PIPE
-        with subprocess.Popen([*node_command(), program], stdin=pipe, stdout=pipe, encoding="utf-8") as node:
-            yield node
 
 
 @dataclass
@@ -54,13 +31,13 @@ class Addressed:
     frame: Any
 
 
-class TypeScriptCore:
+class PortedCore:
     """Calls without a result wait for the next call that has one, which saves round trips."""
 
     def __init__(
-        self, node: Node, name: str, stations: Iterable[Station], home: int, state: Records, opened: Instant, seed: int
+        self, port: Port, name: str, stations: Iterable[Station], home: int, state: Records, opened: Instant, seed: int
     ) -> None:
-        self._node, self._name = node, name
+        self._port, self._name = port, name
         self._deadline: int | None = None
         listed = [(*station, key.decode()) for *station, key in map(_encodable, stations)]
         start = {
@@ -68,7 +45,7 @@ class TypeScriptCore:
             "enrolment": {"stations": listed, "last": home, "publicKey": name},
             "clocks": {"now": opened.now, "wall": opened.wall},
             "seed": seed,
-            "pingIdle": PING_S * SECOND,
+            "settings": {"pingIdle": PING_S * SECOND},
         }
         self._calls: list[tuple[Any, ...]] = [("start", start)]
 
@@ -77,16 +54,13 @@ class TypeScriptCore:
 
     def _ask(self, *call: Any) -> Any:
         calls, self._calls = [*self._calls, call], []
-        print(json.dumps([self._name, calls]), file=self._node.stdin, flush=True)
-        answer = json.loads(self._node.stdout.readline())
-        if "crash" in answer:
-            raise RuntimeError(answer["crash"])
+        answer = self._port(self._name, calls)
         if "refusal" in answer:
             raise LocalProtocolError(answer["refusal"])
-        return answer.get("result")
+        return answer["result"]
 
     def begin(self, now: int) -> None:
-        self.tell("setClocks", now)
+        self.tell("setClocks", now, False)
 
     def expire(self) -> None:
         self.tell("runTimers")
@@ -114,7 +88,7 @@ class TypeScriptCore:
         self.tell("receive", encode_down(frame).hex())
 
     def submit(self, body: bytes, to: str | None, kind: Kind, lifetime: Lifetime | None = None) -> int:
-        return self._ask("submit", _message(body, to, kind), lifetime.ttl if lifetime else 0)
+        return self._ask("submit", [_message(body, to, kind)], lifetime.ttl if lifetime else 0, None)["queued"][0][1]
 
     def send_live(self, body: bytes, deadline: int, to: str | None, kind: Kind) -> effects.Receipt:
         return _receipt(self._ask("sendLive", _message(body, to, kind), deadline))
@@ -128,7 +102,7 @@ class TypeScriptCore:
 
     def flush(self) -> list[effects.AgentEffect]:
         flushed = self._ask("flush")
-        self._deadline = flushed["deadline"] and math.ceil(flushed["deadline"])
+        self._deadline = flushed["deadline"]
         changes = Records(flushed["changes"])
         renewal = [NewIncarnation(changes.incarnation, 0, lost=True)] if changes.incarnation else []
         saves = [effects.Save((changes, *renewal))] if changes else []
@@ -149,8 +123,8 @@ def _message(body: bytes, to: str | None, kind: Kind) -> tuple[str, str | None, 
 
 
 def _receipt(outcome: dict[str, Any]) -> effects.Receipt:
-    id = tuple(outcome["id"]) if outcome.get("id") else None
-    return effects.Receipt(outcome["message"][1], outcome["state"], id, reason=outcome.get("reason", ""))
+    id = tuple(outcome["id"]) if outcome["id"] else None
+    return effects.Receipt(outcome["message"][1], outcome["state"], id, reason=outcome["reason"])
 
 
 def _effect(effect: dict[str, Any]) -> effects.AgentEffect:
@@ -174,7 +148,7 @@ def _effect(effect: dict[str, Any]) -> effects.AgentEffect:
 def _delivery(delivery: dict[str, Any]) -> effects.Delivery:
     token = delivery["number"]
     match delivery:
-        case {"item": item, "entry": {"isRetained": retained}, "isOwn": own}:
+        case {"item": item, "isRetained": retained, "isOwn": own}:
             id = item["slot"], item["n"]
             return effects.Delivered(
                 token, id, number=item["number"], own=own, hlc=item["hlc"], retained=retained, **_content(item)
