@@ -2,7 +2,7 @@ package roamcast.core
 
 import roamcast.wire.Station
 
-/** TCP, and either TLS and the WebSocket's opening, or ZeroMQ's greeting and CURVE's HELLO. */
+/** TCP, TLS, and the WebSocket's opening. A direct link needs fewer, so its first estimate is somewhat low. */
 internal const val ROUND_TRIPS = 3
 private const val REDIAL = 5 * SECOND
 private const val HANDSHAKE_TIMEOUT = 40 * SECOND
