@@ -9,9 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from benchmarks.rig import jvm
 from tests.conformance.host import Launcher
 from tests.conformance.processes import Command, PythonAdapter
 from tests.conformance.tabs import Browser
+from tests.support import kotlin
 from tests.support.bundles import bundle, node_command
 from tests.support.node_packages import made_once, node_example
 from tests.typescript import built
@@ -27,6 +29,8 @@ OWN_AGENTS = {
     "python-relay": FEATURES | {"relay"},
     "node": FEATURES | {"relay"},
     "chromium": FEATURES | {"relay", "lock-wait"},
+    "kotlin": FEATURES,
+    "kotlin-relay": FEATURES | {"relay"},
     "node-example": {"hold"},
 }
 """The features that each must declare, so that no test is skipped by mistake."""
@@ -35,6 +39,12 @@ OWN_AGENTS = {
 def in_node(module: Path) -> Command:
     """Return the launcher of the TypeScript agent, given its module for Node."""
     return Command(*node_command(), ADAPTERS / "typescript_node.mjs", module)
+
+
+def in_jvm(route: str, *options: str) -> Command:
+    """Return the launcher of the Kotlin agent, given "direct" or "relay" and further options for the JVM."""
+    java, *arguments = jvm.java(kotlin.built().tests, "roamcast.conformance.AdapterKt", route)
+    return Command(java, *options, *arguments)
 
 
 @contextmanager
@@ -53,6 +63,8 @@ def launcher_of(agent: str, folders: pytest.TempPathFactory) -> Iterator[Launche
             }
             with closing(Browser(folders.mktemp("profile"), files)) as browser:
                 yield browser
+        case "kotlin" | "kotlin-relay":
+            yield in_jvm("direct" if agent == "kotlin" else "relay")
         case "node-example":
             yield Command(*node_command(), ADAPTERS / "node_example.mjs", node_example(folders))
         case _:

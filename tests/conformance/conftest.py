@@ -16,7 +16,8 @@ from tests.conformance.scene import Scene, new_group
 from tests.conformance.scripted.script import Script
 
 USUALLY_IN_CI = ("python", "node")
-"""The other agents share most code with these, or are examples. The mark `in_ci` chooses others for a test."""
+"""The others share most code with these, are examples or start slowly. The mark `in_ci` chooses others for a test."""
+NEED_MAVEN = ("kotlin", "kotlin-relay")
 
 
 def pytest_addoption(parser):
@@ -43,8 +44,9 @@ def pytest_generate_tests(metafunc):
 
 def tier_marks(test, agent):
     chosen = marker.args if (marker := test.get_closest_marker("in_ci")) else USUALLY_IN_CI
-    is_in_ci = agent in chosen or agent not in OWN_AGENTS or test.get_closest_marker("quick")
-    return [] if is_in_ci else [pytest.mark.long]
+    if test.get_closest_marker("quick"):
+        return [pytest.mark.full if agent in chosen else pytest.mark.long] if agent in NEED_MAVEN else []
+    return [] if agent in chosen or agent not in OWN_AGENTS else [pytest.mark.long]
 
 
 def pytest_collection_modifyitems(config, items):

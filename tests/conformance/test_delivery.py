@@ -6,6 +6,8 @@ from tests.conformance.agents import OWN_AGENTS
 from tests.conformance.scene import next_message, read_through, send_all, texts
 from tests.support.waiting import TIMEOUT_S, until
 
+pytestmark = pytest.mark.in_ci("python", "node", "kotlin")
+
 
 @pytest.mark.quick
 def test_messages_travel_both_ways(scene, agent):
@@ -43,7 +45,7 @@ def test_bad_messages_are_reported_and_do_not_stop_the_others(scene):
     assert host.receipt(first)["state"] == "stored"
 
 
-@pytest.mark.in_ci("python", "node", "node-example")
+@pytest.mark.in_ci("python", "node", "kotlin", "node-example")
 def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     for turn, station in enumerate(["s2", "s1", "s2", "s1"]):
@@ -90,7 +92,7 @@ def test_a_message_whose_confirmation_was_lost_is_not_sent_twice(scene):
 
 
 @pytest.mark.needs("relay")
-@pytest.mark.in_ci("python-relay", "node")
+@pytest.mark.in_ci("python-relay", "node", "kotlin-relay")
 def test_a_killed_relay_costs_only_a_reconnect(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     send_all(peer, host, texts("down", 0, 10))
@@ -106,7 +108,7 @@ def test_a_killed_relay_costs_only_a_reconnect(scene):
 
 
 @pytest.mark.needs("suspend")
-@pytest.mark.in_ci("python-relay", "node")
+@pytest.mark.in_ci("python-relay", "node", "kotlin-relay")
 def test_a_suspended_agent_holds_no_connection_and_queues_messages(scene):
     peer, host = scene.peer(), scene.host()
     host.call("suspend")

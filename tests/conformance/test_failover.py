@@ -4,6 +4,8 @@ import pytest
 
 from tests.conformance.scene import new_group, next_message, read_through, send_all, texts
 
+pytestmark = pytest.mark.in_ci("python", "node", "kotlin")
+
 
 @pytest.fixture(scope="module")
 def shared():
@@ -11,7 +13,7 @@ def shared():
         yield group
 
 
-@pytest.mark.in_ci("python")
+@pytest.mark.in_ci("python", "kotlin")
 def test_a_chain_of_answers_keeps_its_order_at_every_host(scene):
     """Each message answers the one before, and a slow link lets it overtake that one on the way to the third host."""
     peer, near, far = scene.peer("s1"), scene.host("s2"), scene.host("s3")
