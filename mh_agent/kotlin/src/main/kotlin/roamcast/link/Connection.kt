@@ -39,7 +39,6 @@ internal class Connection(
     private val curve = dialler.takeClient(station.key)
     private val codec = FragmentingCodec()
     private val room = Semaphore(UNREAD_BYTES_MAX)
-    private var isAnswered = false
     private var isEstablished = false
     private var hasOverflowed = false
 
@@ -57,8 +56,11 @@ internal class Connection(
         if (isOver) return
         isOver = true
         room.release(UNREAD_BYTES_MAX)
-        if (isAnswered) curve.destroy() else dialler.returnClient(station.key, curve)
-        if (!isPolite || !isEstablished) return abort()
+        if (isPolite && isEstablished) finish() else abort()
+        if (pipe.isAnswered) curve.destroy() else dialler.returnClient(station.key, curve)
+    }
+
+    private fun finish() {
         pipe.finish()
         val limit = LinkThreads.after(POLITE_MS, ::abort)
         closed.thenRun { limit.cancel(false) }
@@ -121,10 +123,7 @@ internal class Connection(
     private inline fun post(crossinline task: () -> Unit) = dialler.coreThread.execute { if (!isOver) task() }
 
     private inner class Input : PipeListener {
-        override fun opened() = post {
-            isAnswered = true
-            listener.accepted()
-        }
+        override fun opened() = post(listener::accepted)
 
         override fun received(bytes: ByteArray) {
             if (isOver) return

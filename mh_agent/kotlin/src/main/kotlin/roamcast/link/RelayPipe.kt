@@ -7,6 +7,7 @@ import okhttp3.WebSocket
 import okhttp3.WebSocketListener
 import okio.ByteString
 import okio.ByteString.Companion.toByteString
+import java.net.ProtocolException
 import java.util.concurrent.Future
 
 /** A fragment fits in one message. The relay forwards only whole messages, and allows 16 KiB. */
@@ -37,6 +38,10 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
     private var refill: Future<*>? = null
     private var isFinishing = false
     private var isAborted = false
+
+    @Volatile
+    override var isAnswered = false
+        private set
 
     override val queuedBytes: Long
         @Synchronized get() = backlogBytes + (socket?.queueSize() ?: 0)
@@ -87,7 +92,12 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
         if (isFinishing && backlog.isEmpty()) socket.close(NORMAL_CLOSURE, null)
     }
 
-    override fun onOpen(webSocket: WebSocket, response: Response) = listener.opened()
+    override fun onOpen(webSocket: WebSocket, response: Response) {
+        isAnswered = true
+        // OkHttp would inflate messages even though the request has not offered that.
+        if (response.header(EXTENSIONS) != null) throw ProtocolException("a proxy has turned on WebSocket compression")
+        listener.opened()
+    }
 
     override fun onMessage(webSocket: WebSocket, bytes: ByteString) = listener.received(bytes.toByteArray())
 
@@ -99,6 +109,7 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
     }
 
     override fun onFailure(webSocket: WebSocket, t: Throwable, response: Response?) {
+        if (response != null) isAnswered = true
         val status = response?.code?.takeIf { it != SWITCHING_PROTOCOLS } ?: return end(problemOf(t))
         end("the answer was HTTP $status instead of a WebSocket; check the URL, and any proxy or captive portal")
     }

@@ -15,6 +15,7 @@ import java.util.concurrent.TimeUnit
 
 /** The version in pom.xml. Android's packaging drops the JAR's manifest, so it cannot be read from there. */
 internal const val VERSION = "0.4.0"
+internal const val EXTENSIONS = "Sec-WebSocket-Extensions"
 private const val SUBPROTOCOL = "roamcast.1"
 private val DEFAULT_CLIENT by lazy { OkHttpClient() }
 
@@ -61,6 +62,8 @@ private fun clientLike(app: OkHttpClient): OkHttpClient = app.newBuilder().apply
     followRedirects(false)
     cache(null)
     interceptors().add(0, Interceptor(::failWithoutCrashing))
+    // Encrypted bytes do not compress, and OkHttp sets no limit on the size of an inflated message.
+    addInterceptor { it.proceed(it.request().newBuilder().removeHeader(EXTENSIONS).build()) }
 }.build()
 
 /** OkHttp rethrows an unchecked exception, such as a SecurityException, on its thread, which ends an Android app. */

@@ -41,6 +41,10 @@ private class TcpPipe(
     @Volatile
     private var resettable: Socket? = null
 
+    @Volatile
+    override var isAnswered = false
+        private set
+
     override val queuedBytes get() = unwritten.get()
 
     override fun write(bytes: ByteArray) {
@@ -72,6 +76,7 @@ private class TcpPipe(
         val address = tcpAddressOf(endpoint) ?: return "the endpoint must have the form tcp://HOST:PORT"
         val socket = dial.connect(resolve(address.hostString), address.port)
         resettable = socket
+        isAnswered = true
         listener.opened()
         LinkThreads.blocking.execute { unlessBroken { writeAll(socket) } }
         // A station that cannot decrypt HELLO closes without an answer, possibly in the middle of its greeting.

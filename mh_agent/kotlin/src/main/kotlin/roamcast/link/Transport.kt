@@ -15,6 +15,9 @@ internal interface Transport {
 internal interface Pipe {
     val queuedBytes: Long
 
+    /** Whether the other end has accepted the connection, or has refused it after reading the opening. */
+    val isAnswered: Boolean
+
     fun write(bytes: ByteArray)
 
     /** Sends what is queued, and then asks the other end to close. */

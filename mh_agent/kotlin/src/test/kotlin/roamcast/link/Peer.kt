@@ -39,11 +39,11 @@ internal class Peer(val socket: Socket, private val isRelay: Boolean) {
     }
 
     /** Returns the client's greeting and HELLO. */
-    fun open(): ByteArray {
+    fun open(vararg headers: String): ByteArray {
         if (!isRelay) return read(266)
         val challenge = request.single { it.startsWith("Sec-WebSocket-Key") }.substringAfter(' ')
         val proof = "${challenge}258EAFA5-E914-47DA-95CA-C5AB0DC85B11".encodeUtf8().sha1().base64()
-        answer("101 Switching Protocols", "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Accept: $proof")
+        answer("101 Switching", "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Accept: $proof", *headers)
         return Base64.getUrlDecoder().decode(request.first().substringAfter("?open=").substringBefore(' '))
     }
 

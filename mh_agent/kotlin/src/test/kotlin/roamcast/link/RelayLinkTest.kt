@@ -51,7 +51,7 @@ internal class RelayLinkTest : LinkContract(isRelay = true) {
     }
 
     @Test
-    fun `a refused upgrade is explained, leaves no socket, and leaves its opening to the next dial`() {
+    fun `a refused upgrade is explained, and leaves neither its socket nor its opening`() {
         val requests = listOf(403, 302, 200).map { status ->
             dial(status)
             val peer = accept()
@@ -60,9 +60,26 @@ internal class RelayLinkTest : LinkContract(isRelay = true) {
             peer.awaitEnd()
             peer.request.first()
         }
-        assertEquals(setOf(establish(1).request.first()), requests.toSet())
+        assertEquals(requests, requests.distinct())
+    }
+
+    @Test
+    fun `a dial without an answer leaves its opening to the next one only`() {
+        dial(1)
+        val unanswered = accept().request.first()
         onCore { links.keep(emptyList()) }
-        assertNotEquals(requests.first(), establish(2).request.first())
+        assertEquals(unanswered, establish(2).request.first())
+        onCore { links.keep(emptyList()) }
+        assertNotEquals(unanswered, establish(3).request.first())
+    }
+
+    @Test
+    fun `compression is neither offered nor accepted`() {
+        dial()
+        val peer = accept().apply { open("$EXTENSIONS: permessage-deflate") }
+        assertFalse(peer.request.any { it.startsWith(EXTENSIONS) })
+        assertContains(problem(), "compression")
+        peer.awaitEnd()
     }
 
     @Test

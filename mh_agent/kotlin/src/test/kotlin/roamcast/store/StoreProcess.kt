@@ -1,4 +1,4 @@
-// The parts of the store's tests that need a process of their own. See also tests/integration/test_kotlin_store.py.
+// The parts of the store's tests that need a process of their own. See also tests/integration/kotlin/test_store.py.
 
 package roamcast.store
 
