@@ -54,7 +54,7 @@ internal class CatchUp(private val driver: Driver, private val timeout: Long) {
     }
 
     private fun confirmationOf(backlog: BacklogMark): BacklogMark? {
-        if (isAnswered(backlog) && backlog.isAcknowledged && !host.inbox.notices.hasUnacknowledged) {
+        if (isAnswered(backlog) && isHandled(backlog)) {
             queued = driver.receipts.ofOutbox(driver.core)
             confirmation = BacklogMark(host, backlog.session)
         } else {
@@ -62,6 +62,9 @@ internal class CatchUp(private val driver: Driver, private val timeout: Long) {
         }
         return confirmation
     }
+
+    private fun isHandled(backlog: BacklogMark) =
+        backlog.isAcknowledged && !host.inbox.hasOlderEntries && !host.inbox.notices.hasUnacknowledged
 
     private fun isAnswered(mark: BacklogMark): Boolean {
         if (!mark.isAnswered) mark.session.probe()

@@ -59,6 +59,10 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
 
     val unacknowledged: Int get() = cursor.ahead.size + pages.unacknowledged
 
+    /** Whether an entry of an earlier session is unacknowledged. With a resume token, the cursor does not show that. */
+    val hasOlderEntries: Boolean
+        get() = delivered.any { it.epoch != cursor.epoch } || buffer.any { it.entry.epoch != cursor.epoch }
+
     // ---- sessions ----
 
     fun open(welcome: Welcome) {

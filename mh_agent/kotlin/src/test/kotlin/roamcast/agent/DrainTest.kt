@@ -165,4 +165,20 @@ class DrainTest {
         assertTrue(isComplete)
         assertEquals(listOf("1", "2"), seen)
     }
+
+    @Test
+    fun `a drain waits for an event that the loop has had since an earlier session`() = agentTest {
+        station.grantsTokens = true
+        station.mail("makes the token valid", "slow")
+        val agent = attached()
+        val slowSave = Job()
+        begin { agent.receive { if (it.bodyText == "slow") slowSave.join() } }
+        agent.settle()
+        agent.suspend()
+        val push = begin { agent.catchUp(10.minutes) }
+        repeat(5) { agent.settle() }
+        assertTrue(push.isActive)
+        slowSave.complete()
+        assertTrue(push.await())
+    }
 }

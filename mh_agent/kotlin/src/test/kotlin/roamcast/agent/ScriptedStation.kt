@@ -5,6 +5,7 @@ import roamcast.link.Links
 import roamcast.wire.BODY_BYTES_MAX
 import roamcast.wire.Data
 import roamcast.wire.DownFrame
+import roamcast.wire.Grant
 import roamcast.wire.Hello
 import roamcast.wire.Item
 import roamcast.wire.Kind
@@ -23,7 +24,7 @@ import java.util.concurrent.CopyOnWriteArrayList
 import java.util.concurrent.Executor
 import kotlin.time.Duration
 
-/** A station without failover for one host. It takes the place of the sockets, and answers within the agent's turn. */
+/** A station for one host. It takes the place of the sockets, and answers within the agent's turn. */
 internal class ScriptedStation(private val nanos: () -> Long) {
     private val origin = System.currentTimeMillis() * 1000 - nanos() / 1000
     private val now get() = origin + nanos() / 1000
@@ -37,6 +38,10 @@ internal class ScriptedStation(private val nanos: () -> Long) {
 
     @Volatile
     var isSilent = false
+
+    /** With a resume token, a session starts after the last message that was delivered, even if unacknowledged. */
+    @Volatile
+    var grantsTokens = false
 
     /** Replaces the next WELCOME. */
     @Volatile
@@ -108,12 +113,13 @@ internal class ScriptedStation(private val nanos: () -> Long) {
     }
 
     private fun welcome(connection: Connection, hello: Hello) {
+        val at = hello.token?.given?.last() ?: hello.cursor
         val welcome = Welcome(
             version = VERSION,
             epoch = hello.epoch,
             lastNumber = stored.size.toLong(),
             gap = false,
-            at = hello.cursor,
+            at = at,
             messageBytesMax = BODY_BYTES_MAX,
             windowEntries = 1024,
             stations = AgentRig.ADA.stations,
@@ -122,11 +128,12 @@ internal class ScriptedStation(private val nanos: () -> Long) {
             ended = emptyList(),
             reading = now,
             lifetimes = true,
+            grant = if (grantsTokens) Grant(listOf(0, at), listOf(0, end), now) else null,
         )
         session = connection
         connection.send(LinkOptions(1L shl 20, properties = true))
         connection.send(welcome)
-        sendStream(hello.cursor)
+        sendStream(at)
     }
 
     private fun sendStream(after: Long) {
