@@ -30,6 +30,9 @@ internal class DeviceClock(
     /** Returns the microseconds since the start, without jumps. Any thread may call this. */
     fun elapsed(): Long = (nanos() - origin) / NANOS_PER_MICRO
 
+    /** Converts a time of [read] to one of [elapsed]. */
+    fun elapsedAt(time: Long): Long = time - SECOND - slept
+
     fun read(): Clocks {
         val elapsed = elapsed()
         val wall = wallMillis() * MS

@@ -2,6 +2,8 @@ package roamcast.agent
 
 import roamcast.core.Core
 import roamcast.core.Delivery
+import roamcast.core.NEVER
+import roamcast.core.saturatingPlus
 
 /** A delivery that has left the core. */
 internal class Taken(val delivery: Delivery, isRedelivered: Boolean) {
@@ -9,12 +11,15 @@ internal class Taken(val delivery: Delivery, isRedelivered: Boolean) {
     @Volatile
     var wasSeen = isRedelivered
 
-    /** Whether it has expired while it waited for another reader. */
+    /** Whether it has expired while it waited for a reader. */
     var isSkipped = false
+
+    /** The end of its lifetime or deadline, by [DeviceClock.elapsed]. */
+    var expiresAt = NEVER
 }
 
 /** The deliveries between the core and their acknowledgement. Only the core's thread uses this. */
-internal class Handover(private val core: Core) {
+internal class Handover(private val core: Core, private val clock: DeviceClock) {
     private val inbox = core.host.inbox
 
     /** The deliveries that the current reader has, and behind them those that an earlier reader has left. */
@@ -27,7 +32,14 @@ internal class Handover(private val core: Core) {
         if (given.lastOrNull()?.isSpentLive == true) given.removeAt(given.lastIndex)
         return buildList {
             while (size < limit) add(next()?.also(given::add) ?: break)
-        }
+        }.onEach { it.expiresAt = clock.elapsedAt(expiryOf(it.delivery)) }
+    }
+
+    /** Skips deliveries that have expired between [take] and their reader. */
+    fun skipGiven(expired: List<Taken>) {
+        expired.forEach(::markSkipped)
+        given.removeAll { it.isSkipped && it.delivery is Delivery.OfLive }
+        acknowledge(acknowledged)
     }
 
     /** Acknowledges all deliveries up to [number], and the skipped ones that follow them. */
@@ -64,14 +76,26 @@ internal class Handover(private val core: Core) {
         is Delivery.OfNotice -> false
     }
 
+    private fun expiryOf(delivery: Delivery): Long {
+        if (delivery is Delivery.OfLive) return delivery.deadline
+        val expires = (delivery as? Delivery.OfItem)?.item?.expires ?: 0
+        val stationNow = inbox.clock.at(core.context.now)
+        val isKnown = stationNow in 1..<expires && !inbox.clock.isInDoubt
+        return if (isKnown) core.context.now.saturatingPlus(expires - stationNow) else NEVER
+    }
+
     private fun skip(taken: Taken) {
+        markSkipped(taken)
+        if (taken.delivery is Delivery.OfLive) return
+        given.add(taken)
+        acknowledge(acknowledged)
+    }
+
+    private fun markSkipped(taken: Taken) {
+        taken.isSkipped = true
         if (taken.delivery is Delivery.OfLive) {
             inbox.live.given--
             inbox.live.expired++
-        } else {
-            taken.isSkipped = true
-            given.add(taken)
-            acknowledge(acknowledged)
         }
     }
 

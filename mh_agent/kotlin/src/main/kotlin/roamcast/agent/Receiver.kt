@@ -15,7 +15,7 @@ import kotlin.coroutines.CoroutineContext
  * therefore loses nothing, wherever it strikes.
  */
 internal class Receiver(private val driver: Driver, private val link: LinkDemand) {
-    private val handover = Handover(driver.core)
+    private val handover = Handover(driver.core, driver.clock)
     private val loops = ArrayList<Reader>()
     private var holder: Reader? = null
 
@@ -65,7 +65,8 @@ internal class Receiver(private val driver: Driver, private val link: LinkDemand
         try {
             var batch = next(reader, null)
             while (batch.isNotEmpty()) {
-                consume(batch.map(::eventFor))
+                val events = withoutExpired(batch).map(::eventFor)
+                if (events.isNotEmpty()) consume(events)
                 batch = next(reader, batch.last().takeUnless { reader.isManual })
             }
         } finally {
@@ -93,6 +94,14 @@ internal class Receiver(private val driver: Driver, private val link: LinkDemand
         action()
     } catch (error: AgentClosedException) {
         if (driver.isStopped && driver.failure == null) null else throw error
+    }
+
+    /** A slow write, a busy dispatcher or a frozen process can hold up a batch after the core has checked it. */
+    private fun withoutExpired(batch: List<Taken>): List<Taken> {
+        val now = driver.clock.elapsed()
+        val (expired, current) = batch.partition { now > it.expiresAt }
+        if (expired.isNotEmpty()) driver.post { handover.skipGiven(expired) }
+        return current
     }
 
     private fun eventFor(taken: Taken): Event {

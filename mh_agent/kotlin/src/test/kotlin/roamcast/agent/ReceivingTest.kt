@@ -178,4 +178,35 @@ class ReceivingTest {
         assertEquals(ReceiptState.PENDING, receipt.await())
         assertTrue(agent.status.value.keyRefused)
     }
+
+    @Test
+    fun `events that expire on their way to a reader are skipped`() {
+        val readers = listOf<suspend Agent.(Channel<Event>) -> Unit>(
+            { seen -> receive(seen::send) },
+            { seen -> receiveMany(10) { events -> events.forEach { seen.send(it) } } },
+            { seen -> events().collect(seen::send) },
+        )
+        for (read in readers) {
+            agentTest {
+                val agent = attached()
+                station.mail("stale", ttl = 5.minutes)
+                station.live("stale too")
+                station.mail("fresh", ttl = 60.minutes)
+                station.mail("stale at the end", ttl = 5.minutes)
+                agent.settle()
+                store.hold()
+                val seen = Channel<Event>(Channel.UNLIMITED)
+                begin { agent.read(seen) }
+                until { store.isWriting }
+                sleep(6.minutes)
+                store.release()
+                val event = seen.receive()
+                assertEquals("fresh", event.bodyText)
+                event.ack()
+                assertTrue(agent.catchUp(10.minutes))
+                assertTrue(seen.tryReceive().isFailure)
+                assertEquals(1, agent.status.value.live.expired)
+            }
+        }
+    }
 }
