@@ -9,6 +9,7 @@ import kotlinx.coroutines.suspendCancellableCoroutine
 import roamcast.core.Core
 import roamcast.core.MS
 import roamcast.core.NEVER
+import roamcast.store.DeletedStateException
 import java.util.concurrent.Executor
 import kotlin.coroutines.resumeWithException
 
@@ -143,6 +144,8 @@ internal class Driver(
     private fun write(changes: Map<String, ByteArray?>) {
         try {
             store.commit(changes)
+        } catch (error: DeletedStateException) {
+            throw StateWriteException("${error.message}, so the agent has stopped; use Agent.erase to delete it", error)
         } catch (error: Exception) {
             throw StateWriteException(
                 "the state could not be written (${error.message ?: error}); the agent has stopped and has lost " +
@@ -202,7 +205,7 @@ internal class Driver(
     }
 
     /** Each caller gets its own exception, because coroutines add suppressed ones to it. */
-    private fun errorAfterStop(): RoamcastException = when (val failure = failure) {
+    fun errorAfterStop(): RoamcastException = when (val failure = failure) {
         null -> AgentClosedException("the agent is closed")
         is StateWriteException -> StateWriteException(failure.message, failure.cause)
         else -> AgentClosedException(failure.message, failure.cause)

@@ -18,6 +18,8 @@ private const val SLACK_BYTES = 1L shl 20
 private const val RECORD_OVERHEAD_BYTES = 8
 private const val FIRST_LINE_BYTES_MAX = 32
 
+internal class DeletedStateException(message: String) : IOException(message)
+
 /** The state as a locked file of [RecordFormat] in a folder. A commit costs one sync. */
 internal class FileStore private constructor(private val folder: Path, private val disk: Disk) : Store {
     private val path = folder.resolve(FILE_NAME)
@@ -39,6 +41,7 @@ internal class FileStore private constructor(private val folder: Path, private v
 
     override fun commit(changes: Map<String, ByteArray?>) {
         check(isUsable) { "the store is not loaded, is closed or has failed" }
+        checkInPlace()
         append(RecordFormat.commit(end, changes))
         remember(changes)
         if (end > maxOf(2 * recordBytes + SLACK_BYTES, compactNotBefore)) compact()
@@ -85,6 +88,12 @@ internal class FileStore private constructor(private val folder: Path, private v
     private fun sizeOf(name: String, value: ByteArray?) =
         if (value == null) 0 else RECORD_OVERHEAD_BYTES + name.toByteArray().size + value.size
 
+    /** Writes to a deleted file succeed and are lost, and its name may belong to another agent's state by now. */
+    private fun checkInPlace() {
+        if (lock.isInPlace() && !Files.notExists(path)) return
+        throw DeletedStateException("the state in $folder was deleted or moved while in use")
+    }
+
     private fun append(block: ByteArray) {
         val file = openFile()
         try {
@@ -109,6 +118,7 @@ internal class FileStore private constructor(private val folder: Path, private v
 
     /** Without room for a copy, commits go on into the old file. */
     private fun compact() {
+        checkInPlace() // the commit's sync may have taken long
         compactNotBefore = if (attempt(::rewrite)) 0 else end + SLACK_BYTES
     }
 
@@ -134,7 +144,6 @@ internal class FileStore private constructor(private val folder: Path, private v
     /** Nothing is written to the file before its name is durable, whichever process has renamed it. */
     private fun openFile(): RandomAccessFile = file ?: run {
         disk.syncFolder(folder)
-        if (Files.notExists(path)) throw IOException("$path was deleted while in use")
         RandomAccessFile(path.toFile(), "rw").also { file = it }
     }
 

@@ -8,6 +8,7 @@ import java.nio.channels.FileLock
 import java.nio.channels.OverlappingFileLockException
 import java.nio.file.FileAlreadyExistsException
 import java.nio.file.Files
+import java.nio.file.NoSuchFileException
 import java.nio.file.Path
 import java.nio.file.attribute.BasicFileAttributes
 
@@ -18,7 +19,18 @@ import java.nio.file.attribute.BasicFileAttributes
  * descriptor, whatever path they use, which stays open while the process holds the lock, even in another class loader.
  * The file is never deleted, because two processes could then lock different files of the same name.
  */
-internal class StateLock private constructor(private val identity: Any, private val lock: FileLock) : Closeable {
+internal class StateLock private constructor(
+    private val path: Path,
+    private val identity: Any,
+    private val lock: FileLock,
+) : Closeable {
+    /** Whether the locked file still has its name. Otherwise the lock excludes nobody. */
+    fun isInPlace(): Boolean = try {
+        identityOf(path) == identity
+    } catch (_: NoSuchFileException) {
+        false
+    }
+
     override fun close() {
         synchronized(files) { if (lock.isValid) files.remove(identity)?.close() }
     }
@@ -27,6 +39,7 @@ internal class StateLock private constructor(private val identity: Any, private 
         private val files = HashMap<Any, RandomAccessFile>()
 
         fun acquire(path: Path): StateLock = synchronized(files) {
+            createIfAbsent(path)
             val identity = identityOf(path)
             val file = files.getOrPut(identity) { RandomAccessFile(path.toFile(), "rw") }
             val lock = try {
@@ -37,18 +50,20 @@ internal class StateLock private constructor(private val identity: Any, private 
                 files.remove(identity)?.close()
                 throw error
             }
-            if (lock != null) return StateLock(identity, lock)
+            if (lock != null) return StateLock(path, identity, lock)
             files.remove(identity)?.close()
             throw StateInUseException("an agent in another process uses ${path.parent}; close it first")
         }
 
-        private fun identityOf(path: Path): Any {
+        private fun createIfAbsent(path: Path) {
             try {
                 createPrivateFile(path)
             } catch (_: FileAlreadyExistsException) {
                 // An earlier opening has created it.
             }
-            return Files.readAttributes(path, BasicFileAttributes::class.java).fileKey() ?: path.toRealPath()
         }
+
+        private fun identityOf(path: Path): Any =
+            Files.readAttributes(path, BasicFileAttributes::class.java).fileKey() ?: path.toRealPath()
     }
 }

@@ -209,4 +209,27 @@ class FileStoreTest {
     private fun openFiles() = File("/proc/self/fd").listFiles().orEmpty()
         .mapNotNull { runCatching { Files.readSymbolicLink(it.toPath()) }.getOrNull() }
         .filter { it.startsWith(home.canonicalPath) }
+
+    @Test
+    @DisabledOnOs(OS.WINDOWS)
+    fun `a commit to a deleted file does not pass for durable`() {
+        withStore(folder, WatchedDisk()) {
+            commit(changes("a" to "1"))
+            file.delete()
+            assertContains(assertFailsWith<IOException> { commit(changes("b" to "2")) }.message.orEmpty(), "deleted")
+        }
+    }
+
+    @Test
+    @DisabledOnOs(OS.WINDOWS)
+    fun `a store whose folder was deleted leaves the next user's state alone`() {
+        withStore(folder, WatchedDisk()) {
+            commit(changes("owner" to "ada", "large" to LARGE))
+            folder.deleteRecursively()
+            save("owner" to "eve")
+            val compaction = runCatching { commit(changes("large" to null)) }
+            assertEquals(mapOf("owner" to "eve"), savedIn(folder))
+            assertFailsWith<IOException> { compaction.getOrThrow() }
+        }
+    }
 }
