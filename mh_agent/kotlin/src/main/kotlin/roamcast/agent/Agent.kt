@@ -279,20 +279,25 @@ public class Agent internal constructor(private val driver: Driver) {
      *
      * @param timeout The longest wait. By default it is 5 s, and ends early when no station is reachable. The next run
      * sends the rest.
+     * @throws StateWriteException If a write fails during this call. The state is released nevertheless.
      */
     public suspend fun close(timeout: Duration? = null) {
         require(timeout?.isNegative() != true) { "timeout must not be negative" }
+        val hadFailed = driver.failure != null
         closing.close(timeout)
+        if (!hadFailed && driver.failure != null) throw driver.errorAfterStop()
     }
 
     /** Runs [block] and then closes the agent, also after an exception or a cancellation. */
     public suspend fun <T> use(block: suspend (Agent) -> T): T {
         closing.user = currentCoroutineContext()[Job]
+        val result = runCatching { block(this) }
         try {
-            return block(this)
-        } finally {
             withContext(NonCancellable) { close() }
+        } catch (failure: RoamcastException) {
+            result.exceptionOrNull()?.addSuppressed(failure) ?: throw failure
         }
+        return result.getOrThrow()
     }
 
     override fun toString(): String = "Agent($name)"
@@ -343,7 +348,7 @@ public class Agent internal constructor(private val driver: Driver) {
          * Erases the state in [directory] with its unsent messages, for signing out. It may be damaged or absent.
          *
          * An agent of this process that has the state open is closed first, without waiting for its messages. This call
-         * cannot be cancelled.
+         * cannot be cancelled. It does not stop a running handler, so end the reader before you delete your own data.
          *
          * @throws StateInUseException If another process has the state open.
          */

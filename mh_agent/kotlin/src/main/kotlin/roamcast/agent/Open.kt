@@ -61,7 +61,7 @@ private class Opening(private val options: Options, private var store: Store?) {
 
     private suspend fun undo() {
         // The opening's own error says more than one from closing the store.
-        agent?.close(Duration.ZERO) ?: withContext(Dispatchers.IO) { runCatching { store?.close() } }
+        agent?.closing?.close(Duration.ZERO) ?: withContext(Dispatchers.IO) { runCatching { store?.close() } }
     }
 }
 

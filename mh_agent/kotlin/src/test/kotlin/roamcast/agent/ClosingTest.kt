@@ -1,5 +1,6 @@
 package roamcast.agent
 
+import kotlinx.coroutines.Job
 import kotlinx.coroutines.awaitAll
 import kotlinx.coroutines.job
 import roamcast.wire.Ack
@@ -122,5 +123,34 @@ class ClosingTest {
         assertTrue(station.frames.none { (it is Ack && it.cursor > 0) || (it is Ping && it.cursor > 0) })
         store.failure = null
         assertEquals(listOf("1" to true), open().backlog().map { it.bodyText to it.redelivered })
+    }
+
+    @Test
+    fun `closing reports the failure of its last write once`() = agentTest {
+        station.mail("1")
+        val agent = attached()
+        val slowSave = Job()
+        begin { assertFailsWith<StateWriteException> { agent.receive { slowSave.join() } } }
+        agent.settle()
+        val closing = begin { assertFailsWith<StateWriteException> { agent.close(60.seconds) } }
+        store.failure = IOException("full")
+        slowSave.complete()
+        closing.await()
+        assertFalse(store.isOpen)
+        agent.close()
+    }
+
+    @Test
+    fun `a failed last write does not hide the exception that ends a use`() = agentTest {
+        for (own in listOf(null, IllegalStateException())) {
+            store.failure = null
+            val agent = open(suspended = true)
+            store.hold()
+            store.failure = IOException("full")
+            begin { agent.send("bob", "last words") }.cancel()
+            val using = begin { runCatching { agent.use { if (own != null) throw own } }.exceptionOrNull() }
+            store.release()
+            assertIs<StateWriteException>(if (own == null) using.await() else using.await()?.suppressed?.singleOrNull())
+        }
     }
 }
