@@ -53,6 +53,7 @@ nav:
       - applications/web.md
       - applications/exactly-once-web.md
       - applications/react-native.md
+      - applications/android.md
       - applications/mobile.md
       - applications/mobile-networks.md
       - applications/wakeup.md
@@ -87,6 +88,7 @@ nav:
           - reference/api.md
           - reference/client.md
           - reference/typescript.md
+          - reference/kotlin.md
           - reference/bridge.md
           - reference/workers.md
           - reference/worker-api.md

@@ -1,0 +1,135 @@
+package roamcast.courier.logic
+
+import kotlinx.coroutines.CoroutineExceptionHandler
+import kotlinx.coroutines.CoroutineScope
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.Job
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.SupervisorJob
+import kotlinx.coroutines.awaitCancellation
+import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.coroutineScope
+import kotlinx.coroutines.flow.Flow
+import kotlinx.coroutines.flow.MutableStateFlow
+import kotlinx.coroutines.flow.combine
+import kotlinx.coroutines.flow.update
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.sync.Mutex
+import kotlinx.coroutines.sync.withLock
+import kotlinx.coroutines.withContext
+import kotlinx.coroutines.withTimeoutOrNull
+import roamcast.agent.Agent
+import roamcast.agent.AgentEndedException
+import roamcast.agent.MessageKey
+import roamcast.agent.Options
+import roamcast.agent.RoamcastException
+import java.io.File
+import kotlin.time.Duration
+import kotlin.time.Duration.Companion.seconds
+
+/** The owner of the process's one agent. Any thread may call it. Failures appear in [screens] and are not thrown. */
+class Courier(private val storage: Storage, private val account: Account, private val clock: (() -> Long)? = null) {
+    private val stateFolder = File(storage.folder, "agent")
+    private val content = MutableStateFlow(Screen())
+    private val problem = MutableStateFlow<String?>(null)
+    private val viewers = MutableStateFlow(0)
+    private val onFailure = CoroutineExceptionHandler { _, error ->
+        content.update { it.copy(link = "stopped") }
+        report(error)
+    }
+    private val scope = CoroutineScope(SupervisorJob() + Dispatchers.IO + onFailure)
+    private val mutex = Mutex()
+    private var work: Job? = null
+
+    @Volatile
+    private var shift: Shift? = null
+
+    val screens: Flow<Screen> = combine(content, problem) { content, problem -> content.copy(problem = problem) }
+
+    suspend fun signIn(code: String) = perform {
+        check(open() == null) { "Sign out first." }
+        account.enrol(code)
+        open()
+    }
+
+    suspend fun answer(order: MessageKey, state: String) = perform { open()?.answer(order, state) }
+
+    /** Keeps the agent attached until the caller is cancelled. Two activities can overlap, so callers are counted. */
+    suspend fun stayConnected(): Nothing {
+        viewers.update { it + 1 }
+        try {
+            perform { open() }
+            awaitCancellation()
+        } finally {
+            viewers.update { it - 1 }
+        }
+    }
+
+    /** Receives and sends what is waiting. Returns false if it should be tried again. */
+    suspend fun sync(timeout: Duration): Boolean = try {
+        val isAllQueued = perform { open() }
+        shift?.agent?.catchUp(timeout) != false && isAllQueued // A full outbox must still be sent.
+    } catch (error: RoamcastException) {
+        error is AgentEndedException
+    }
+
+    fun networkChanged() {
+        shift?.agent?.networkChanged()
+    }
+
+    suspend fun signOut() = perform {
+        account.erase() // This comes first, so that the next start erases the rest after a kill.
+        runCatching {
+            withTimeoutOrNull(5.seconds) { shift?.agent?.run { if (flush()) leave() } }
+        }
+        eraseData()
+    }
+
+    private suspend fun eraseData() {
+        work?.cancelAndJoin()
+        shift = null
+        content.value = Screen()
+        Agent.erase(stateFolder)
+        OrderBook.erase(storage)
+    }
+
+    /** Returns the shift, or null if nobody is signed in. After a failure, such as a full disk, it starts again. */
+    private suspend fun open(): Shift? {
+        if (work?.isActive != true) {
+            work?.join()
+            val login = account.login()
+            if (login == null) eraseData() else start(login)
+        }
+        return shift?.apply { sendReplies() }
+    }
+
+    private suspend fun start(login: Login) {
+        val book = OrderBook(storage)
+        val options = Options(secretKey = login.secretKey, clock = clock, suspended = true)
+        val agent = Agent.open(login.credential, stateFolder, options)
+        shift = Shift(agent, book).also { work = scope.launch { serve(it) } }
+    }
+
+    private suspend fun serve(shift: Shift) = shift.agent.use { agent ->
+        coroutineScope {
+            launch { viewers.collect { if (it > 0) agent.resume() else agent.suspend() } }
+            launch { shift.screens.collect(content) }
+            shift.takeOrders()
+        }
+    }
+
+    /** Runs one action at a time, to its end and off the main thread. Returns whether it succeeded. */
+    private suspend fun perform(action: suspend () -> Unit): Boolean = mutex.withLock {
+        withContext(Dispatchers.IO + NonCancellable) {
+            problem.value = null
+            runCatching {
+                storage.claim()
+                action()
+            }.onFailure(::report).isSuccess
+        }
+    }
+
+    private fun report(error: Throwable) {
+        problem.value = error.message ?: error.toString()
+    }
+}

@@ -1,0 +1,21 @@
+package roamcast.courier.logic
+
+import roamcast.agent.ReceiptState
+
+/** What the user sees. [name] is null while no agent is open. */
+data class Screen(
+    val name: String? = null,
+    val link: String = "",
+    val unsent: Int = 0,
+    val rows: List<Row> = emptyList(),
+    val hasGap: Boolean = false,
+    val problem: String? = null,
+) {
+    val heading get() = if (name == null) "Not connected" else "$name: $link, $unsent unsent"
+    val warning get() = problem ?: "Orders may be missing. Ask the dispatcher.".takeIf { hasGap }
+}
+
+/** An order, and the state of its reply unless a station has stored that. */
+data class Row(val order: Order, val receipt: ReceiptState?) {
+    val label get() = "${order.text} (${listOfNotNull(order.state, receipt?.name?.lowercase()).joinToString()})"
+}

@@ -1,0 +1,55 @@
+package roamcast.courier.logic
+
+import kotlinx.coroutines.flow.Flow
+import kotlinx.coroutines.flow.conflate
+import kotlinx.coroutines.flow.map
+import kotlinx.coroutines.flow.merge
+import roamcast.agent.Agent
+import roamcast.agent.Discontinuity
+import roamcast.agent.Message
+import roamcast.agent.MessageKey
+import roamcast.agent.ReceiptState
+import roamcast.agent.StateLost
+
+private const val DISPATCHER = "dispatcher"
+
+/** The conversation of a signed-in courier with the dispatcher. The app may be killed between any two statements. */
+class Shift(val agent: Agent, private val book: OrderBook) {
+    val screens: Flow<Screen> = merge(agent.status, agent.receiptChanges, book.orders, book.hasGap).conflate().map {
+        val rows = book.orders.value.map { Row(it, receiptOf(it)) }
+        agent.status.value.run {
+            Screen(agent.name, problem ?: state.name.lowercase(), outbox, rows, book.hasGap.value)
+        }
+    }
+
+    private suspend fun receiptOf(order: Order): ReceiptState? = when {
+        order.needsReply -> ReceiptState.PENDING
+        order.reply == null -> null
+        else -> agent.receipt(order.reply).state.takeIf { it != ReceiptState.STORED }
+    }
+
+    suspend fun takeOrders() = agent.receive { event ->
+        when (event) {
+            is Message -> if (event.isOrder()) book.addIfNew(Order(event.key, event.text))
+            is Discontinuity, is StateLost -> book.noteGap()
+            else -> Unit
+        }
+    }
+
+    private fun Message.isOrder() = mail && sender == DISPATCHER && headers["type"] == "job"
+
+    suspend fun answer(key: MessageKey, state: String) {
+        val order = book.orders.value.find { it.key == key && state in it.nextStates } ?: return // A second tap.
+        book.replace(order.copy(state = state, reply = null))
+        sendReplies()
+    }
+
+    /** This also runs at each start, and before each answer. */
+    suspend fun sendReplies() {
+        for (order in book.orders.value.filter { it.needsReply }) {
+            val headers = mapOf("state" to order.state)
+            val receipt = agent.reply(order.key, "", headers, idempotencyKey = "${order.key}:${order.state}")
+            book.replace(order.copy(reply = receipt.key))
+        }
+    }
+}

@@ -1,0 +1,411 @@
+"""The Android example's logic, as a JVM process, against the courier example's dispatcher and a real station."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+import signal
+import socket
+import subprocess
+from collections import defaultdict
+from contextlib import ExitStack, suppress
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+from courier_app.jobs import JobBook
+
+from examples.courier.dispatcher import open_dispatcher
+from examples.courier.server import web_app, web_server
+from roamcast.mss_station.testing import LocalGroup
+from tests.integration.kotlin.android_example import classes, command
+from tests.support.waiting import until
+
+KILLED = 9
+NUMBERS = itertools.count()
+SIGNED_OUT = {"lock", "keystore", "roamcast.records.lock"}
+
+pytestmark = pytest.mark.long
+
+
+class Office:
+    """The dispatcher. `replies` has every reply that it was given, because its own table would hide a repetition."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.group = group = stack.enter_context(LocalGroup())
+        portal = stack.enter_context(start_blocking_portal())
+        self.call = portal.call
+        opening = open_dispatcher(group.admin, group.directory / "courier")
+        self.dispatcher = stack.enter_context(portal.wrap_async_context_manager(opening))
+        self.replies = defaultdict(list)
+        enrol, answer = self.dispatcher.enrol, JobBook.answer
+
+        async def enrol_with_routes(code, public_key):
+            return group.route(await enrol(code, public_key))
+
+        def record(book, key, courier, state, *rest):
+            answer(book, key, courier, state, *rest)
+            self.replies[courier] += [f"{job.text} {state}" for job in book.all() if job.key == key]
+
+        patch = stack.enter_context(pytest.MonkeyPatch.context())
+        patch.setattr(self.dispatcher, "enrol", enrol_with_routes)
+        patch.setattr(JobBook, "answer", record)
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        self.url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        server = web_server(web_app(self.dispatcher))
+        stack.callback(portal.start_task_soon(server.serve, [listener]).result)
+        stack.callback(setattr, server, "should_exit", True)
+
+    def invite(self) -> tuple[str, str]:
+        name = f"courier-{next(NUMBERS)}"
+        return name, self.call(self.dispatcher.invite, name)
+
+    def assign(self, name: str, *texts: str) -> None:
+        for text in texts:
+            self.call(self.dispatcher.assign, name, text)
+        until(lambda: all(state != "pending" for _, state in self.call(self.dispatcher.jobs)), "the offers are stored")
+
+    def gets(self, name: str, *replies: str) -> None:
+        until(lambda: replies[-1] in self.replies[name], replies[-1])
+        assert tuple(self.replies[name]) == replies
+
+
+class Killed(Exception):
+    """The app has reached its fatal step."""
+
+
+class Phone:
+    """An installation of the app."""
+
+    def __init__(self, office, folder, log) -> None:
+        self.office, self.folder, self.log = office, folder, log
+        self.process = None
+
+    def start(self, *lines: str, fatal_step: int = 0) -> None:
+        self.kill()
+        argv = command("roamcast.courier.console.ConsoleKt", self.folder, self.office.url)
+        if fatal_step:
+            self.folder.mkdir(exist_ok=True)
+            argv = command("FaultyConsoleKt", self.folder, self.office.url, fatal_step)
+        with self.log.open("w") as output:
+            self.process = subprocess.Popen(argv, bufsize=0, stdin=subprocess.PIPE, stdout=output)
+        self.type(*lines)
+
+    def kill(self) -> None:
+        if self.process:
+            with self.process:
+                self.process.kill()
+            print(self.output())  # pytest shows it after a failure
+
+    def type(self, *lines: str) -> None:
+        with suppress(BrokenPipeError):
+            self.process.stdin.write("".join(f"{line}\n" for line in lines).encode())
+
+    def output(self) -> str:
+        return self.log.read_text(errors="replace")
+
+    def screen(self) -> str:
+        if self.process.poll() == KILLED:
+            raise Killed
+        return ["", *re.findall(r"^== (.*?)\n\n", self.output(), re.DOTALL | re.MULTILINE)][-1]
+
+    def shows(self, text: str) -> None:
+        until(lambda: text in self.screen(), text)
+
+    def lists(self, *rows: str) -> None:
+        expected = [f"{number}. {row}" for number, row in enumerate(rows, 1)]
+        until(lambda: self.screen().splitlines()[1:] == expected, repr(rows))
+
+    def push(self) -> bool:
+        """Run the background job, and return whether it is complete."""
+        before = len(self.output())
+        self.type("push")
+        return until(lambda: re.search(r"Job complete: (\w+)\n", self.output()[before:]), "the job ends")[1] == "true"
+
+    def sign_in(self) -> str:
+        name, code = self.office.invite()
+        self.type("show", f"sign-in {code.lower()}")
+        self.shows(f"{name}: open")
+        return name
+
+    def hide(self) -> None:
+        self.type("hide")
+        self.shows(": off")
+
+    def files(self) -> set[str]:
+        return {file.name for file in self.folder.rglob("*") if file.is_file()}
+
+    def saved(self) -> list[str]:
+        return [order["text"] for order in json.loads((self.folder / "orders.json").read_bytes())]
+
+
+@pytest.fixture(scope="module")
+def office():
+    classes()
+    with ExitStack() as stack:
+        yield Office(stack)
+
+
+@pytest.fixture
+def phone(office, tmp_path):
+    phone = Phone(office, tmp_path / "phone", tmp_path / "phone.log")
+    yield phone
+    phone.kill()
+
+
+@pytest.fixture
+def name(phone):
+    """The name of a courier who has signed in on `phone`."""
+    phone.start()
+    return phone.sign_in()
+
+
+@pytest.mark.full
+def test_a_push_sends_the_offline_replies_of_a_killed_app_and_fetches_orders(office, phone, name):
+    office.assign(name, "one")
+    phone.lists("one (new)")
+    office.group.cut(name)
+    phone.type("accepted 1", "accepted 1", "declined 1", "delivered 1")
+    phone.lists("one (delivered, pending)")
+    phone.kill()
+    office.group.restore(name)
+    office.assign(name, "two")
+    phone.start()
+    assert phone.push()
+    assert phone.saved() == ["one", "two"]
+    phone.shows(": off, 0 unsent")
+    phone.lists("one (delivered)", "two (new)")
+    office.gets(name, "one accepted", "one delivered")
+    assert b"secret" not in (phone.folder / "account").read_bytes()
+    phone.process.stdin.close()
+    assert phone.process.wait(60) == 0
+
+
+STEPS = 2 * len(["keystore", "keys", "credential", "order", "answer", "mark", "answer", "mark", "account", "orders"])
+"""The steps of FaultyConsole.kt, from sign-in to sign-out. One further case shows that there are no more."""
+BEFORE_THE_INPUT_IS_SAVED = (1, 2, 3, 4, 5, 9, 13, 17)
+
+
+@pytest.mark.parametrize("step", range(1, STEPS + 2))
+def test_each_effect_happens_once_after_a_kill(office, phone, step):
+    name, code = office.invite()
+    kills = []
+
+    def reach(goal: str, *lines: str) -> None:
+        """After a kill, the user repeats the input only if the app has not saved it."""
+        try:
+            phone.type(*lines)
+            phone.shows(goal)
+            if goal == "Not connected":
+                until(lambda: phone.screen() and phone.files() == SIGNED_OUT, "all is erased")
+                phone.type("help")
+                until(lambda: phone.screen() and phone.output().count("Commands") == 2, "the sign-out has ended")
+        except Killed:
+            kills.append(goal)
+            phone.start("show")
+            assert phone.push()
+            if step in BEFORE_THE_INPUT_IS_SAVED:
+                phone.shows("1. one" if "orders.json" in phone.files() else "Not connected")
+                phone.type(*lines)
+            reach(goal)
+
+    phone.start("show", fatal_step=step)
+    reach(f"{name}: open", f"sign-in {code}")
+    office.assign(name, "one")
+    reach("one (new)")
+    reach("one (accepted)", "accepted 1")
+    reach("one (delivered)", "delivered 1")
+    assert phone.push()
+    assert phone.saved() == ["one"]
+    reach("Not connected", "sign-out")
+    assert office.call(office.dispatcher._agent.catch_up, 60)
+    office.gets(name, "one accepted", "one delivered")
+    assert len(kills) == (step <= STEPS)
+
+
+@pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
+def test_the_next_user_inherits_nothing(office, phone, name, is_online):
+    office.assign(name, "private")
+    phone.lists("private (new)")
+    if not is_online:
+        office.group.cut(name)
+    phone.type("accepted 1", "push", "sign-out")
+    until(lambda: phone.files() == SIGNED_OUT, "all is erased")
+    office.group.restore(name)
+    successor = phone.sign_in()
+    office.assign(successor, "next")
+    phone.lists("next (new)")
+    phone.type("declined 1")
+    office.gets(successor, "next declined")
+    assert office.replies[name] == (["private accepted"] if is_online else [])
+
+
+def test_a_wrong_code_does_not_spoil_a_sign_in_whose_answer_was_lost(office, phone):
+    name, code = office.invite()
+    phone.start(f"sign-in {code}", fatal_step=5)
+    assert phone.process.wait(60) == KILLED
+    assert name in office.dispatcher.couriers
+    phone.start("show", 'sign-in "credential\\')
+    phone.shows("The code is wrong")
+    phone.type(f"sign-in {code}")
+    phone.shows(f"{name}: open")
+    phone.type(f"sign-in {office.invite()[1]}")
+    phone.shows(f"{name}: open, 0 unsent\nSign out first")
+
+
+def test_a_second_process_changes_nothing(office, phone, name, tmp_path):
+    second = Phone(office, phone.folder, tmp_path / "second.log")
+    try:
+        second.start("show", "sign-out")
+        assert not second.push()
+        second.shows("Another process")
+        office.assign(name, "one")
+        phone.lists("one (new)")
+        phone.kill()
+        assert second.push()
+        second.lists("one (new)")
+    finally:
+        second.kill()
+
+
+def test_pushes_while_the_activity_is_open_keep_the_order_and_the_link(office, phone, name):
+    texts = [f"order {number}" for number in range(10)]
+    for text in texts:
+        phone.type("push", "hide", "show", "show")
+        office.assign(name, text)
+    assert phone.push()
+    office.assign(name, "last")
+    phone.lists(*(f"{text} (new)" for text in [*texts, "last"]))
+    phone.shows(": open")
+
+
+def test_a_stopped_job_detaches_and_loses_nothing(office, phone, name):
+    phone.hide()
+    texts = [f"order {number}" for number in range(100)]
+    office.assign(name, *texts)
+    office.group.cut(name, silent=True)
+    phone.type("push")
+    phone.shows(": attaching")
+    phone.type("stop-job")
+    phone.shows(": off")
+    office.group.restore(name)
+    phone.type("push")
+    phone.shows("1. order 0")
+    phone.type("stop-job")
+    phone.shows(": off")
+    assert phone.push()
+    assert phone.saved() == texts
+
+
+@pytest.mark.parametrize("trigger", ["network", "push"])
+def test_orders_arrive_after_the_process_was_frozen_and_lost_its_link(office, phone, name, trigger):
+    phone.process.send_signal(signal.SIGSTOP)
+    office.group.cut(name)
+    office.assign(name, "one")
+    office.group.restore(name)
+    phone.type(trigger)
+    phone.process.send_signal(signal.SIGCONT)
+    phone.lists("one (new)")
+
+
+def test_the_network_callback_gives_up_a_silent_link(office, phone, name):
+    office.group.cut(name, silent=True)
+    office.assign(name, "one")
+    phone.type("network")
+    phone.shows(": attaching")  # the next ping is due only after minutes
+    office.group.restore(name)
+    phone.lists("one (new)")
+
+
+@pytest.mark.parametrize("other_key", [None, bytes(16)], ids=["missing", "replaced"])
+def test_a_lost_keystore_key_erases_nothing_until_the_user_signs_out(office, phone, name, other_key):
+    office.assign(name, "one")
+    phone.lists("one (new)")
+    keystore = phone.folder / "keystore"
+    key = keystore.read_bytes()
+
+    def start_without_key():
+        keystore.write_bytes(other_key) if other_key else keystore.unlink()
+        phone.start(f"sign-in {office.invite()[1]}")
+        assert not phone.push()
+        phone.shows("The keystore cannot unlock")
+
+    start_without_key()
+    keystore.write_bytes(key)
+    assert phone.push()
+    phone.lists("one (new)")
+    start_without_key()
+    phone.type("sign-out")
+    office.assign(phone.sign_in(), "two")
+    phone.lists("two (new)")
+
+
+def test_forged_and_malformed_orders_are_not_obeyed_and_block_nothing(office, phone, name):
+    job, agent = {"type": "job"}, office.dispatcher._agent
+    with office.group.agent("stranger") as stranger:
+        stranger.send(name, "forged", headers=job | {"sender": "dispatcher"})
+        stranger.broadcast(b"\xff", headers=job)
+        assert stranger.flush(60)
+
+    async def misbehave():
+        await agent.send(name, "no type")
+        await agent.send(name, "another type", headers={"type": "jobs"})
+        await agent.send(name, "live", headers=job, deadline=0.5)
+        await agent.broadcast("for everyone", headers=job)
+        await agent.send(name, b'\xff\0"}]' + "東京".encode(), headers=job)
+
+    office.call(misbehave)
+    office.assign(name, "real")
+    phone.shows("2. real (new)")
+    phone.start()
+    assert phone.push()
+    assert phone.saved() == ['\ufffd\0"}]東京', "real"]
+
+
+def test_an_order_that_cannot_be_saved_comes_again(office, phone, name):
+    (obstacle := phone.folder / "orders.json.new").mkdir()
+    office.assign(name, "one", "two")
+    phone.shows(": stopped")
+    phone.shows(obstacle.name)
+    assert not phone.push()
+    obstacle.rmdir()
+    assert phone.push()
+    phone.lists("one (new)", "two (new)")
+
+
+def test_an_unreadable_account_is_not_taken_for_a_sign_out(office, phone, name):
+    office.assign(name, "one")
+    phone.lists("one (new)")
+    account = phone.folder / "account"
+    account.unlink()
+    account.symlink_to(account)  # unlike a permission, a loop also stops root
+    phone.start()
+    assert not phone.push()
+    assert phone.saved() == ["one"]
+
+
+def test_the_job_empties_a_full_outbox(office, phone, name):
+    phone.kill()
+    orders = [{"key": f"dispatcher/1/{number}", "text": "", "state": "declined"} for number in range(1, 1002)]
+    (phone.folder / "orders.json").write_text(json.dumps(orders))
+    phone.start("push")
+    until(lambda: "Job complete: false" in phone.output(), "the first job ends", 600)
+    assert phone.push()
+    phone.shows(": off, 0 unsent")
+
+
+def test_the_notice_of_a_lost_state_outlasts_the_background_job(phone, name):
+    phone.kill()
+    (phone.folder / "agent/roamcast.records").unlink()
+    phone.start()
+    assert phone.push()
+    phone.start("show")
+    phone.shows("Orders may be missing")
+
+
+def test_a_revoked_courier_is_told_and_can_sign_out(office, phone, name):
+    office.group.admin.hosts.revoke(name)
+    phone.shows("revoked")
+    phone.type("sign-out")
+    office.assign(phone.sign_in(), "one")
+    phone.lists("one (new)")
