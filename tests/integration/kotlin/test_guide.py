@@ -79,7 +79,7 @@ def test_fresh_projects_run_with_the_installed_jar(tmp_path, monkeypatch):
     need_tools()
     monkeypatch.setenv("MAVEN_OPTS", " ".join([*jvm.SHORT_LIVED, "-Dkotlin.compiler.daemon=false"]), prepend=" ")
     checkout, project = tmp_path / "checkout", tmp_path / "first"
-    for folder in (jvm.PROJECT, EXAMPLE):
+    for folder in (jvm.PROJECT, EXAMPLE, jvm.ROOT / "benchmarks", jvm.ROOT / "tests"):  # dev.py imports the last two
         shutil.copytree(folder, checkout / folder.relative_to(jvm.ROOT), ignore=shutil.ignore_patterns("target"))
     for name in ("dev.py", "LICENSE"):
         shutil.copy(jvm.ROOT / name, checkout)
