@@ -16,6 +16,7 @@ import roamcast.link.SocketLinks
 import roamcast.link.TcpTransport
 import roamcast.link.queuedBytesMaxFor
 import roamcast.store.FileStore
+import roamcast.wire.Cbor
 import java.io.File
 import java.security.SecureRandom
 import java.util.concurrent.Executor
@@ -47,6 +48,7 @@ private class Opening(private val options: Options, private var store: Store?) {
     }
 
     fun assemble(credential: Credential, network: Network, lock: () -> Store): Driver {
+        checkJackson()
         val store = lock().also { store = it }
         val clock = DeviceClock(options.clock)
         return Driver(loadCore(credential, store, options, clock), clock, store, network)
@@ -62,6 +64,18 @@ private class Opening(private val options: Options, private var store: Store?) {
     private suspend fun undo() {
         // The opening's own error says more than one from closing the store.
         agent?.closing?.close(Duration.ZERO) ?: withContext(Dispatchers.IO) { runCatching { store?.close() } }
+    }
+}
+
+/** A framework's BOM can force an older Jackson on the agent, which would then fail only when it attaches. */
+private fun checkJackson() {
+    try {
+        Cbor.decode(Cbor.encode(ULong.MAX_VALUE))
+    } catch (error: LinkageError) {
+        throw IllegalStateException(
+            "the agent needs jackson-core and jackson-dataformat-cbor 2.20 or newer; raise the pinned version",
+            error,
+        )
     }
 }
 
