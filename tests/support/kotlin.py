@@ -1,16 +1,21 @@
-"""The Kotlin agent for tests. Without a JDK or Maven, the tests that need it are skipped."""
+"""The Kotlin agent for tests. Without a JDK or Maven, the tests that need it are skipped.
+
+`python -m tests.support.kotlin` builds the agent. With `--format`, it formats all Kotlin sources instead.
+"""
 
 from __future__ import annotations
 
 import re
 import shutil
 import subprocess
+import sys
 from functools import cache
 
 from benchmarks.rig import jvm
 from tests.support.tools import lacking
 
 JDK_VERSION_MIN = 17
+KTLINT = "com.pinterest.ktlint:ktlint-cli:1.8.0:jar:all"
 JUNIT_CONSOLE = "org.junit.platform:junit-platform-console:1.10.1"
 
 
@@ -43,5 +48,14 @@ def junit(*selection: str, **variables: str) -> str:
     return output
 
 
-if __name__ == "__main__" and has_tools():
-    jvm.build()
+def ktlint(*options: str) -> str:
+    folders = ("benchmarks", "examples/android", "mh_agent/kotlin", "tests")
+    sources = [file for folder in folders for file in (jvm.ROOT / folder).rglob("*.kt")]
+    return jvm.run(["java", *jvm.SHORT_LIVED, "-jar", jvm.resolve(KTLINT)[0], "--relative", *options, *sources])
+
+
+if __name__ == "__main__":
+    if "--format" in sys.argv:
+        ktlint("--format")
+    elif has_tools():
+        jvm.build()

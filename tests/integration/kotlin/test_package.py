@@ -9,15 +9,17 @@ import pytest
 
 from benchmarks.rig import jvm
 from tests.support import android_api
-from tests.support.kotlin import built, junit, need_tools
+from tests.support.kotlin import built, junit, ktlint, need_tools
 
-KTLINT = "com.pinterest.ktlint:ktlint-cli:1.8.0:jar:all"
 JAVA_8 = 52
 NOT_RUN_ON_ANDROID = (
     # OkHttp loads these only if it finds the platform or the TLS provider.
     r"okhttp3/internal/platform/(BouncyCastle|Conscrypt|Jdk9|OpenJSSE)Platform",
     r"okhttp3/internal/platform/android/(Android10|BouncyCastle|Conscrypt)SocketAdapter",
-    # These fetch certificates by LDAP. test_shrunk.py shows that the agent cannot reach them.
+    # kotlinx.serialization loads this only if it finds java.lang.ClassValue.
+    r"kotlinx/serialization/internal/ClassValueReferences",
+    # These need Jackson's databind or LDAP. test_shrunk.py shows that the agent cannot reach them.
+    r"com/fasterxml/jackson/dataformat/cbor/databind/",
     r"org/bouncycastle/(jce/provider|x509/util)/",
 )
 
@@ -26,13 +28,14 @@ def test_unit_tests_vectors_and_fuzzing(seed):
     junit("--select-package=roamcast", "--exclude-tag=station | long", ROAMCAST_SEED=str(seed))
 
 
+@pytest.mark.long
+def test_slow_unit_tests_and_more_fuzzing(seed):
+    junit("--select-package=roamcast", "--exclude-tag=station", ROAMCAST_SEED=str(seed), ROAMCAST_FUZZ_ROUNDS="100000")
+
+
 def test_lint_and_format():
     need_tools()
-    sources = [
-        each for folder in ("benchmarks", "examples", "mh_agent/kotlin") for each in (jvm.ROOT / folder).rglob("*.kt")
-    ]
-    assert sources
-    jvm.run(["java", *jvm.SHORT_LIVED, "-jar", jvm.resolve(KTLINT)[0], "--relative", *sources])
+    assert "No files matched" not in ktlint()  # a finding raises
 
 
 def test_the_agent_and_its_dependencies_need_only_android_8():

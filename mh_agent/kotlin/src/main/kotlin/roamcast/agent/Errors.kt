@@ -75,9 +75,9 @@ public class AgentEndedException(
     public val reason: EndReason,
     text: String,
 ) : RoamcastException(
-        "ended",
-        if (reason == EndReason.REPLACED) "$text; call rejoin() to continue in its place" else text,
-    )
+    "ended",
+    if (reason == EndReason.REPLACED) "$text; call rejoin() to continue in its place" else text,
+)
 
 /**
  * The reason why a host's membership has ended.
