@@ -20,6 +20,8 @@
     <!-- An app's compiler reads libraries of at most the next minor version, so a newer Kotlin would exclude apps. -->
     <kotlin.version>2.2.21</kotlin.version>
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
+    <!-- pytest runs the tests with these tags, and starts their stations. -->
+    <excludedGroups>station,long</excludedGroups>
   </properties>
 
   <dependencyManagement>
