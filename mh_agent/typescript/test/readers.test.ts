@@ -193,3 +193,71 @@ test("catchUp waits for the application's loop and its replies, and leaves the l
   await agent.close();
   assert.equal(await late, false);
 });
+
+test("catchUp and drain wait for an event that a loop has had since an earlier session", async (t) => {
+  new Time(t);
+  const { agent, platform } = await attached(t);
+  const reattach = async (at: number) => {
+    await agent.suspend();
+    agent.resume();
+    await settle();
+    await platform.socket.welcome(at, [[0, at], [0, at], 0]);
+  };
+  await reattach(0);
+  await platform.socket.say(mail("makes the token valid", "slow"));
+  const loop = agent.events();
+  await loop.next();
+  const slow = (await loop.next()).value as Message;
+  await reattach(2);
+  const results: boolean[] = [];
+  const drain = agent.drain();
+  void agent.catchUp().then((isComplete) => results.push(isComplete));
+  void each(drain, () => {}).then(() => results.push(drain.complete));
+  for (let n = 0; n < 6; n++) await platform.socket.say(pong(2));
+  assert.deepEqual(results, []);
+  await slow.ack();
+  for (let n = 0; n < 6; n++) await platform.socket.say(pong(2));
+  assert.deepEqual(results, [true, true]);
+});
+
+/** Return a MSG with one message for each lifetime in seconds. Its text is its position. */
+function expiring(...lifetimes: number[]): unknown[] {
+  const item = (n: number, ttl: number) => [1, n, "bob", 7, n, 1, Uint8Array.of(48 + n), null, 1e15, 1e15 + ttl * 1e6];
+  return [9, 0, lifetimes.length, lifetimes.flatMap((ttl, at) => [1, item(at + 1, ttl)])];
+}
+
+for (const acknowledge of ["auto", "manual"] as const) {
+  for (const reader of ["receiveMany", "drain"]) {
+    test(`${reader} skips events that expire during its write (${acknowledge})`, async (t) => {
+      const time = new Time(t);
+      const { agent, store, socket } = await attached(t, { acknowledge });
+      await socket.say(expiring(1, 60, 1), [28, 3, [1, 1], "bob", 7, 1, "", 1e6, 1e15, EMPTY]);
+      const release = hold(store);
+      const seen: AgentEvent[] = [];
+      if (reader === "drain") void each(agent.drain(), (event) => seen.push(event));
+      else void agent.receiveMany(9).then((events) => seen.push(...events));
+      await settle();
+      time.freeze(2);
+      release();
+      await settle();
+      assert.deepEqual(seen.map(textOf), ["2"]);
+      assert.equal(agent.status.unacknowledged, reader === "drain" && acknowledge === "auto" ? 0 : 2);
+      await seen[0]?.ack();
+      assert.deepEqual([agent.status.unacknowledged, agent.status.live.expired], [0, 1]);
+    });
+  }
+}
+
+test("after a step of the wall clock during a read's write, the station's clock decides on expiry", async (t) => {
+  const time = new Time(t);
+  const { agent, store, socket } = await attached(t);
+  await socket.say(expiring(1, 4));
+  const release = hold(store);
+  const reading = agent.receiveMany(9);
+  await settle();
+  time.step(5);
+  release();
+  await settle();
+  for (let n = 0; n < 2; n++) await socket.say([11, 2, 0, [], 1e15 + 2e6]);
+  assert.deepEqual((await reading).map(textOf), ["2"]);
+});

@@ -114,12 +114,12 @@ export class ScriptedSocket implements Socket {
     await settle();
   }
 
-  /** Answer the HELLO with a session that starts at position 0. */
-  welcome() {
+  /** Answer the HELLO with a session that starts after position `at`. A `grant` gives it a resume token. */
+  welcome(at = 0, grant: unknown[] | null = null) {
     const epoch = this.frames[0]?.[5];
     return this.say(
       [93, 1 << 20, true, true],
-      [8, [1, 3], epoch, 0, false, 0, 1 << 18, 512, [], [1, 0], [], [], 1e15, null, EMPTY, 0, true],
+      [8, [1, 3], epoch, 0, false, at, 1 << 18, 512, [], [1, 0], [], [], 1e15, grant, EMPTY, 0, true],
     );
   }
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, promises, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, promises, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { after, test } from "node:test";
@@ -69,6 +69,27 @@ test("the file does not grow with its history", async () => {
   assert.ok(statSync(path).size < 2_000_000);
   assert.deepEqual(await namesIn(path), ["40"]);
 });
+
+for (const [write, size] of Object.entries({ "an append": 1, "a compaction": 1_100_000 })) {
+  test(`${write} fails once the folder was deleted, and leaves the next user's state alone`, async (t) => {
+    const home = `${folder}/deleted-${size}`;
+    const signIn = async (user: string) => {
+      mkdirSync(home);
+      const store = await FileStore.open(`${home}/state`);
+      await store.load();
+      await store.commit(new Map([[user, filled(1, 1)]]));
+      return store;
+    };
+    const store = await signIn("ada");
+    t.after(() => store.close());
+    await store.commit(new Map([["a", filled(size, 1)]]));
+    rmSync(home, { recursive: true });
+    await assert.rejects(store.commit(new Map([["a", null]])), /while in use/);
+    await (await signIn("eve")).close();
+    await assert.rejects(store.commit(new Map([["a", null]])), /while in use/);
+    assert.deepEqual(await namesIn(`${home}/state`), ["eve"]);
+  });
+}
 
 test("the lock excludes others until its process is killed, and then admits at most one", async (t) => {
   const path = `${folder}/locked`;

@@ -61,7 +61,7 @@ export class CatchUp {
       this.backlog = new BacklogMark(host, session);
     }
     if (!this.confirmation) {
-      if (!this.isAnswered(this.backlog) || !this.backlog.isAcknowledged) return "take";
+      if (!this.isAnswered(this.backlog) || !this.backlog.isAcknowledged || host.inbox.hasOlderEntries) return "take";
       if (this.isPassive && host.inbox.notices.hasUnacknowledged) return "take";
       this.isFlushed = flushCondition(this.driver);
       this.confirmation = new BacklogMark(host, session);

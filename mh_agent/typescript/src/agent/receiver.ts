@@ -32,6 +32,8 @@ export class Receiver {
   private readonly held = new Set<Taken>();
   /** Events that were taken from the core and must be passed on again, in order. */
   private readonly returned: Taken[] = [];
+  /** The numbers of events that expired after they were taken. Each is acknowledged with the one before it. */
+  private readonly skipped = new Set<number>();
   /** Whether events are on their way to a reader. It may yet be aborted, so no other reader may take later ones. */
   private isInTransit = false;
   /** The round that has an event. */
@@ -122,14 +124,53 @@ export class Receiver {
   /** Wait for up to `limit` events, and hold them in transit. Return none if the round is over. */
   private async take(limit: number, signal?: AbortSignal, round?: Round): Promise<Taken[]> {
     this.finish(this.latest);
-    const batch = await until(this.driver.changes, () => this.poll(limit, round), signal);
-    try {
-      await abortable(this.driver.durable(), signal);
-    } catch (error) {
-      if (batch.length) this.endTransit(batch, signal);
-      throw error;
+    for (;;) {
+      const batch = await until(this.driver.changes, () => this.poll(limit, round), signal);
+      try {
+        await abortable(this.driver.durable(), signal);
+      } catch (error) {
+        if (batch.length) this.endTransit(batch, signal);
+        throw error;
+      }
+      if (this.driver.stopped || !batch.some(canExpire)) return batch;
+      const current = this.driver.run(() => this.withoutExpired(batch));
+      if (current.length) return current;
+      this.endTransit([], signal);
+      this.endTurn(round);
     }
-    return batch;
+  }
+
+  /** A slow write or a frozen process can hold up a batch after the core has checked it. */
+  private withoutExpired(batch: Taken[]): Taken[] {
+    const expired = batch.filter(({ delivery }) => this.hasExpired(delivery));
+    if (expired.some(({ delivery }) => this.isInDoubt(delivery))) this.giveBack(batch);
+    else for (const taken of expired) this.skip(taken);
+    return batch.filter((taken) => this.held.has(taken));
+  }
+
+  private hasExpired(delivery: Delivery): boolean {
+    const { context, host } = this.driver.core;
+    if (delivery.type === "live") return context.now > delivery.deadline;
+    return delivery.type === "item" && host.inbox.clock.hasExpired(delivery.item, context.now);
+  }
+
+  /** Whether an expiry must be confirmed by a reading of the station's clock. */
+  private isInDoubt(delivery: Delivery): boolean {
+    return delivery.type === "item" && this.driver.core.host.inbox.clock.isInDoubt;
+  }
+
+  private skip(taken: Taken): void {
+    const { type, number } = taken.delivery;
+    const { live } = this.driver.core.host.inbox;
+    this.held.delete(taken);
+    if (type === "live") {
+      live.given--;
+      live.expired++;
+    } else if (number > this.acknowledged) {
+      this.skipped.add(number);
+      this.acknowledge(this.acknowledged);
+      this.finish();
+    }
   }
 
   private endTransit(batch: readonly Taken[], signal: AbortSignal | undefined): void {
@@ -185,8 +226,10 @@ export class Receiver {
   }
 
   private acknowledge(number: number): void {
-    this.driver.run((core) => core.host.inbox.acknowledge(number));
-    this.acknowledged = Math.max(this.acknowledged, number);
+    let last = number;
+    while (this.skipped.has(last + 1)) last++;
+    this.driver.run((core) => core.host.inbox.acknowledge(last));
+    while (this.acknowledged < last) this.skipped.delete(++this.acknowledged);
   }
 
   private poll(limit: number, round: Round | undefined): Taken[] | undefined {
@@ -217,25 +260,21 @@ export class Receiver {
   }
 
   private next(core: Core): Taken | null {
-    const { clock, live } = core.host.inbox;
     for (let first = this.returned[0]; first; first = this.returned[0]) {
       const { delivery } = first;
-      if (delivery.type === "live") {
-        this.returned.shift();
-        if (core.context.now <= delivery.deadline) return first;
-        live.given--;
-        live.expired++;
-        continue;
-      }
-      const hasExpired = delivery.type === "item" && clock.hasExpired(delivery.item, core.context.now);
-      const isOpen = delivery.number > this.acknowledged;
-      if (isOpen && hasExpired && clock.isInDoubt) return null;
+      const hasExpired = this.hasExpired(delivery);
+      const isOpen = delivery.type === "live" || delivery.number > this.acknowledged;
+      if (isOpen && hasExpired && this.isInDoubt(delivery)) return null;
       this.returned.shift();
       if (isOpen && !hasExpired) return first;
-      this.finish(delivery.number);
+      this.skip(first);
     }
     return core.take();
   }
+}
+
+function canExpire({ delivery }: Taken): boolean {
+  return delivery.type === "live" || (delivery.type === "item" && delivery.item.expires > 0);
 }
 
 function isNormalEnd(error: unknown): boolean {

@@ -90,6 +90,12 @@ export class Inbox {
     return this.cursor.ahead.length + this.pages.unacknowledged;
   }
 
+  /** Whether an entry of an earlier session is unacknowledged. With a resume token, the cursor does not show that. */
+  get hasOlderEntries(): boolean {
+    const isOlder = (entry: Entry) => entry.epoch !== this.cursor.epoch;
+    return this.delivered.some(isOlder) || this.buffer.some(({ entry }) => isOlder(entry));
+  }
+
   // ---- sessions ----
 
   open(welcome: Welcome): void {

@@ -8,7 +8,7 @@
  * commit is thereby told from an incomplete write.
  */
 
-import { type FileHandle, open, readFile, realpath, rename } from "node:fs/promises";
+import { type FileHandle, open, readFile, realpath, rename, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Store } from "../agent/platform.js";
 import { type Changes, damaged, type Records } from "../core/state.js";
@@ -26,6 +26,7 @@ const SEAL = blockOf(new Map());
 export class FileStore implements Store {
   private records: Records = new Map();
   private file: FileHandle | null = null;
+  private inode = 0n;
   private size = 0;
   private snapshotSize = 0;
 
@@ -56,6 +57,7 @@ export class FileStore implements Store {
     try {
       await writeAt(this.file, block, this.size);
       await this.file.datasync();
+      await this.checkInPlace();
     } catch (error) {
       await this.file.truncate(this.size).catch(() => {}); // so that the next run does not send what has failed here
       throw error;
@@ -75,12 +77,25 @@ export class FileStore implements Store {
   private async rewrite(): Promise<void> {
     const snapshot = concat([MAGIC, blockOf(this.records)]);
     const temporary = `${this.path}.new`;
-    await this.file?.close();
+    await this.checkInPlace();
     await synced(temporary, "w", (file) => file.writeFile(snapshot));
+    await this.checkInPlace(); // the sync may have taken long
+    await this.file?.close();
+    this.file = null;
     await rename(temporary, this.path);
     if (process.platform !== "win32") await synced(dirname(this.path), "r", async () => {});
     this.file = await open(this.path, "r+");
     this.size = this.snapshotSize = snapshot.length;
+    this.inode = (await this.file.stat({ bigint: true })).ino;
+  }
+
+  /** Writes to a deleted file succeed and are lost, and its name may belong to another agent's state by now. */
+  private async checkInPlace(): Promise<void> {
+    if (!this.file) return;
+    const named = await stat(this.path, { bigint: true }).catch((error) =>
+      hasCode(error, "ENOENT") ? null : Promise.reject(error),
+    );
+    if (named?.ino !== this.inode) throw new Error(`${this.path} was deleted or moved while in use`);
   }
 }
 
