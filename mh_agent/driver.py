@@ -34,7 +34,7 @@ from roamcast.mh_agent.callbacks import ReceiptCallbacks, StatusCallback
 from roamcast.mh_agent.errors import AgentClosed, StateOpenError, StateWriteError
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback, Receipts, ReceiptState
-from roamcast.mh_agent.state.file import NoRoom, StateFile
+from roamcast.mh_agent.state.file import NoRoom, StateDeleted, StateFile
 from roamcast.mh_agent.state.log import StateLog, StateStore
 from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host import effects as do
@@ -605,7 +605,7 @@ class Driver:
         if self.state.error is not None and self.state.repair():
             self.core.unsaved = False
             self.core.begin(clock.now())  # lets the journal count the last tick
-        if not had_failed:
+        if not (had_failed or isinstance(self.state.error, StateDeleted)):
             self.require_saved()
 
     def log_unsent(self) -> None:

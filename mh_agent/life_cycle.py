@@ -74,6 +74,8 @@ class LifeCycle:
             holder = self._turns.holder
             if holder is None or holder.reader != request.reader:  # or it would acknowledge the other drain's event
                 self._receiver.finish_previous(request)
+            if drain.epoch != (epoch := self._driver.core.session.inbox.last_epoch):
+                drain.epoch, drain.has_passed_older = epoch, self._acks.advance_condition()
             step = self._driver.tick(functools.partial(_advance, drain))
             if step == "receive" and holder is None:
                 self._turns.holder = drain
@@ -162,7 +164,7 @@ def _advance(drain: Draining, core: AgentCore) -> Step:
     if core.phase is Phase.ENDED:
         return "receive"  # which reports the end
     if drain.confirmation is None:
-        if not _is_delivered(drain, core):
+        if not (_is_delivered(drain, core) and drain.has_passed_older()):
             return "receive"
         if drain.backlog is not None and drain.backlog.end is None:  # the station's silence has confirmed everything
             drain.is_complete = True

@@ -167,6 +167,12 @@ class Acknowledgements:
         tokens = set(self._unfinished)
         return lambda: tokens.isdisjoint(self._unfinished)
 
+    def advance_condition(self) -> Callable[[], bool]:
+        """Return a test for whether the events delivered so far, except notices, are acknowledged or parked."""
+        tokens = [token for token, entry in self._unfinished.items() if isinstance(entry.content, Delivered)]
+        last = max(tokens, default=0)
+        return lambda: not self._tokens or self._tokens[0] > last
+
     def others_are_busy(self, reader: Reader) -> bool:
         """Return whether another reader is still handling an event."""
         return any(other != reader and other.outcome() is Outcome.RUNNING for other in self._held)

@@ -7,15 +7,17 @@ import functools
 from collections.abc import Callable
 from typing import Any, Final
 
+from roamcast.mh_agent import clock
 from roamcast.mh_agent.delivery.acknowledgements import RETURNED_READERS, Acknowledgements, Request
 from roamcast.mh_agent.delivery.readers import Block, Outcome
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
-from roamcast.mh_agent.events import Event, Live, event_of
+from roamcast.mh_agent.events import Event, Live, Message, event_of
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.model.rows import has_expired
+from roamcast.middleware.model.settings import SECOND
 
 _NOBODY: Final = Block(None, Outcome.FAILED)
 """The reader of a call that has outlived its block. Its events may reach nobody, so they are delivered again."""
@@ -35,7 +37,10 @@ class Receiver:
 
     def poll(self, request: Request, limit: int) -> list[Event]:
         """Return up to `limit` events without waiting. The caller holds the lock. Raises AgentClosed, AgentEnded."""
-        events, end = self._driver.tick(lambda _: self._take(request, limit))
+        while True:
+            taken, end = self._driver.tick(lambda _: self._take(request, limit))
+            if (events := self._without_expired(taken, request)) or not taken:
+                break
         if self._driver.state.error is not None and self._driver.state.has_new_marks and events:
             self.put_back(events)  # after a crash they would not count as redelivered
             events, end = [], None
@@ -77,6 +82,26 @@ class Receiver:
                 events.append(durable := event_of(delivery, acknowledge))
                 durable.redelivered = redelivered
         return events, None
+
+    def _without_expired(self, events: list[Event], request: Request) -> list[Event]:
+        """Skip the messages that have expired since the core checked them, which was before the tick's write."""
+        current: list[Event] = []
+        durable: Event | None = None
+        for event in events:
+            if type(event) is Message and event.expires_at and self._has_passed(event.expires_at):
+                self._acks.put_back(event._token)  # so that the reader's earlier events stay unfinished
+                self._acks.finish_through(event._token)
+                # The `ack` of a later live event calls this one's.
+                event._acknowledge = functools.partial(self._acknowledge_live, request, durable)
+            else:
+                current.append(event)
+                durable = durable if type(event) is Live else event
+        if durable is None and len(current) < len(events):  # no acknowledgement need follow
+            self._driver.tick(self._advance)
+        return current
+
+    def _has_passed(self, station_time: float) -> bool:
+        return station_time <= self._driver.core.session.inbox.clock.at(clock.now()) / SECOND
 
     def _next_repeated(self, core: AgentCore) -> tuple[do.Delivered | do.Notice, bool] | None:
         """Return the next event that a failed reader or an earlier run left, and whether the application has had it."""

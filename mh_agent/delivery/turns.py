@@ -40,6 +40,10 @@ class Draining:
     """Tests whether the messages of the first or third stage are sent."""
     backlog: BacklogMark | None = None
     """Set from the second stage on."""
+    epoch: int | None = None
+    """The latest session that a `drain` has seen."""
+    has_passed_older: Callable[[], bool] = lambda: True
+    """Tests whether the events delivered before that are acknowledged. With a resume token, `backlog` omits them."""
     is_handled: Callable[[], bool] | None = None
     """In a `catch_up`, tests whether the readers have finished what they held when the backlog was acknowledged."""
     confirmation: BacklogMark | None = None

@@ -28,6 +28,10 @@ class NoRoom(OSError):
     """The volume is full, and the file is exactly as it was before the call."""
 
 
+class StateDeleted(StateError):
+    """The open state file no longer has its name."""
+
+
 class StateFile:
     """The state file, which is locked until `close`. Every method may raise StateError and OSError.
 
@@ -106,8 +110,9 @@ class StateFile:
         file = self._descriptor()
         try:
             sync_file(file)
+            self._check_in_place()
             self._sync_rename()
-        except OSError:
+        except (OSError, StateDeleted):
             if self._last_append:
                 with contextlib.suppress(OSError):
                     self.cut(self._last_append)
@@ -117,6 +122,7 @@ class StateFile:
 
     def replace(self, data: bytes) -> None:
         """Replace the whole content with `data`, durably and atomically. This may use up the reserve."""
+        self._check_in_place()
         draft = Path(f"{self.path}.new")
         try:
             try:
@@ -126,6 +132,7 @@ class StateFile:
                     raise
                 os.ftruncate(self._lock, 0)
                 _write_draft(draft, data)
+            self._check_in_place()  # the sync may have taken long
             self._close_file()  # Windows cannot rename or replace an open file
             os.replace(draft, self.path)
         except BaseException:
@@ -153,6 +160,15 @@ class StateFile:
         if self._file is None:
             self._file = open_private(self.path, _APPEND)
         return self._file
+
+    def _check_in_place(self) -> None:
+        """Writes to a deleted file succeed and are lost, and its name may belong to another agent's state by now."""
+        try:
+            is_in_place = self._file is None or os.path.samestat(os.fstat(self._file), self.path.stat())
+        except OSError as error:  # another error proves nothing: the process may have dropped its privileges
+            is_in_place = not isinstance(error, FileNotFoundError)
+        if not is_in_place:
+            raise StateDeleted(f"{self.path} was deleted or moved while in use; close the agent and open it again")
 
     def _close_file(self) -> None:
         file, self._file = self._file, None

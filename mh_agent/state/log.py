@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 from typing import Any, Final, Protocol, cast
 
-from roamcast.mh_agent.state.file import RESERVE_BYTES, NoRoom, StateFile
+from roamcast.mh_agent.state.file import RESERVE_BYTES, NoRoom, StateDeleted, StateFile
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.middleware.mobile_host.key_table import ROW
 from roamcast.middleware.mobile_host.optional_facts import Expiring, Keyed
@@ -289,7 +289,8 @@ class StateLog:
     def close(self) -> None:
         """Sync and close the store."""
         try:
-            self.sync()
+            with contextlib.suppress(StateDeleted):  # nothing is left to keep
+                self.sync()
             current = self._current
             has_obsolete = (self._has_marks and current.given == Given()) or (self._has_headers and not current.outbox)
             if self._compact_on_close or has_obsolete:

@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 
 from roamcast.mh_agent import Agent, AsyncAgent
-from roamcast.middleware.model.host_frames import Data, Ping, Pong, Uack
+from roamcast.middleware.model.host_frames import Data, Grant, Ping, Pong, Uack
+from tests.unit.mh_agent.test_token import NOON, deliver, grant
 
 
 def drain_with_agent(credential, call):
@@ -97,3 +98,26 @@ def test_suspend_ends_a_drain_at_once(start_drain, station, caplog):
     station.deliver(0, b"1", b"2")
     assert drain.result(30) == ([b"1"], False, "off")
     assert "timed out" not in caplog.text
+
+
+@pytest.mark.parametrize("call", ["drain", "catch_up"])
+def test_an_event_of_an_earlier_session_is_awaited(make_agent, station, call):
+    def drain(timeout):
+        events = agent.drain(timeout)
+        return not list(events) and events.complete
+
+    agent = make_agent()
+    grant(station)
+    deliver(station, b"slow")
+    event = agent.receive(60)
+    agent.suspend()
+    with ThreadPoolExecutor(1) as pool:
+        push = pool.submit(drain if call == "drain" else agent.catch_up, 60)
+        station.welcome(at=-1, grant=Grant((0, 4, 1), (0, 4, 1), 0), reading=NOON)
+        for _ in range(20):
+            if station.socket.poll(30) and isinstance(station.expect(object), Ping):
+                station.send(Pong(-1, end=-1))
+        assert not push.done()
+        event.ack()
+        answer_until_done(station, push, -1, -1)
+        assert push.result()

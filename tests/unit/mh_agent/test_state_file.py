@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import shutil
 import stat
 import zlib
 
 import cbor2
 import pytest
 
+from roamcast.mh_agent import StateWriteError
 from roamcast.mh_agent.state.file import MAGIC, StateFile
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.errors import StateError
@@ -105,3 +107,36 @@ def test_a_failed_replacement_leaves_the_old_content(path, monkeypatch):
         file.replace(b"new")
     assert path.read_bytes() == before
     file.close()
+
+
+def test_a_send_to_a_deleted_state_fails(make_agent, path):
+    agent = make_agent(state=path, suspended=True)
+    path.unlink()
+    with pytest.raises(StateWriteError, match="while in use; close the agent"):
+        agent.send("bob", b"not durable")
+
+
+@pytest.mark.parametrize("is_suspended", [False, True])
+def test_closing_neither_fails_on_a_deleted_state_nor_restores_it(loaded, path, is_suspended):
+    agent = loaded(state=path)
+    agent.receive(0)
+    if is_suspended:
+        agent.suspend()
+    path.unlink()
+    agent.close()
+    assert not path.exists()
+
+
+def test_a_log_whose_folder_was_deleted_leaves_the_next_state_alone(tmp_path):
+    path = tmp_path / "user" / "state"
+    path.parent.mkdir()
+    log = open_log(path)
+    log.save(FACTS)
+    shutil.rmtree(path.parent)
+    path.parent.mkdir()
+    open_log(path).close()
+    content = path.read_bytes()
+    with pytest.raises(StateError, match="while in use"):
+        log.compact()
+    log.close()
+    assert path.read_bytes() == content
