@@ -36,6 +36,7 @@ PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {
     "--bridge": ["postgres"],
+    "--kotlin": ["mosquitto"],
     "--links": ["mosquitto"],
     "--failover": ["nats-server"],
     "--peers": ["mosquitto", "nats-server"],

@@ -1,7 +1,7 @@
 """The command line of the benchmarks: `python3 dev.py bench`, or `python -m benchmarks`.
 
-Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each, or with `--peers` the
-median. Other load on the machine distorts absolute figures much more than the ratios between them.
+Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each, or with `--peers` and
+`--kotlin` the median. Other load on the machine distorts absolute figures much more than the ratios between them.
 """
 
 from __future__ import annotations
@@ -23,6 +23,8 @@ from benchmarks.agent import startup
 from benchmarks.clusters import load as cluster_load
 from benchmarks.clusters import tables as cluster_tables
 from benchmarks.failover import run as failover
+from benchmarks.kotlin import run as kotlin
+from benchmarks.kotlin import tables as kotlin_tables
 from benchmarks.lan import run as lan
 from benchmarks.lan import tables as lan_tables
 from benchmarks.links import run as links
@@ -102,6 +104,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--publish": "broadcasts between stations over DEALER sockets and over PUB/SUB",
         "--clusters": "load per station in a flat group and in composite clusters",
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
+        "--kotlin": "CPU per message and shrunk size of the Kotlin agent, against Paho's Java client",
         "--restart": "the return of 3,000 hosts to a restarted station that gets a tenth of a core",
         "--erasure": "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure",
         "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",
@@ -219,6 +222,9 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
             writers.report,
             writers.passed,
         )
+    if args.kotlin:
+        workload = kotlin.QUICK if args.quick else kotlin.FULL
+        return lambda workdir, plan: kotlin.measure(workdir, plan, workload), kotlin_tables.report, kotlin.passed
     if args.startup:
         return lambda workdir, plan: startup.measure(workdir), startup.report, lambda results: True
     if args.audit is not None:
@@ -290,7 +296,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.topics or args.live or args.headers or args.clusters or args.failover or args.peers is not None
-    long = long or args.restart
+    long = long or args.restart or args.kotlin
     signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))

@@ -34,14 +34,15 @@ class ChildFailed(Exception):
 class Child:
     """A benchmark module that runs as a child process."""
 
-    def __init__(self, name: str, workdir: Path, module: str, *arguments: object) -> None:
-        """Start `benchmarks.<module>` and wait for its reply to `hello`. Its stderr goes to a log in `workdir`."""
+    def __init__(self, name: str, workdir: Path, module: str | list[str], *arguments: object) -> None:
+        """Start `benchmarks.<module>` or a command line, and wait for its reply to `hello`. It logs to `workdir`."""
+        program = [sys.executable, "-m", f"benchmarks.{module}"] if isinstance(module, str) else module
         self.name = name
         self._log = workdir / f"{name}.log"
         environment = dict(os.environ, PYTHONPATH=str(REPOSITORY), PYTHONHASHSEED="0")
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", f"benchmarks.{module}", *map(str, arguments)],
+                [*program, *map(str, arguments)],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
