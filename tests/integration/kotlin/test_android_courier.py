@@ -196,7 +196,7 @@ def test_each_effect_happens_once_after_a_kill(office, phone, step):
         try:
             phone.type(*lines)
             phone.shows(goal)
-            if goal == "Not connected":
+            if goal == "No account is open":
                 until(lambda: phone.screen() and phone.files() == SIGNED_OUT, "all is erased")
                 phone.type("help")
                 until(lambda: phone.screen() and phone.output().count("Commands") == 2, "the sign-out has ended")
@@ -205,7 +205,7 @@ def test_each_effect_happens_once_after_a_kill(office, phone, step):
             phone.start("show")
             assert phone.push()
             if step in BEFORE_THE_INPUT_IS_SAVED:
-                phone.shows("1. one" if "orders.json" in phone.files() else "Not connected")
+                phone.shows("1. one" if "orders.json" in phone.files() else "No account is open")
                 phone.type(*lines)
             reach(goal)
 
@@ -217,7 +217,7 @@ def test_each_effect_happens_once_after_a_kill(office, phone, step):
     reach("one (delivered)", "delivered 1")
     assert phone.push()
     assert phone.saved() == ["one"]
-    reach("Not connected", "sign-out")
+    reach("No account is open", "sign-out")
     assert office.call(office.dispatcher._agent.catch_up, 60)
     office.gets(name, "one accepted", "one delivered")
     assert len(kills) == (step <= STEPS)

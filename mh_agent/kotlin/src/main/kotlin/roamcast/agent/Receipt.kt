@@ -20,15 +20,9 @@ public class Receipt internal constructor(private val tracker: Tracker, public v
 
     /** As [Message.key]; null for a live message. It changes if the host continues as a new incarnation. */
     public val key: MessageKey?
-        get() = with(tracker.outcome.message) {
-            if (number <
-                0
-            ) {
-                null
-            } else {
-                MessageKey(tracker.host, incarnation32, number)
-            }
-        }
+        get() = tracker.outcome.message
+            .takeIf { it.number >= 0 }
+            ?.let { MessageKey(tracker.host, it.incarnation32, it.number) }
 
     /** As [Message.id], or null while the agent does not know it. */
     public val id: MessageId? get() = tracker.outcome.id?.let { MessageId(it.slot, it.n) }

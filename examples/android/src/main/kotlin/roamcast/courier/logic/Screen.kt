@@ -11,7 +11,7 @@ data class Screen(
     val hasGap: Boolean = false,
     val problem: String? = null,
 ) {
-    val heading get() = if (name == null) "Not connected" else "$name: $link, $unsent unsent"
+    val heading get() = if (name == null) "No account is open" else "$name: $link, $unsent unsent"
     val warning get() = problem ?: "Orders may be missing. Ask the dispatcher.".takeIf { hasGap }
 }
 

@@ -44,7 +44,7 @@ class Shift(val agent: Agent, private val book: OrderBook) {
         sendReplies()
     }
 
-    /** This also runs at each start, and before each answer. */
+    /** Courier also calls this before every action, to finish an answer that a kill or a failure interrupted. */
     suspend fun sendReplies() {
         for (order in book.orders.value.filter { it.needsReply }) {
             val headers = mapOf("state" to order.state)
