@@ -42,7 +42,7 @@ class Workload:
     rounds: int
 
 
-FULL = Workload(messages=1_000, warm_ups=5, rounds=3)
+FULL = Workload(messages=1_000, warm_ups=7, rounds=3)
 QUICK = Workload(messages=500, warm_ups=1, rounds=1)
 
 
