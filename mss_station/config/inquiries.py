@@ -1,8 +1,11 @@
 """Inquiries: find out which entries the peers have for a few keys, and give them this station's.
 
 An inquiry uses only the packets of the replication, so a peer of any release answers it. The question is a packet that
-requests the keys. The peer queues its entries before it acknowledges that packet, and a link keeps its frames in order.
-So once the acknowledgement is followed by a packet with room to spare, every entry that the peer had has arrived.
+requests the keys and this station's own record. The peer queues those entries before it acknowledges that packet. Its
+answer starts with the record, and ends with a packet that has room to spare.
+
+A packet that the peer made while its link was down can follow the acknowledgement, and is no answer. It lacks the
+record, unless it is the first since this station's start, which requests the record too.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ class _Question:
     packets: set[int] = field(default_factory=set)
     """The numbers of the packets that have carried it."""
     is_acknowledged: bool = False
+    has_answer_begun: bool = False
     is_answered: bool = False
     """Whether the open tick has the answer."""
 
@@ -46,6 +50,8 @@ class Inquiries:
 
     def __init__(self) -> None:
         self._open: list[Inquiry] = []
+        self._senders: set[str] = set()
+        """The peers that have sent a packet since the start."""
         self._late: set[str] = set()
         """The peers that have missed an inquiry, and sent nothing since. Later inquiries do not wait for them."""
         self._unreachable: set[str] = set()
@@ -105,11 +111,13 @@ class Inquiries:
         for _, question in self._questions_for(id):
             question.is_acknowledged |= number in question.packets
 
-    def received(self, id: str, *, is_full: bool) -> None:
+    def received(self, id: str, *, has_own_record: bool, is_full: bool) -> None:
         """Note a packet from a peer."""
         self.heard(id)
         for _, question in self._questions_for(id):
-            question.is_answered |= question.is_acknowledged and not is_full
+            question.has_answer_begun |= question.is_acknowledged and has_own_record and id in self._senders
+            question.is_answered |= question.has_answer_begun and not is_full
+        self._senders.add(id)
 
     def commit(self) -> None:
         """Close the questions whose answers are now durable."""

@@ -163,7 +163,8 @@ class ConfigReplicator:
         if isinstance(frame, LanPacket):
             self._node.receive(peer, frame)
             self.confirmations.received(peer, frame)
-            self.inquiries.received(peer, is_full=self._node.is_full(frame))
+            has_own_record = schema.station_key(self._own.id) in (entry.key for entry in frame.entries)
+            self.inquiries.received(peer, has_own_record=has_own_record, is_full=self._node.is_full(frame))
             if self._node.is_first_transfer(frame):
                 self._registry.incomplete_until = self._now + TRANSFER_PAUSE
         else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -74,3 +75,14 @@ def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):  # noqa: F811
     assert pair.one.port.entries[KEY].version.written_at > pair.other.port.entries[KEY].version.written_at
     pair.settle()
     assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == RIVAL
+
+
+def test_a_packet_that_was_made_before_the_question_is_no_answer():
+    inquiries = Inquiries()
+    inquiry = inquiries.begin(["hosts/ada"], {"peer": True}, 0)
+    inquiries.sent("peer", SimpleNamespace(number=1, want=("hosts/ada",)), is_full=False)
+    inquiries.acknowledged("peer", 1)
+    for has_own_record, is_open in ((True, True), (False, True), (True, False)):
+        inquiries.received("peer", has_own_record=has_own_record, is_full=False)
+        inquiries.commit()
+        assert bool(inquiry.questions) == is_open
