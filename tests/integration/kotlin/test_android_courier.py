@@ -247,6 +247,8 @@ def test_a_wrong_code_does_not_spoil_a_sign_in_whose_answer_was_lost(office, pho
     assert name in office.dispatcher.couriers
     phone.start("show", 'sign-in "credential\\')
     phone.shows("The code is wrong")
+    assert phone.push()
+    phone.shows("The code is wrong")
     phone.type(f"sign-in {code}")
     phone.shows(f"{name}: open")
     phone.type(f"sign-in {office.invite()[1]}")

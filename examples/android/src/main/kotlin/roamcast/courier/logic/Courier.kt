@@ -32,6 +32,9 @@ class Courier(private val storage: Storage, private val account: Account, privat
     private val stateFolder = File(storage.folder, "agent")
     private val content = MutableStateFlow(Screen())
     private val problem = MutableStateFlow<String?>(null)
+
+    /** Why the last sign-in failed. Unlike [problem], it outlasts a push or a recreated activity. */
+    private val refusal = MutableStateFlow<String?>(null)
     private val viewers = MutableStateFlow(0)
     private val onFailure = CoroutineExceptionHandler { _, error ->
         content.update { it.copy(link = "stopped") }
@@ -44,11 +47,14 @@ class Courier(private val storage: Storage, private val account: Account, privat
     @Volatile
     private var shift: Shift? = null
 
-    val screens: Flow<Screen> = combine(content, problem) { content, problem -> content.copy(problem = problem) }
+    val screens: Flow<Screen> = combine(content, problem, refusal) { content, problem, refusal ->
+        content.copy(problem = problem ?: refusal)
+    }
 
     suspend fun signIn(code: String) = perform {
         check(open() == null) { "Sign out first." }
-        account.enrol(code)
+        refusal.value = null
+        runCatching { account.enrol(code) }.onFailure { refusal.value = it.message }.getOrThrow()
         open()
     }
 
