@@ -45,12 +45,12 @@ class Build:
 
     @property
     def runtime(self) -> list[Path]:
-        """What an application needs."""
+        """The class path of an application."""
         return [self.jar, *self.dependencies]
 
     @property
     def tests(self) -> list[Path]:
-        """What the unit tests, the conformance adapter and the simulated host need."""
+        """The class path of the unit tests, the conformance adapter and the simulated host."""
         return [self.test_classes, *self.runtime, *self.test_dependencies]
 
 
