@@ -34,7 +34,7 @@ def produce_logs(home: Path, uploads: Path, days: Sequence[date], say: Callable[
     Returns:
         (recipient, sequence number) of the jobs that no application received.
     """
-    with following(home / station.CLOCK) as clock:
+    with interrupts.shielded(), following(home / station.CLOCK) as clock:
         clock.set(_at(days[0], min(JOBS) - 1))
         group = _Group(3, hosts=(OFFICE, *VANS), topics=[TOPIC], directory=home, proxies=False)
         for each in group.stations:

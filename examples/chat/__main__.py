@@ -79,7 +79,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _run_with_new_group(options: argparse.Namespace, terminal: Terminal) -> None:
     """Start the stations and the bots, run the session, and then stop them."""
-    with ExitStack() as cleanup:
+    with interrupts.shielded(), ExitStack() as cleanup:
         if options.dir is None:
             home = Path(tempfile.mkdtemp(prefix="roamcast-chat-"))
             cleanup.callback(shutil.rmtree, home, ignore_errors=True)
@@ -88,6 +88,7 @@ def _run_with_new_group(options: argparse.Namespace, terminal: Terminal) -> None
             home = options.dir.resolve()
         terminal.show("starting three stations ...")
         cleanup.enter_context(create_group(home, [options.name, *NAMES]))
+        interrupts.check()
         for bot_class, name in zip((Bob, Eve), NAMES, strict=True):
             companion = bot_class(credential(home, name))
             companion.start()

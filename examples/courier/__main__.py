@@ -84,7 +84,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parse_options(arguments)
     interrupts.catch()
     try:
-        with ExitStack() as cleanup:
+        with interrupts.shielded(), ExitStack() as cleanup:
             listener = cleanup.enter_context(socket.create_server(("127.0.0.1", options.port)))
             if options.station is None:
                 group = cleanup.enter_context(LocalGroup(settings={"presence-grace": "1s"}, proxies=False))
@@ -92,8 +92,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             else:
                 admin, home = Admin(options.station), options.station
                 admin.hosts.waiting()  # fails unless the station runs
-            with interrupts.shielded():
-                asyncio.run(serve(admin, home / "courier", listener, options))
+            interrupts.check()
+            asyncio.run(serve(admin, home / "courier", listener, options))
         return 0
     except (Error, OSError, Unavailable) as error:
         print(f"courier: {error}", file=sys.stderr)

@@ -127,7 +127,8 @@ def main(arguments: list[str]) -> int:
     failed = True
     run = None
     try:
-        run = Run(home, chosen, lambda line: print(line, flush=True))
+        with interrupts.shielded():
+            run = Run(home, chosen, lambda line: print(line, flush=True))
         failed = not run.perform()
         return 1 if failed else 0
     except (Error, WorkerFailed, OSError) as error:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from examples.demo.progress import Progress
 from examples.demo.sites import Sites
+from examples.support import interrupts
 from examples.support.cluster import Cluster, Station
 from examples.support.commands import CommandFailed, station_command
 from roamcast.mss_station.testing import wait_for
@@ -89,6 +90,7 @@ class Operator:
         """Start the first station, and let all others join except the last, which `join` adds under load."""
         self.cluster.start()
         for _ in self.cluster.spares[1:]:
+            interrupts.check()
             self.cluster.join(self.cluster.stations[0])
             self.cluster.start()
             self.cluster.wait_serving()

@@ -163,13 +163,14 @@ class Run:
         Raises:
             CommandFailed, WorkerFailed: the run could not be completed.
         """
-        self._set_up()
-        self._begun = time.monotonic()
-        self._load()
-        self._heal()
-        self._wait_delivered()
-        for worker in self.workers:
-            worker.close()
+        with interrupts.shielded():
+            self._set_up()
+            self._begun = time.monotonic()
+            self._load()
+            self._heal()
+            self._wait_delivered()
+            for worker in self.workers:
+                worker.close()
         history = load((self.home / "logs").glob("*.jsonl"))
         verdict = check(history, self.names)
         done = self.faults.rows() | {"stations joined": self.operator.joined, "stations retired": self.operator.retired}
@@ -208,6 +209,7 @@ class Run:
             f"seed {options.seed}: {options.stations} stations, {options.hosts} hosts in {len(self.workers)} processes"
         )
         self.operator.found()
+        interrupts.check()
         if options.failover:
             self.operator.enable_failover()
         self.operator.make_topics(self.names)
@@ -224,6 +226,7 @@ class Run:
         for worker in self.workers:
             worker.start()
         for i, name in enumerate(self.names):
+            interrupts.check()
             worker = self._worker(i)
             journal = {"journal": str(self._journals() / name)} if options.audit else {}
             worker.open(name, self.cluster.credentials[name], seed=options.seed, via=options.via, **journal)

@@ -129,6 +129,7 @@ class Example:
         self.group = Group(self.home, options.stations, self._report)
         self.cleanup.callback(self.group.close)
         files = self.group.start(NAMES[: options.hosts])
+        interrupts.check()
         vehicles = self._drive(files)
         server.first.update(self._town_event())
         serving = threading.Thread(target=server.run, name="page", daemon=True)
@@ -198,7 +199,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parse_options(arguments)
     interrupts.catch()
     try:
-        with ExitStack() as cleanup:
+        with interrupts.shielded(), ExitStack() as cleanup:
             Example(options, cleanup).run()
         return 0
     except OSError as error:

@@ -1,6 +1,7 @@
 """Turn the first SIGINT or SIGTERM into SystemExit, so that a program can end its child processes as it unwinds.
 
-The exception is deferred while a child is being started; otherwise the child could be left running with no owner.
+Code that starts processes or waits for threads belongs in a `shielded` block. An exception at an arbitrary point could
+leave a child running with no owner, or leave a lock of the module `threading` held.
 """
 
 from __future__ import annotations

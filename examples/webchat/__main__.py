@@ -56,9 +56,9 @@ def serve(port: int, cleanup: ExitStack) -> NoReturn:
         raise CommandFailed(f"cannot listen on port {port} ({error}); choose another --port, or omit it") from None
     with interrupts.shielded():
         group = cleanup.enter_context(LocalGroup(3, settings={"failover": "on"}, proxies=False, relay=True))
-    server.stations = Stations(group)
-    threading.Thread(target=server.run, daemon=True).start()
-    cleanup.callback(server.shutdown)
+        server.stations = Stations(group)
+        threading.Thread(target=server.run, daemon=True).start()
+        cleanup.callback(server.shutdown)
     print(f"open http://{server.address}/ in a browser; press Ctrl-C to exit", flush=True)
     while True:
         time.sleep(STEP_S)

@@ -22,7 +22,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
 from typing import Any, Protocol
 
 from roamcast.mss_station.system.ports import ReservedPort
@@ -43,14 +43,27 @@ class Shape(Protocol):
         """Return new lines to and from the target."""
 
 
+def _run_loop(report: Callable[[asyncio.AbstractEventLoop | OSError], None]) -> None:
+    """Create an event loop and run it. In the main thread, Ctrl-C could leave a loop that cannot be closed."""
+    try:
+        loop = asyncio.new_event_loop()
+    except OSError as error:
+        report(error)
+    else:
+        report(loop)
+        loop.run_forever()
+
+
 class FaultInjector:
     """The thread that runs the proxies; a context manager. Closing it resets every connection."""
 
     def __init__(self) -> None:
-        with ThreadPoolExecutor(1) as maker:  # Ctrl-C in this thread could leave a loop that cannot be closed
-            self._loop = maker.submit(asyncio.new_event_loop).result()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="injector", daemon=True)
+        made: SimpleQueue[asyncio.AbstractEventLoop | OSError] = SimpleQueue()
+        self._thread = threading.Thread(target=_run_loop, args=(made.put,), name="injector", daemon=True)
         self._thread.start()
+        if isinstance(loop := made.get(), OSError):  # unlike a Future, this queue keeps no lock after Ctrl-C
+            raise loop
+        self._loop = loop
         self.proxies: list[Proxy] = []
 
     def proxy(self, target: str, host: str = "127.0.0.1") -> Proxy:
