@@ -43,11 +43,11 @@ class Shape(Protocol):
         """Return new lines to and from the target."""
 
 
-def _run_loop(report: Callable[[asyncio.AbstractEventLoop | OSError], None]) -> None:
+def _run_loop(report: Callable[[asyncio.AbstractEventLoop | Exception], None]) -> None:
     """Create an event loop and run it. In the main thread, Ctrl-C could leave a loop that cannot be closed."""
     try:
         loop = asyncio.new_event_loop()
-    except OSError as error:
+    except Exception as error:
         report(error)
     else:
         report(loop)
@@ -58,10 +58,10 @@ class FaultInjector:
     """The thread that runs the proxies; a context manager. Closing it resets every connection."""
 
     def __init__(self) -> None:
-        made: SimpleQueue[asyncio.AbstractEventLoop | OSError] = SimpleQueue()
+        made: SimpleQueue[asyncio.AbstractEventLoop | Exception] = SimpleQueue()
         self._thread = threading.Thread(target=_run_loop, args=(made.put,), name="injector", daemon=True)
         self._thread.start()
-        if isinstance(loop := made.get(), OSError):  # unlike a Future, this queue keeps no lock after Ctrl-C
+        if isinstance(loop := made.get(), Exception):  # unlike a Future, this queue keeps no lock after Ctrl-C
             raise loop
         self._loop = loop
         self.proxies: list[Proxy] = []
