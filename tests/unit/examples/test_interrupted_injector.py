@@ -4,18 +4,24 @@ import subprocess
 import sys
 
 PROGRAM = """
-import asyncio, itertools, sys, time
+import asyncio, itertools, sys, threading
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 
 create = asyncio.new_event_loop
-asyncio.new_event_loop = lambda: time.sleep(0.01) or create()
+asyncio.new_event_loop = lambda: may_create.wait() and create()
 
 def interrupt(frame, event, argument):
     if event in ("call", "c_return") and next(steps) == point:
+        may_create.set()
         raise KeyboardInterrupt
+    waits_for_queue = event == "c_call" and argument.__qualname__ == "SimpleQueue.get"
+    waits_for_future = frame.f_code.co_name == "wait" and frame.f_back.f_code.co_name == "result"
+    if waits_for_queue or waits_for_future:
+        may_create.set()
 
 for point in itertools.count():
     steps = itertools.count()
+    may_create = threading.Event()  # the loop is not ready before its owner is interrupted or waits for it
     try:
         sys.setprofile(interrupt)
         FaultInjector()
