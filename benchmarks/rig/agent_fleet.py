@@ -1,7 +1,7 @@
 """Many real agent cores with real sockets in one process: `python -m benchmarks.rig.agent_fleet FILE.json`.
 
-They have the default settings, so they time out, back off and redial as deployed agents do. They keep no state file,
-and learn of no station but their first.
+They have the default settings and the newest host link, so they ping, time out, back off and redial as deployed agents
+do. They keep no state file, and learn of no station but their first.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from collections import Counter, deque
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
 import zmq
 
@@ -26,8 +27,10 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect, Receipt, SendUp
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import Welcome
+from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
+from roamcast.middleware.model.host_frames import VERSION_1_7, Data, TopicData, UpFrame, Welcome
 from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.runs import coalesce
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.agent import connect_host
@@ -35,6 +38,12 @@ from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.monitor import NO_HANDSHAKE, UP, LinkMonitor
 from roamcast.transport.sockets.station import raise_limits
 from roamcast.transport.wire.host import decode_down, encode_up
+
+_EVENTS, _NOBLOCK, _READABLE, _WRITABLE = map(int, (zmq.EVENTS, zmq.NOBLOCK, zmq.POLLIN, zmq.POLLOUT))  # enums are slow
+
+
+def _is_readable(socket: zmq.Socket[bytes]) -> bool:
+    return bool(cast(int, socket.get(_EVENTS)) & _READABLE)
 
 
 def now() -> int:
@@ -55,9 +64,13 @@ class Host:
             image=AgentImage(),
             settings=AgentSettings(),
             rng=random.Random(place["name"]),
+            version=VERSION_1_7,
         )
         self.due: int | None = None
         self.is_open = False
+        self.has_events = False
+        """Whether a monitor must be read."""
+        self._reassembly = Reassembly()
         self._connections: dict[int, tuple[zmq.Socket[bytes], LinkMonitor]] = {}
         self._established: set[int] = set()
         self._current = 0
@@ -65,18 +78,22 @@ class Host:
         self._sent_at: deque[int] = deque()
 
     def send(self, to: str, body: bytes) -> None:
-        """Send a direct message. `step` must follow."""
-        self._sent_at.append(now())
-        self.core.begin(now())
+        """Send a direct message."""
+        self._sent_at.append(sent_at := now())
+        self.core.begin(sent_at)
         self.core.submit(body, to=to, kind=Kind.MAIL)
-        self._perform()
+        if self._perform():
+            self.step()
 
     def step(self) -> None:
         """Run ticks until nothing is left to read, because ZeroMQ's descriptors signal only changes."""
         while True:
             self.core.begin(now())
             self.core.start()
-            self._read()
+            lost = self._read_monitors() if self.has_events else None
+            self._read_frames()
+            if lost is not None:
+                self.core.link_lost(lost)
             self.core.expire()
             if not self._perform():
                 break
@@ -84,7 +101,9 @@ class Host:
             self.is_open = not self.is_open
             self._fleet.counts["sessions" if self.is_open else "sessions_lost"] += 1
 
-    def _read(self) -> None:
+    def _read_monitors(self) -> str | None:
+        """Report the handshakes to the core. Return why the current connection was lost, or None."""
+        self.has_events = False
         lost = None
         for number, (_, monitor) in list(self._connections.items()):
             before = monitor.reason
@@ -101,41 +120,64 @@ class Host:
                     break
             if monitor.reason == NO_HANDSHAKE != before:
                 self.core.connection_changed(ConnectionEvent(number, "pending", monitor.reason, is_accepted=True))
-        if self._current in self._established:
-            with suppress(zmq.Again):
-                while True:
-                    frame = decode_down(self._connections[self._current][0].recv(zmq.NOBLOCK))
-                    self.core.receive(replace(frame, stations=()) if isinstance(frame, Welcome) else frame)
-        if lost is not None:
-            self.core.link_lost(lost)
+        return lost
+
+    def _read_frames(self) -> None:
+        if self._current not in self._established:
+            return
+        dealer = self._connections[self._current][0]
+        while _is_readable(dealer):
+            frame = decode_down(dealer.recv(_NOBLOCK))
+            if isinstance(frame, Fragment) and (whole := self._reassembly.add(frame)) is not None:
+                self.core.receive(frame)
+                frame = decode_down(whole)
+            self.core.receive(replace(frame, stations=()) if isinstance(frame, Welcome) else frame)
 
     def _perform(self) -> bool:
-        """Perform the tick's effects. Return whether a socket was used."""
-        is_used = False
+        """Perform the tick's effects. Return whether there may be input that no descriptor will signal."""
+        frames: list[UpFrame] = []
         for effect in self.core.flush():
             if isinstance(effect, SendUp):
-                self._unsent.append(encode_up(effect.frame))
+                frames.append(effect.frame)
             elif isinstance(effect, Receipt) and effect.state == "stored":
                 self._fleet.confirmation_s.append((now() - self._sent_at.popleft()) / SECOND)
             elif isinstance(effect, Connect):
+                if effect.connection != self._current:
+                    frames.clear()
                 self._select(effect.connection, effect.keep)
                 if effect.connection not in self._connections:
                     self._open(effect)
-                is_used = True
+                self.has_events = True
             elif isinstance(effect, Disconnect):
+                frames.clear()
                 self._select(0, effect.keep)
-        if self._current in self._established:
-            with suppress(zmq.Again):
-                while self._unsent:
-                    self._connections[self._current][0].send(self._unsent[0], zmq.NOBLOCK)
-                    del self._unsent[0]
-                    is_used = True
-        return is_used
+        if frames:
+            self._encode(frames)
+        if not self._unsent or self._current not in self._established:
+            return self.has_events
+        dealer = self._connections[self._current][0]
+        with suppress(zmq.Again):
+            while self._unsent:
+                dealer.send(self._unsent[0], _NOBLOCK)
+                del self._unsent[0]
+        events = cast(int, dealer.get(_EVENTS))
+        return self.has_events or bool(events & _READABLE or (events & _WRITABLE and self._unsent))
+
+    def _encode(self, frames: list[UpFrame]) -> None:
+        """Queue the frames, in runs and fragments if the station accepts those."""
+        options = self.core.session.options
+        for frame in coalesce(frames) if len(frames) > 1 and options is not None and options.runs else frames:
+            data = encode_up(frame)
+            if len(data) > FRAGMENT_BYTES and options is not None and isinstance(frame, Data | TopicData):
+                self._unsent += map(encode_up, split(data))
+            else:
+                self._unsent.append(data)
 
     def _select(self, current: int, keep: tuple[int, ...]) -> None:
         if current != self._current:
             self._current = current
             self._unsent.clear()
+            self._reassembly = Reassembly()
         for number in self._connections.keys() - {current, *keep}:
             self._close(number)
 
@@ -144,7 +186,7 @@ class Host:
         dealer, monitor = connect_host(self._fleet.context, effect.endpoint, self._keys, effect.key.decode())
         self._connections[effect.connection] = dealer, monitor
         for socket in (dealer, monitor.socket):
-            self._fleet.selector.register(socket.fileno(), selectors.EVENT_READ, self)
+            self._fleet.selector.register(socket.fileno(), selectors.EVENT_READ, (self, socket is not dealer))
 
     def _close(self, number: int) -> None:
         dealer, monitor = self._connections.pop(number)
@@ -187,12 +229,19 @@ class AgentFleet:
         while True:
             time_now = now()
             until = min(end, self._timers[0][0]) if self._timers else end
-            ready = dict.fromkeys(key.data for key, _ in self.selector.select(max(0, until - time_now) / SECOND))
+            ready: dict[Host, None] = {}
+            for key, _ in self.selector.select(max(0, until - time_now) / SECOND):
+                host, is_monitor = key.data
+                host.has_events |= is_monitor
+                ready[host] = None
             while self._timers and self._timers[0][0] <= now():
                 due, index = heapq.heappop(self._timers)
-                if self.hosts[index].due == due:
-                    self.hosts[index].due = None
-                    ready[self.hosts[index]] = None
+                if (host := self.hosts[index]).due == due:
+                    host.due = None
+                    if (host.core.next_deadline() or 0) > due:
+                        self._schedule(host)
+                    else:
+                        ready[host] = None
             for host in ready:
                 self._step(host)
             if now() >= end:
@@ -201,11 +250,15 @@ class AgentFleet:
     def send(self, host: Host, to: str, body: bytes) -> None:
         """Send a direct message from one of the hosts."""
         host.send(to, body)
-        self._step(host)
+        self._schedule(host)
 
     def _step(self, host: Host) -> None:
         host.step()
-        if (deadline := host.core.next_deadline()) is not None and deadline != host.due:
+        self._schedule(host)
+
+    def _schedule(self, host: Host) -> None:
+        """Set the host's timer. An earlier one is kept, because every message moves the deadline twice."""
+        if (deadline := host.core.next_deadline()) is not None and (host.due is None or deadline < host.due):
             host.due = deadline
             heapq.heappush(self._timers, (deadline, self._indexes[host]))
 
