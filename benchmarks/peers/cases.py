@@ -19,6 +19,8 @@ SYSTEMS = {
 """The labels of the systems, by their names on the command line."""
 ROAMCAST = ("batched", "plain", "deferred")
 NATS = ("jetstream", "unsynced", "nats")
+FLEET_S = 3
+"""The shortest time for which a fleet sends at one rate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +66,8 @@ class Case:
     """The attached hosts of a fleet. They take turns to send `messages` in all, at `rate`, to one receiver."""
     away_s: float = 0
     """The time for which a backlog waits after its last message."""
+    ladder: tuple[int, ...] = ()
+    """If not empty, a round tries these rates in turn to find a fleet's capacity."""
 
 
 def _entrants(*systems: str, servers: int = 1) -> tuple[Entrant, ...]:
@@ -72,7 +76,9 @@ def _entrants(*systems: str, servers: int = 1) -> tuple[Entrant, ...]:
 
 def _fleet(hosts: int, rate: int, *peers: str) -> Case:
     title = f"{hosts:,} hosts, each sending every {hosts // rate} s"
-    return Case(title, "fleet", _entrants("batched", *peers), hosts, rounds=3, rate=rate, hosts=hosts)
+    return Case(
+        title, "fleet", _entrants("batched", *peers), max(hosts, FLEET_S * rate), rounds=3, rate=rate, hosts=hosts
+    )
 
 
 STORED_AFTER_S = (Settings().spool_grace + 2 * Settings().collect_interval) / SECOND + 1
@@ -104,6 +110,16 @@ CASES = {
         away_s=STORED_AFTER_S,
     ),
     "fleet-1000": _fleet(1_000, 200, "jetstream", "unsynced"),
+    "fleet-2000": _fleet(2_000, 2_000, "jetstream"),
+    "fleet-capacity": Case(
+        "2,000 hosts, at the highest rate with p99 under 100 ms",
+        "fleet",
+        _entrants("batched", "jetstream"),
+        2_000,
+        rounds=3,
+        hosts=2_000,
+        ladder=(500, *range(1_000, 20_001, 1_000)),
+    ),
     "fleet-5000": _fleet(5_000, 1_000, "jetstream", "unsynced"),
     "fleet-10000": _fleet(10_000, 1_000),
     "round-trip": Case("Round trip", "round trip", _entrants("plain", *_PEERS), 500),

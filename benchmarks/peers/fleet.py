@@ -1,7 +1,8 @@
-"""The interface of a process with many hosts, each of which sends one message per round."""
+"""The interface of a process with many hosts, which take turns to send."""
 
 from __future__ import annotations
 
+import gc
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -36,6 +37,7 @@ def main(fleet: Fleet) -> None:
 
     def attach() -> Json:
         fleet.attach()
+        gc.freeze()  # a full collection over thousands of clients would count as the server's latency
         return {}
 
     def prepare(first: int, count: int) -> Json:

@@ -89,7 +89,7 @@ def _fleet(deployment: Deployment, case: Case, count: int) -> Json:
     fleets[0].ask("report", to=receiver.name, start=-1, stop=count, step=1, rate=0)  # the receiver stops at this one
     receiver.answer()
     return {
-        "server_us": _costs(deployment, before, count)["server_us"],
+        **_costs(deployment, before, count),
         "offered": count / max(map(_seconds, sent)),
         "host_kib": (sum(map(resident_kib, deployment.pids)) - deployment.unattached_kib) / case.hosts,
         **{name: max(each["waits"][name] for each in sent) for name in sent[0]["waits"]},

@@ -11,7 +11,7 @@ from pathlib import Path
 from benchmarks.peers import targets
 from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
 from benchmarks.peers.options import Options
-from benchmarks.peers.series import Series
+from benchmarks.peers.series import CapacitySeries, Series
 from benchmarks.peers.servers import deploy
 from benchmarks.rig.child import Json
 from benchmarks.rig.plan import Plan
@@ -65,9 +65,10 @@ def find_peers(options: Options) -> tuple[list[str], dict[str, str]]:
 
 
 def _measure_case(workdir: Path, case: Case, entrants: Sequence[Entrant], nats_program: str | None) -> Json:
+    series_class = CapacitySeries if case.ladder else Series
     with ExitStack() as stack:
         all_series = [
-            Series(case, deploy(stack, workdir / f"{index}-{entrant.system}", case, entrant, nats_program))
+            series_class(case, deploy(stack, workdir / f"{index}-{entrant.system}", case, entrant, nats_program))
             for index, entrant in enumerate(entrants)
         ]
         if case.kind == "paced":

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from statistics import median
 
 from benchmarks.peers import rounds
 from benchmarks.peers.bodies import total
-from benchmarks.peers.cases import Case
+from benchmarks.peers.cases import FLEET_S, Case
 from benchmarks.peers.load import WINDOW
 from benchmarks.peers.servers import Deployment
+from benchmarks.peers.targets import OFFERED_SHARE_MIN
 from benchmarks.rig.child import Json
 
 WARM_UP_DIVISOR = 10
 ROUND_S = 2.0
 """The duration to which a long pipelined round is cut."""
+P99_MS_MAX = 100
+"""A rate is within a server's capacity if the 99th percentile of its confirmations stays below this."""
 
 
 class Series:
@@ -72,3 +76,25 @@ class Series:
         self._sent += count
         self._faults = total([self._faults, faults])
         return figures
+
+
+class CapacitySeries(Series):
+    """A series whose rounds raise the rate until the confirmations are late, or the fleet cannot send that fast."""
+
+    def prepare(self) -> None:
+        """Do nothing, because each step has its own number of messages."""
+
+    def measure(self) -> None:
+        """Record the highest rate that held, with its figures. A rate must fail twice, so one stall ends no round."""
+        best: Json = {"rate": 0}
+        for rate in self._case.ladder:
+            if not (figures := self._try(rate) or self._try(rate)):
+                break
+            best = figures
+        self.record(best)
+
+    def _try(self, rate: int) -> Json:
+        self._case = replace(self._case, rate=rate)
+        figures = self._run(FLEET_S * rate)
+        holds = figures and figures["p99_ms"] < P99_MS_MAX and figures["offered"] >= OFFERED_SHARE_MIN * rate
+        return {**figures, "rate": rate} if holds else {}

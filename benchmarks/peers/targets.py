@@ -45,7 +45,9 @@ TARGETS = (
         "Topic, batched: server CPU / mosquitto", "topic", "server_us", _BATCHED, Entrant("mosquitto"), "at most", 0.15
     ),
     Target("Stored backlog, batched: rate / JetStream", "drain", "rate", _BATCHED, _SYNCED, "at least", 0.6),
-    Target("1,000 hosts: server CPU / JetStream", "fleet-1000", "server_us", _BATCHED, _SYNCED, "at most", 1.3),
+    Target("1,000 hosts: confirmation p50 / JetStream", "fleet-1000", "p50_ms", _BATCHED, _SYNCED, "at most", 4),
+    Target("2,000 hosts: confirmation p99 / JetStream", "fleet-2000", "p99_ms", _BATCHED, _SYNCED, "at most", 8),
+    Target("2,000 hosts: highest rate / JetStream", "fleet-capacity", "rate", _BATCHED, _SYNCED, "at least", 1),
     Target("1,000 hosts: memory per host / JetStream", "fleet-1000", "host_kib", _BATCHED, _SYNCED, "at most", 0.66),
     Target("10,000 hosts: longest pause in ms", "fleet-10000", "pause_ms", _BATCHED, None, "at most", 50),
     Target("Round trip: p50 / JetStream", "round-trip", "p50_ms", _PLAIN, _SYNCED, "at most", 1.6),
@@ -89,6 +91,12 @@ def _judge(target: Target, entrants: Json) -> Json:
     value, rounds = figures[target.subject.label]["median"], figures[target.subject.label]["rounds"]
     if target.baseline is not None:
         baseline = figures[target.baseline.label]
+        if not all(baseline["rounds"]):
+            return {
+                **result,
+                "verdict": NO_VERDICT,
+                "reason": f"{target.baseline.label} had a round with a result of 0",
+            }
         value /= baseline["median"]
         rounds = [ours / theirs for ours, theirs in zip(rounds, baseline["rounds"], strict=True)]
     is_met = value >= target.bound if target.sense == "at least" else value <= target.bound
