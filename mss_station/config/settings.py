@@ -489,8 +489,8 @@ SETTINGS: Final = {
         Setting(
             "spacing-us",
             Kind.COUNT,
-            "Microseconds between ticks for each host that a tick delivers to. While over 100 hosts send per second, "
-            "at least 1,000 hosts are counted. Larger values batch more work; 0 gives the lowest latency.",
+            "Microseconds between ticks for each host that a tick delivers to, while deliveries follow each other "
+            "closely. Larger values batch more work; 0 gives the lowest latency.",
             20,
             0,
             SECOND,

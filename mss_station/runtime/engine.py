@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Deliver, Effect, Persist, Renew
-from roamcast.middleware.model.host_frames import Ack, Data, DataRun, Move, NoSession, TopicData, TopicRun, UpFrame
+from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
@@ -52,7 +52,6 @@ HOST_READ_MAX: Final = 5 * MS
 """The longest time spent reading host frames per poll."""
 FLUSH_MAX: Final = 2 * SECOND
 """The longest time that a stopping station waits for its peers to store its entries."""
-MESSAGE_FRAMES: Final = frozenset((Data, DataRun, TopicData, TopicRun))
 
 
 @dataclass(slots=True)
@@ -129,8 +128,6 @@ class Engine:
         self._inputs = 0
         self._acks = 0
         """The number of ACK frames among the inputs."""
-        self._defer_until = 0
-        """The time until which input stays unread. Waking up for each of a fleet's frames costs more than the frame."""
         self._after_commit: list[Callable[[bool], None]] = []
         self._timer_at: int | None = 0
         """The next deadline of the core and the participants. Only a tick changes it."""
@@ -295,7 +292,7 @@ class Engine:
 
     def _read(self) -> bool:
         """Feed input to the core until the open tick must close. Return False if stopped with no tick open."""
-        while self.loop.run_once(defer_until=self._defer_until if self._inputs < HOST_CHUNK else 0):
+        while self.loop.run_once():
             if self._advance(self.clock.now()):
                 return True
         return self._tick_open
@@ -365,8 +362,6 @@ class Engine:
         core = self._current.core
         core.receive_host(channel, number, frame)
         self._acks += type(frame) is Ack
-        if type(frame) in MESSAGE_FRAMES:
-            self._spacing.host_sent(number, self._opened_at)
         if self._disk.is_used_up(core.stored_bytes, core.backlog_bytes):
             self._disk.stop_intake()
             self._update_backpressure()
@@ -454,8 +449,6 @@ class Engine:
             effects += logged
         sends = sum([len(effect.channels) for effect in effects if type(effect) is Deliver])
         self._spacing.tick_closed(now, min(sends, len(core.attached_channels)))
-        has_caught_up = self._inputs < HOST_CHUNK and not self.hosts.is_flooded
-        self._defer_until = self._spacing.fleet_wait_ends_at if has_caught_up else 0
         self._tick_open = False
         self._inputs = self._acks = 0
         return Batch(writes, effects, self._pop_callbacks())

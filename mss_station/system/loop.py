@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
@@ -107,7 +106,7 @@ class EventLoop:
         self._after_poll.append(callback)
 
     def add_deadline(self, deadline: Deadline) -> None:
-        """Ask `deadline` before every poll, and poll no longer than until the time that it returns."""
+        """Ask `deadline` before every poll, and end the poll within a millisecond of the time that it returns."""
         self._deadlines.append(deadline)
 
     def every_second(self, callback: Callback) -> None:
@@ -116,10 +115,8 @@ class EventLoop:
 
     # ---- running ----
 
-    def run_once(self, *, defer_until: int = 0) -> bool:
+    def run_once(self) -> bool:
         """Run one iteration. Return False, without polling, once `stop` has been called.
-
-        Before the time `defer_until`, only a deadline ends the wait, and input accumulates. Keep that time near.
 
         Raises:
             Exception: the error passed to `fail`, or any error of a callback.
@@ -130,7 +127,7 @@ class EventLoop:
             raise self._error
         if self._stopping:
             return False
-        for source, events in self._poll(defer_until):
+        for source, events in self._poll():
             if (handle := self._handlers.get(source)) is not None:  # an earlier reader may have removed the source
                 handle(events)
         for callback in self._after_poll:
@@ -142,18 +139,14 @@ class EventLoop:
                 timer()
         return True
 
-    def _poll(self, defer_until: int) -> list[tuple[Any, int]]:
+    def _poll(self) -> list[tuple[Any, int]]:
         """Wait for input or the earliest deadline. Return the ready sources in reading order."""
         until = self._timers_at
         for deadline in self._deadlines:
             if (due := deadline()) is not None and due < until:
                 until = due
-        now = self.clock.now()
-        poll_at = until if until - now < MS else min(until, defer_until)  # the poller's resolution is one millisecond
-        if poll_at > now:
-            time.sleep((poll_at - now) / SECOND)
-            now = poll_at
-        ready = self._poller.poll(max(0, (until - now) // MS))
+        # The poller's resolution is one millisecond. Sleeping for the remainder would leave input unread.
+        ready = self._poller.poll(max(0, (until - self.clock.now() + MS - 1) // MS))
         if len(ready) > 1:
             ready.sort(key=lambda entry: entry[0] in self._read_last)
         return ready
