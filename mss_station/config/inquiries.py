@@ -5,7 +5,8 @@ requests the keys and this station's own record. The peer queues those entries b
 answer starts with the record, and ends with a packet that has room to spare.
 
 A packet that the peer made while its link was down can follow the acknowledgement, and is no answer. It lacks the
-record, unless it is the first since this station's start, which requests the record too.
+record, unless this station's start or an earlier question requested that. The first packet on a link therefore never
+counts.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class Inquiries:
     def __init__(self) -> None:
         self._open: list[Inquiry] = []
         self._senders: set[str] = set()
-        """The peers that have sent a packet since the start."""
+        """The peers that have sent a packet since the start, their last new link and the last rollback."""
         self._late: set[str] = set()
         """The peers that have missed an inquiry, and sent nothing since. Later inquiries do not wait for them."""
         self._unreachable: set[str] = set()
@@ -126,6 +127,7 @@ class Inquiries:
 
     def start_over(self, id: str) -> None:
         """Ask a peer anew, because a new link or a rollback may have lost a part of its answer."""
+        self._senders.discard(id)
         for inquiry, _ in self._questions_for(id):
             inquiry.questions[id] = _Question()
 

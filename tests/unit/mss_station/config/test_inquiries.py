@@ -77,8 +77,12 @@ def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):  # noqa: F811
     assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == RIVAL
 
 
-def test_a_packet_that_was_made_before_the_question_is_no_answer():
+@pytest.mark.parametrize("is_relinked", [False, True])
+def test_a_packet_that_was_made_before_the_question_is_no_answer(is_relinked):
     inquiries = Inquiries()
+    if is_relinked:
+        inquiries.received("peer", has_own_record=True, is_full=False)
+        inquiries.start_over("peer")
     inquiry = inquiries.begin(["hosts/ada"], {"peer": True}, 0)
     inquiries.sent("peer", SimpleNamespace(number=1, want=("hosts/ada",)), is_full=False)
     inquiries.acknowledged("peer", 1)
@@ -86,3 +90,13 @@ def test_a_packet_that_was_made_before_the_question_is_no_answer():
         inquiries.received("peer", has_own_record=has_own_record, is_full=False)
         inquiries.commit()
         assert bool(inquiry.questions) == is_open
+
+
+def test_the_first_inquiry_on_a_new_link_is_answered_by_its_repetition(pair):  # noqa: F811
+    pair.one.tick(lambda port: port.peer_linked(2, 0))
+    inquiry = inquire(pair.one)
+    pair.settle()
+    pair.one.now += REPEAT_AFTER
+    pair.one.tick()
+    pair.settle()
+    assert not inquiry.questions
