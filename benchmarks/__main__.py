@@ -15,6 +15,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import zmq
@@ -35,6 +36,8 @@ from benchmarks.live import tables as live_tables
 from benchmarks.peers import options as peer_options
 from benchmarks.peers import run as peer_run
 from benchmarks.peers import tables as peer_tables
+from benchmarks.releases import run as releases
+from benchmarks.releases import tables as release_tables
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.plan import Plan, default_plan, quick_plan
 from benchmarks.station import fan_out, headers, latency, log_cost, restart, scrubbing, tables
@@ -130,6 +133,13 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         help="attach time, goodput and reconnects on shaped links, against paho-mqtt with mosquitto; "
         f"`{links.LONE}` is the cost of one message (default: all of {', '.join(links.NAMES)})",
     )
+    modes.add_argument(
+        "--releases",
+        nargs="*",
+        choices=list(releases.WORKLOADS),
+        metavar="WORKLOAD",
+        help=f"the current code against earlier releases (default: all of {', '.join(releases.WORKLOADS)})",
+    )
     peer_options.add_arguments(parser, modes)
     args = parser.parse_args(arguments)
     peer_options.check_arguments(parser, args)
@@ -181,6 +191,9 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
     if args.peers is not None:
         options = peer_options.Options.of(args)
         return lambda workdir, plan: peer_run.measure(workdir, plan, options), peer_tables.report, peer_run.passed
+    if args.releases is not None:
+        rounds = releases.QUICK_ROUNDS if args.quick else releases.ROUNDS
+        return partial(releases.measure, names=args.releases, rounds=rounds), release_tables.report, releases.passed
     if args.links is not None:
         names = args.links or links.NAMES
         return lambda workdir, plan: links.measure(workdir, plan, names, args.quick), link_tables.report, links.passed
@@ -296,7 +309,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.topics or args.live or args.headers or args.clusters or args.failover or args.peers is not None
-    long = long or args.restart or args.kotlin
+    long = long or args.restart or args.kotlin or args.releases is not None
     signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))

@@ -74,7 +74,7 @@ class Deployment:
 
 def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_program: str | None) -> Deployment:
     """Start everything in the new directory `workdir`. `stack` stops it."""
-    senders, receivers = _roles(case)
+    senders, receivers = roles_of(case)
     roles = senders + receivers
     if entrant.system in ROAMCAST:
         servers = _start_stations(stack, workdir, case, entrant, roles)
@@ -116,7 +116,7 @@ def _start_fleet(workdir: Path, servers: Servers, hosts: list[Placement]) -> Chi
     return Child(f"fleet{prefix}", workdir, "peers.nats_fleet", workdir, servers.addresses[0], len(hosts))
 
 
-def _roles(case: Case) -> tuple[list[Role], list[Role]]:
+def roles_of(case: Case) -> tuple[list[Role], list[Role]]:
     """Return the senders and the receivers."""
     senders = [Role(f"sender{pair}") for pair in range(0 if case.hosts else case.pairs)]
     names = [f"receiver{index}" for index in range(case.subscribers or case.pairs)]

@@ -9,6 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
+RELEASE_0_2 = "fbb07204"
 RELEASE_0_3 = "b0b2b997"
 
 

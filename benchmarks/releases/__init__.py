@@ -1,0 +1,1 @@
+"""The current code beside earlier releases, in the same run."""
