@@ -92,7 +92,7 @@ STATION_TOML_KEYS: Final = (
         "spacing-us",
         "integer",
         "the group's setting",
-        "Microseconds between ticks per attached host, 0 to 1,000,000. 0 gives the lowest latency.",
+        "Microseconds between busy ticks per receiving host, 0 to 1,000,000. 0 gives the lowest latency.",
     ),
     TomlKey(
         "http",
@@ -188,7 +188,7 @@ class StationConfig:
     durability: str | None
     """'power', 'process', or None to use the group's setting."""
     spacing_us: int | None
-    """Microseconds between ticks per attached host, or None to use the group's setting."""
+    """Microseconds between busy ticks per receiving host, or None to use the group's setting."""
     routes: dict[str, str]
     """Endpoints by station id that override the advertised ones, for example with a forwarded port."""
     log_upload: LogUpload | None = None

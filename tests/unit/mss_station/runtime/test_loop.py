@@ -76,17 +76,12 @@ def test_the_poll_waits_until_the_earliest_deadline(rig):
     assert rig.timeouts == [0, 1_000, 30, 0]
 
 
-@pytest.mark.parametrize(
-    ("deadline", "defer_until", "sleeps", "timeout"),
-    [(None, 10 * MS, [0.01], 990), (4 * MS, 10 * MS, [0.004], 0), (0, 10 * MS, [], 0), (None, 0, [], 1_000)],
-)
-def test_input_is_deferred_no_longer_than_until_a_deadline(rig, monkeypatch, deadline, defer_until, sleeps, timeout):
-    slept = []
-    monkeypatch.setattr("roamcast.mss_station.system.loop.time", SimpleNamespace(sleep=slept.append))
+@pytest.mark.parametrize(("deadline", "timeout"), [(0, 0), (1, 1), (MS, 1), (MS + 1, 2)])
+def test_the_whole_wait_for_a_deadline_is_a_poll_that_input_ends(rig, deadline, timeout):
     rig.loop.run_once()
     rig.loop.add_deadline(lambda: deadline)
-    rig.loop.run_once(defer_until=defer_until)
-    assert (slept, rig.timeouts[-1]) == (sleeps, timeout)
+    rig.loop.run_once()
+    assert rig.timeouts[-1] == timeout
 
 
 def test_timers_run_once_a_second_or_on_request(rig):

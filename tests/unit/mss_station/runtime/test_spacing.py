@@ -9,9 +9,14 @@ def waits(spacing, now):
     return spacing.closes_at(only_acks=False) - now, spacing.closes_at(only_acks=True) - now
 
 
-def test_the_wait_grows_with_the_receivers_of_the_last_tick_up_to_a_limit():
-    spacing = TickSpacing(20)
-    for now, hosts, wait in ((1_000, 1, 20), (2_000, 100, 2_000), (9_000, 5_000, SPACING_MAX)):
+@pytest.mark.parametrize(
+    ("per_host", "hosts", "wait"),
+    [(20, 1, 20), (20, 100, 2_000), (20, 5_000, SPACING_MAX), (5_000, 1, 5_000), (0, 100, 0)],
+)
+def test_a_busy_station_waits_by_the_receivers_of_the_last_tick_up_to_a_limit(per_host, hosts, wait):
+    spacing = TickSpacing(per_host)
+    spacing.tick_closed(0, hosts)
+    for now in (wait, 2 * wait, 3 * wait):
         spacing.tick_closed(now, hosts)
         assert waits(spacing, now) == (wait, wait)
 
@@ -22,27 +27,19 @@ def test_after_a_broadcast_only_acknowledgements_keep_waiting():
     spacing.tick_closed(10_000, 1)
     assert waits(spacing, 10_000) == (20, 10_000)
     spacing.tick_closed(ACKS_EXPECTED_FOR, 1)
-    assert waits(spacing, ACKS_EXPECTED_FOR) == (20, 20)
+    assert waits(spacing, ACKS_EXPECTED_FOR) == (0, 20)
 
 
-@pytest.mark.parametrize(
-    ("per_host", "senders", "interval", "wait"),
-    [
-        (20, range(101), 5_000, 20_000),
-        (5, range(101), 5_000, 5_000),
-        (500, range(101), 5_000, SPACING_MAX),
-        (20, range(100), 5_000, 20),
-        (20, [7] * 500, 1_000, 20),
-        (20, range(500), 20_000, 20),
-        (0, range(101), 5_000, 0),
-    ],
-)
-def test_only_many_senders_within_a_second_space_ticks(per_host, senders, interval, wait):
-    spacing = TickSpacing(per_host)
-    for i, host in enumerate(senders):
-        spacing.host_sent(host, now := i * interval)
-    spacing.tick_closed(now, 1)
-    assert waits(spacing, now)[0] == wait
-    assert spacing.fleet_wait_ends_at == now + (wait if wait > per_host else 0)
-    spacing.tick_closed(now + 1_000_000, 1)
-    assert waits(spacing, now + 1_000_000)[0] == per_host
+@pytest.mark.parametrize(("hosts", "interval"), [(1, 500), (100, 4_000), (5_000, 2 * SPACING_MAX)])
+def test_no_message_waits_at_light_load(hosts, interval):
+    spacing = TickSpacing(20)
+    for now in range(0, 200 * interval, interval):
+        spacing.tick_closed(now, hosts)
+        assert waits(spacing, now)[0] == 0
+
+
+def test_a_small_tick_between_two_broadcasts_does_not_hide_the_load():
+    spacing = TickSpacing(20)
+    for now, hosts in ((0, 500), (5_000, 0), (6_000, 500)):
+        spacing.tick_closed(now, hosts)
+    assert waits(spacing, 6_000)[0] == 10_000
