@@ -13,7 +13,7 @@ from benchmarks.__main__ import parse_arguments
 from benchmarks.peers import bodies, run, tables, targets
 from benchmarks.peers.cases import CASES, ROAMCAST, SYSTEMS, Entrant
 from benchmarks.peers.options import Options
-from benchmarks.peers.series import Series
+from benchmarks.peers.series import CapacitySeries, Series
 from benchmarks.peers.servers import deploy
 from benchmarks.rig.child import Json
 from benchmarks.rig.plan import quick_plan
@@ -162,6 +162,25 @@ def test_a_fleet_is_measured(tmp_path: Path) -> None:
     names = ("server_us", "p50_ms", "host_kib", "pause_ms", "station_p99_ms", "busy")
     assert all(ours["figures"][name]["median"] > 0 for name in names)
     assert "KiB/host" in tables.report(results)
+
+
+@pytest.mark.parametrize(
+    ("steps", "capacity"),
+    [
+        ([(500, 9), (1_000, 100), (1_000, 100)], 500),
+        ([(500, 9), (1_000, 300), (1_000, 9), (2_000, 9)], 2_000),
+        ([(500, 9), (1_000, 9), (1_500, 9), (1_500, 9)], 1_000),
+        ([(500, 300), (500, 300)], 0),
+    ],
+)
+def test_the_capacity_is_the_last_rate_that_was_sent_and_confirmed_in_time(monkeypatch, steps, capacity) -> None:
+    results = [({"offered": offered, "p99_ms": p99_ms}, NO_FAULTS) for offered, p99_ms in [*steps, (1, 1)]]
+    monkeypatch.setattr("benchmarks.peers.rounds.prepare", lambda *_: None)
+    monkeypatch.setattr("benchmarks.peers.rounds.run", lambda *_: results.pop(0))
+    series = CapacitySeries(replace(CASES["fleet-capacity"], ladder=(500, 1_000, 2_000)), None)
+    series.measure()
+    assert series.finish()["figures"]["rate"]["rounds"] == [capacity]
+    assert not results
 
 
 def test_a_duplicate_after_the_last_round_is_found(tmp_path: Path) -> None:
