@@ -63,6 +63,7 @@ from roamcast.mss_station.system.datadir import DirectoryLock, PeersSeen, networ
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.files import HTTP_WANTED, http_endpoint
 from roamcast.mss_station.system.loop import EventLoop
+from roamcast.mss_station.system.memory import long_lived
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.mss_station.system.wakeup_key import wakeup_key
 from roamcast.transport.identity.endpoints import BadEndpoint, normalise
@@ -271,7 +272,8 @@ class Station:
         self._warn_about_directory()
         own = self._local.config.info
         self._open_observers(stack)  # first, so that probes are answered while a large store opens
-        state = self._load_state(stack)
+        with long_lived():
+            state = self._load_state(stack)
         loop = stack.enter_context(closing(EventLoop(self._clock)))
         mail = MailService(
             own=own,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 
-from roamcast.middleware.model.config_records import BUCKETS, Entry
+from roamcast.middleware.model.config_records import BUCKETS, Entry, Version
 
 MODULUS = 1 << 64
 
@@ -20,10 +20,15 @@ def bucket_of(key: str) -> int:
 
 def entry_hash(entry: Entry) -> int:
     """Return the 64-bit hash of (key, version, holders). The version determines the value, so that is omitted."""
-    version = entry.version
-    parts = (entry.key, str(version.time), str(version.count), version.node, str(version.boot), *sorted(entry.holders))
-    text = "".join(f"{len(part)}:{part}" for part in parts)
+    text = f"{len(entry.key)}:{entry.key}{_version_text(entry.version)}"
+    for holder in sorted(entry.holders):
+        text += f"{len(holder)}:{holder}"
     return int.from_bytes(hashlib.blake2b(text.encode(), digest_size=8).digest(), "big")
+
+
+def _version_text(version: Version) -> str:
+    time, count, node, boot = str(version.time), str(version.count), version.node, str(version.boot)
+    return f"{len(time)}:{time}{len(count)}:{count}{len(node)}:{node}{len(boot)}:{boot}"
 
 
 class Digest:

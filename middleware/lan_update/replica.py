@@ -96,7 +96,7 @@ class Replica:
     def note_loser(self, entry: Entry) -> None:
         """Record a received older entry in the history, if it is concurrent with the current one."""
         current = self.entries[entry.key]
-        if not has_seen(current, entry.version) and entry.version not in self.image.history.get(entry.key, ()):
+        if not has_seen(current, entry.version) and entry.version not in self.image.lines(entry.key):
             self._write_history(entry, current.version)
 
     def add_holders(self, entry: Entry, holders: frozenset[str]) -> None:
@@ -123,10 +123,11 @@ class Replica:
 
         The time is stored as the `wall` of the tombstone's history line, once that line lists all members as holders.
         """
-        line = self.image.history.get(entry.key, {}).get(entry.version)
+        line = self.image.lines(entry.key).get(entry.version)
         if line is None or not self._everyone <= line.entry.holders or line.wall > self.wall:
             line = PutHistory(entry, self.wall, line.lost_to if line else None)
             self._write(line)
+            self.image.forget(entry.key)
         return line.wall
 
     def note_alive(self) -> None:
@@ -148,7 +149,7 @@ class Replica:
     # ---- writes and indexes ----
 
     def _write_history(self, entry: Entry, lost_to: Version | None) -> None:
-        line = self.image.history.get(entry.key, {}).get(entry.version)
+        line = self.image.lines(entry.key).get(entry.version)
         self._write(PutHistory(entry, self.wall if line is None else line.wall, lost_to))
 
     def _write(self, write: LanWrite) -> None:

@@ -144,20 +144,37 @@ class LanImage:
     found: list[PutFound] = field(default_factory=list)
     """lost+found, oldest first."""
     history: dict[str, dict[Version, PutHistory]] = field(default_factory=dict)
-    """The history lines, by key and version."""
+    """The history lines, by key and version, except those in `learned`."""
+    learned: dict[str, int] = field(default_factory=dict)
+    """The `wall` of each key whose only line repeats its entry. `forget` reduces that usual history to this."""
+
+    def lines(self, key: str) -> dict[Version, PutHistory]:
+        """Return the history lines of `key`, by version."""
+        if key not in self.learned:
+            return self.history.get(key, {})
+        entry = self.entries[key]
+        return {entry.version: PutHistory(entry, self.learned[key])}
+
+    def _expand(self, key: str) -> None:
+        if key in self.learned:
+            self.history[key] = self.lines(key)
+            del self.learned[key]
 
     def apply(self, write: LanWrite) -> None:
         """Apply one write."""
         match write:
             case PutEntry(entry):
+                self._expand(entry.key)
                 self.entries[entry.key] = entry
             case DropEntry(key):
+                self._expand(key)
                 self.entries.pop(key, None)
             case PutAlive(wall):
                 self.alive = wall
             case PutFound():
                 self.found = [*self.found, write][-FOUND_MAX:]
             case PutHistory(entry):
+                self._expand(entry.key)
                 lines = self.history.setdefault(entry.key, {})
                 lines[entry.version] = write
                 for version in sorted(lines)[: max(0, len(lines) - HISTORY_MAX)]:
@@ -175,5 +192,8 @@ class LanImage:
         if lines and entry is None:
             newest = max(lines)
             kept = {newest: lines[newest]}
-        if kept:
+        only = next(iter(kept.values())) if len(kept) == 1 else None
+        if only is not None and only.entry == entry and only.lost_to is None:
+            self.learned[key] = only.wall
+        elif kept:
             self.history[key] = kept

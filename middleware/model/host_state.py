@@ -20,6 +20,10 @@ _OWNS_ALL: Vector = ()
 """The encoding of an `own_floor` that equals `floor`. This usual case is empty, so that the field can be omitted."""
 _OWNS_NOTHING: Vector = (0,)
 """The encoding of an empty `own_floor` beside a `floor` that is not empty."""
+NO_TOPICS: Mapping[int, Any] = {}
+"""The empty `subs` or `ended`. Most states share it, like the two tuples below."""
+_NO_GAP: MessageId = (0, 0)
+_NONE_LOST = (0, 1, 0)
 
 
 class Stage(IntEnum):
@@ -89,7 +93,7 @@ class HostState:
     stage: Stage = Stage.COMPLETE
     life: int = 0
     """The number of expiries and returns. While it is odd, the host has expired and nothing is kept for it."""
-    gap_entry: MessageId = (0, 0)
+    gap_entry: MessageId = _NO_GAP
     """The id of the last expiry's entry. A host whose cursor does not cover it must be notified of a gap."""
     epoch: int = 0
     """The newest session that the host is known to have confirmed."""
@@ -101,11 +105,11 @@ class HostState:
     """True if the agent keeps no state."""
     since: int = 0
     """The UTC time of the last PROGRESS entry for the host, in microseconds."""
-    subs: Mapping[int, Sub] = field(default_factory=dict)
+    subs: Mapping[int, Sub] = field(default_factory=lambda: NO_TOPICS)
     """The subscriptions as of `floor`, by topic number."""
     changes: tuple[Change, ...] = ()
     """The later changes, in log order."""
-    ended: Mapping[int, EndedSub] = field(default_factory=dict)
+    ended: Mapping[int, EndedSub] = field(default_factory=lambda: NO_TOPICS)
     """The ends that the host has not confirmed, by topic number."""
     all_ended_in: int = 0
     """The epoch of the last attempt for which a station ended all subscriptions; 0 if there is none."""
@@ -114,7 +118,7 @@ class HostState:
     numbers: tuple[tuple[int, int], ...] = ()
     """(incarnation, highest delivered sequence number) of the last few incarnations. Entries that are still in the
     message table may have higher numbers."""
-    lost: tuple[int, int, int] = (0, 1, 0)
+    lost: tuple[int, int, int] = _NONE_LOST
     """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
     rekeys: int = 0
     """The number of times that the host had been given a new key when its newest incarnation was bound."""
@@ -264,37 +268,38 @@ def unpack_state(data: bytes) -> HostState:
         ValueError: `data` is malformed.
     """
     try:
-        number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data)
+        number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
-        _integers((number, life, epoch, cursor, home, since, all_ended_in))
-        floor = _integers(floor)
-        gap_slot, gap_n = _integers(gap_entry)
-        lost_incarnation, lost_first, lost_last = _integers(lost)
         omitted: list[Any] = [0, (), (), (), ()]
         rekeys, lossy, joined_at, contenders, own_floor = added + omitted[len(added) :]
-        return HostState(
-            number=number,
-            floor=floor,
-            stage=Stage(stage),
-            life=life,
-            gap_entry=(gap_slot, gap_n),
-            epoch=epoch,
-            cursor=cursor,
-            home=home,
-            ephemeral=bool(ephemeral),
-            since=since,
-            subs={topic: Sub(*sub) for topic, *sub in map(_integers, subs)},
-            changes=tuple(Change._make((*_integers(change[:6]), *map(bool, change[6:]))) for change in changes),
-            ended={end.topic: end for end in map(_ended, ended)},
-            all_ended_in=all_ended_in,
-            refused=_integers(refused),
-            numbers=tuple((incarnation, highest) for incarnation, highest in map(_integers, numbers)),
-            lost=(lost_incarnation, lost_first, lost_last),
-            rekeys=_integers((rekeys,))[0],
-            lossy=_integers(lossy),
-            joined_at=_integers(joined_at),
-            contenders=tuple(Contender._make((*_integers(one[:4]), *map(bool, one[4:]))) for one in contenders),
-            own_floor=_unpack_own_floor(_integers(own_floor), floor),
+        counters = (number, life, epoch, cursor, home, since, all_ended_in, rekeys)
+        _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor))
+        floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
+        if len(gap_entry) != len(_NO_GAP) or len(lost) != len(_NONE_LOST):
+            raise ValueError("a field has the wrong length")
+        return HostState(  # positional arguments, because a start runs this for every host
+            number,
+            floor,
+            Stage(stage),
+            life,
+            _NO_GAP if gap_entry == _NO_GAP else gap_entry,
+            epoch,
+            cursor,
+            home,
+            bool(ephemeral),
+            since,
+            {topic: Sub(*sub) for topic, *sub in map(_integers, subs)} or NO_TOPICS,
+            tuple(map(_change, changes)),
+            {end.topic: end for end in map(_ended, ended)} or NO_TOPICS,
+            all_ended_in,
+            tuple(refused),
+            tuple(map(_pair, numbers)),
+            _NONE_LOST if lost == _NONE_LOST else lost,
+            rekeys,
+            tuple(lossy),
+            tuple(joined_at),
+            tuple(map(_contender, contenders)),
+            _unpack_own_floor(tuple(own_floor), floor),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error
@@ -321,6 +326,19 @@ def _integers(values: Any) -> tuple[int, ...]:
     if not set(map(type, integers)) <= {int}:
         raise ValueError("a counter is not an integer")
     return integers
+
+
+def _pair(plain: Any) -> tuple[int, int]:
+    first, second = _integers(plain)
+    return first, second
+
+
+def _change(plain: Any) -> Change:
+    return Change._make((*_integers(plain[:6]), *map(bool, plain[6:])))
+
+
+def _contender(plain: Any) -> Contender:
+    return Contender._make((*_integers(plain[:4]), *map(bool, plain[4:])))
 
 
 def _ended(plain: Any) -> EndedSub:

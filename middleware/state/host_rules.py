@@ -10,7 +10,16 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
 from roamcast.middleware.model.host_frames import HEIR_MARK
-from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Stage, Sub, pack_progress
+from roamcast.middleware.model.host_state import (
+    NO_TOPICS,
+    Change,
+    EndedSub,
+    HostProgress,
+    HostState,
+    Stage,
+    Sub,
+    pack_progress,
+)
 from roamcast.middleware.model.rows import Kind, Row, Vector, minimum, raised
 
 ENDED_MAX = 1_000
@@ -135,7 +144,9 @@ def _floor(earlier: Vector, joined_at: Vector, own: Vector) -> Vector:
 
 def without_subscriptions(state: HostState) -> HostState:
     """Return the state without subscriptions, changes and ends."""
-    return replace(state, subs={}, changes=(), ended={}, refused=())
+    if not (state.subs or state.changes or state.ended or state.refused):
+        return state
+    return replace(state, subs=NO_TOPICS, changes=(), ended=NO_TOPICS, refused=())
 
 
 def after_progress(

@@ -235,6 +235,10 @@ class StationState:
         """Return all custody records, grouped by incarnation in order of creation."""
         return [record for stays in self.records.values() for record in stays.values()]
 
+    def stays(self, host_id: HostId) -> tuple[Record, ...]:
+        """Return the records of one incarnation, in order of creation."""
+        return tuple(self.records.get(host_id, {}).values())
+
     def records_of(self, number: int) -> list[Record]:
         """Return the records of all incarnations of the host `number`."""
         return [r for i in self._incarnations.get(number, ()) for r in self.records[number, i].values()]

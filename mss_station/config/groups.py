@@ -11,6 +11,8 @@ from roamcast.mss_station.config.topic_schema import EVERYBODY, GROUP_PREFIX
 
 @dataclass(slots=True)
 class _Group:
+    alone: frozenset[str]
+    """The group's own name. All hosts that are in no other group share this set."""
     listed: frozenset[str] | None = None
     """The names in the group's list; None if it has none."""
     added: set[str] = field(default_factory=set)
@@ -38,34 +40,52 @@ class GroupRegistry:
     def __init__(self, hosts: HostRegistry) -> None:
         self._hosts = hosts
         self._groups: dict[str, _Group] = {}
-        self._groups_of: dict[str, set[str]] = {}
+        self._groups_of: dict[str, set[str] | frozenset[str]] = {}
         """The groups of each host name."""
+        self._unknown: set[str] = set()
+        """The members that were no current or revoked host when they were added, and have not become one since."""
 
     # ---- updates ----
 
     def put_list(self, name: str, members: Iterable[str] | None) -> list[str]:
         """Set the list of a group, or remove it if `members` is None."""
-        group = self._groups.setdefault(name, _Group())
+        group = self._group(name)
         before, group.listed = group.listed, None if members is None else frozenset(members)
         return self._update(name, group, frozenset(before or ()) ^ frozenset(group.listed or ()))
 
     def put_member(self, name: str, host: str, is_present: bool) -> list[str]:
         """Add or remove the member entry of `host` in the group `name`."""
-        group = self._groups.setdefault(name, _Group())
+        group = self._group(name)
         (group.added.add if is_present else group.added.discard)(host)
         return self._update(name, group, (host,))
 
+    def _group(self, name: str) -> _Group:
+        if name not in self._groups:
+            self._groups[name] = _Group(frozenset({name}))
+        return self._groups[name]
+
+    def _join(self, group: _Group, host: str) -> None:
+        groups = self._groups_of.setdefault(host, group.alone)
+        if isinstance(groups, set):
+            groups |= group.alone
+        elif groups is not group.alone:
+            self._groups_of[host] = {*groups, *group.alone}
+        if host not in self._hosts.live and host not in self._hosts.out:
+            self._unknown.add(host)
+        self._add_number(group, host)
+
+    def _leave(self, group: _Group, host: str) -> None:
+        groups = self._groups_of.pop(host, group.alone)
+        groups -= group.alone
+        if groups:
+            self._groups_of[host] = groups
+        else:
+            self._unknown.discard(host)
+        group.numbers = None
+
     def _update(self, name: str, group: _Group, hosts: Iterable[str]) -> list[str]:
         for host in hosts:
-            groups = self._groups_of.setdefault(host, set())
-            if host in group:
-                groups.add(name)
-                self._add_number(group, host)
-            else:
-                groups.discard(name)
-                group.numbers = None
-            if not groups:
-                del self._groups_of[host]
+            (self._join if host in group else self._leave)(group, host)
         if group.listed is None and not group.added:
             del self._groups[name]
             group.numbers = None
@@ -77,6 +97,7 @@ class GroupRegistry:
 
     def host_changed(self, host: str, *, is_new: bool) -> list[str]:
         """Note that a host was added (`is_new`), replaced or removed."""
+        self._unknown.discard(host)
         names = sorted(self._groups_of.get(host, ()))
         for name in names:
             if is_new:
@@ -105,6 +126,14 @@ class GroupRegistry:
     def groups_of(self, host: str) -> frozenset[str]:
         """Return the names of the groups that contain the host name."""
         return frozenset(self._groups_of.get(host, ()))
+
+    def unknown_members(self) -> dict[str, tuple[str, ...]]:
+        """Return, by group, the sorted members that are no current or revoked host. The others are not visited."""
+        found: dict[str, list[str]] = {}
+        for host in sorted(self._unknown | self._hosts.unlisted):
+            for name in self._groups_of.get(host, ()):
+                found.setdefault(name, []).append(host)
+        return {name: tuple(hosts) for name, hosts in found.items()}
 
     def numbers(self, name: str) -> set[int] | None:
         """Return the numbers of a group's enrolled hosts, or None if there is no such group."""

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import TypeVar
 
 from roamcast.mss_station.config.schema import HostRecord, host_key, key_hash
+
+K = TypeVar("K")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,36 +67,59 @@ class HostRegistry:
         """The fault text of each shadowed record, by name."""
         self.highest: dict[int, int] = {}
         """The highest host number that any record has had, by the slot that assigned it."""
+        self.unlisted: set[str] = set()
+        """The names that were in `live` or `out`, and are now in neither."""
         self._records: dict[str, HostRecord] = {}
-        self._claims: dict[int | str, set[str]] = {}
+        self._claims: dict[int | str, tuple[str, ...]] = {}
         """The names that claim each host number and key hash."""
-        self._revoked: dict[str, set[str]] = {}
+        self._revoked: dict[str, tuple[str, ...]] = {}
         """The names under which each key hash was revoked. A revoked key is invalid under every name."""
-        self._replaced_keys: dict[str, set[str]] = {}
+        self._replaced_keys: dict[str, tuple[str, ...]] = {}
         """The names under which each key hash was replaced. A replaced key is invalid under every name."""
-        self._former_keys: dict[str, set[str]] = {}
+        self._former_keys: dict[str, tuple[str, ...]] = {}
         """The hashes of each host's replaced keys, by name."""
-        self._spellings: dict[str, set[str]] = {}
-        """The names of all records, by their lower-case form."""
+        self._spellings: dict[str, tuple[str, ...]] = {}
+        """The names of the records that have capitals, by their lower-case form."""
 
     def put(self, name: str, record: HostRecord | None) -> list[HostChange]:
         """Set the record of `name`, or remove it if `record` is None."""
         affected = {name}
-        before = self._records.pop(name, None)
-        _index(self._spellings, name.lower(), name, record is not None)
-        for claim in () if before is None else _claims(before):
-            self._claims[claim].discard(name)
-            affected |= self._claims[claim]
-            if not self._claims[claim]:
-                del self._claims[claim]
+        if (before := self._records.pop(name, None)) is not None:
+            _index(self._spellings, name.lower(), name, False)
+            for claim in _claims(before):
+                affected.update(self._claims[claim])
+                _index(self._claims, claim, name, False)
         if record is not None:
-            self._records[name] = record
-            slot = record.number >> 32
-            self.highest[slot] = max(self.highest.get(slot, 0), record.number)
-            for claim in _claims(record):
-                self._claims.setdefault(claim, set()).add(name)
-                affected |= self._claims[claim]
+            digest = self._register(record)
+            affected.update(self._claims[record.number], self._claims[digest])
         return self._reevaluate(affected)
+
+    def load(self, record: HostRecord) -> None:
+        """Add the first record of a name, like `put`, when the changes are of no interest."""
+        name, digest = record.name, self._register(record)
+        claimants = {*self._claims[record.number], *self._claims[digest]}
+        if len(claimants) > 1 or digest in self._replaced_keys:
+            self._reevaluate(claimants)
+        elif self._is_revoked(name, digest):
+            self.out[name] = record
+        else:
+            self.live[name] = self.by_number[record.number] = self.by_key[record.key] = record
+
+    def _register(self, record: HostRecord) -> str:
+        """Add a record and its claims. Return the hash of its key."""
+        name, number, digest = record.name, record.number, key_hash(record.key)
+        self._records[name] = record
+        if name != name.lower():
+            _index(self._spellings, name.lower(), name, True)
+        if number > self.highest.get(number >> 32, 0):
+            self.highest[number >> 32] = number
+        alone = (name,)
+        for claim in (number, digest):
+            self._claims[claim] = self._claims.get(claim, ()) + alone
+        return digest
+
+    def _is_revoked(self, name: str, digest: str) -> bool:
+        return name in self.erased or not self._revoked.keys().isdisjoint((digest, *self._former_keys.get(name, ())))
 
     def revoke(self, name: str, digest: str, revoked: bool) -> list[HostChange]:
         """Add or remove the revocation, made for host `name`, of the key whose hash is `digest`."""
@@ -118,7 +144,8 @@ class HostRegistry:
 
     def similar(self, name: str) -> list[str]:
         """Return the names of current and revoked hosts that differ from `name` only in case."""
-        return sorted(self._spellings.get(name.lower(), set()) - {name})
+        spellings = (name.lower(), *self._spellings.get(name.lower(), ()))
+        return sorted(other for other in spellings if other != name and other in self._records)
 
     def rivals(self, record: HostRecord) -> list[HostRecord]:
         """Return the live and revoked hosts of other names that have the number or the key of `record`."""
@@ -144,14 +171,17 @@ class HostRegistry:
         reported = self.shadowed.pop(name, None)
         if record is None or rival is not None:
             changes: list[HostChange] = [] if before is None else [HostShut(before)]
+            if before or was_revoked:
+                self.unlisted.add(name)
             if rival is not None:
                 text = f"{host_key(name)} claims the number or the key of {host_key(rival)}, which keeps it"
                 self.shadowed[name] = text
                 changes += [Fault(text)] if text != reported else []
             return changes
+        self.unlisted.discard(name)
         changes = self._replaced(before, record)
         digest = key_hash(record.key)
-        if name not in self.erased and self._revoked.keys().isdisjoint((digest, *self._former_keys.get(name, ()))):
+        if not self._is_revoked(name, digest):
             self.live[name] = self.by_number[record.number] = record
             if digest not in self._replaced_keys:
                 self.by_key[record.key] = record
@@ -175,12 +205,11 @@ class HostRegistry:
         return [HostRevoked(before) if replaced else HostShut(before)]
 
 
-def _index(index: dict[str, set[str]], key: str, value: str, is_present: bool) -> None:
-    """Add `value` to the set `index[key]`, or remove it. The index keeps no empty sets."""
-    values = index.setdefault(key, set())
-    (values.add if is_present else values.discard)(value)
-    if not values:
-        del index[key]
+def _index(index: dict[K, tuple[str, ...]], key: K, value: str, is_present: bool) -> None:
+    """Add `value` to `index[key]`, or remove it. For the usual single value, a set would be four times as large."""
+    others = tuple(other for other in index.pop(key) if other != value) if key in index else ()
+    if values := (*others, value) if is_present else others:
+        index[key] = values
 
 
 def _claims(record: HostRecord) -> tuple[int, str]:

@@ -10,6 +10,7 @@ Each update returns `Change` objects, on which the running station acts.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
@@ -179,9 +180,39 @@ class ConfigRegistry:
         self._own_by = own.id
         """Id of the station that wrote this station's record."""
         self.incomplete_until = 0
-        self.reload(entries)
+        self._load(entries)
 
     # ---- updates ----
+
+    def _load(self, entries: Mapping[str, Entry]) -> None:
+        """Fill the empty registry. The entries of which each host has one are added without computing changes.
+
+        Withdrawals come before hosts, and hosts before all that names them, so that each host is evaluated once.
+        """
+        groups = self.topic_registry.host_groups
+        loaders: dict[str, Callable[[str, bytes], object]] = {
+            schema.ERASED: lambda key, _: self._hosts.erase(sys.intern(key.removeprefix(schema.ERASED)), True),
+            schema.REVOKED: lambda key, _: self._hosts.revoke(*schema.revocation(key), True),
+            schema.HOSTS: lambda key, value: self._hosts.load(schema.read_host(key, value)),
+            topic_schema.GROUPS: lambda key, _: groups.put_member(*topic_schema.split_member(key), True),
+        }
+        by_prefix: dict[str, list[Entry]] = {prefix: [] for prefix in loaders}
+        others: list[Entry] = []
+        for key, entry in entries.items():
+            by_prefix.get(key[: key.find("/") + 1], others).append(entry)
+        for prefix, load in loaders.items():
+            for entry in by_prefix[prefix]:
+                try:
+                    if entry.value is not None:
+                        load(entry.key, entry.value)
+                        self._encoded[entry.key] = entry.value
+                except SchemaError:  # a group's list, or a fault that `apply` records
+                    others.append(entry)
+        for name in groups.names():
+            self.group_names.put(name, True)
+            self._topics_outdated = True
+        for entry in others:
+            self.apply(entry)
 
     def reload(self, entries: Mapping[str, Entry]) -> list[Change]:
         """Replace the whole configuration with `entries`, and return the changes."""
@@ -240,6 +271,13 @@ class ConfigRegistry:
         self._set_fault(key, None, changes)
         return result
 
+    def _split(self, key: str, value: bytes | None, split: Callable[[str], T], changes: list[Change]) -> T | None:
+        """Decode the key of a present or deleted entry, as `_read` decodes a value. A deleted entry has no fault."""
+        parts = self._read(key, b"", lambda key, _: split(key), changes)
+        if value is None:
+            self._set_fault(key, None, changes)
+        return parts
+
     def _set_fault(self, key: str, text: str | None, changes: list[Change]) -> None:
         before = self._faults.pop(key, None)
         if text is not None:
@@ -252,11 +290,11 @@ class ConfigRegistry:
     def _apply_host(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
         record = self._read(key, value, schema.read_host, changes)
-        name = key.removeprefix(schema.HOSTS)
+        name = sys.intern(key.removeprefix(schema.HOSTS))
         return changes + self._with_topics(self._hosts.put(name, record)) + self._if_erased(name)
 
     def _apply_erasure(self, key: str, value: bytes | None) -> list[Change]:
-        name = key.removeprefix(schema.ERASED)
+        name = sys.intern(key.removeprefix(schema.ERASED))
         return self._with_topics(self._hosts.erase(name, value is not None)) + self._if_erased(name)
 
     def _if_erased(self, name: str) -> list[Change]:
@@ -264,7 +302,7 @@ class ConfigRegistry:
 
     def _apply_revocation(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
-        named = self._read(key, b"", lambda key, _: schema.revocation(key), changes)
+        named = self._split(key, value, schema.revocation, changes)
         update = self._hosts.revoke if key.startswith(schema.REVOKED) else self._hosts.replace_key
         return changes if named is None else changes + self._with_topics(update(*named, value is not None))
 
@@ -502,7 +540,7 @@ class ConfigRegistry:
         if key.count("/") == 1:
             self._apply_list(key, value, changes)
         else:
-            member = self._read(key, b"", lambda key, _: topic_schema.split_member(key), changes)
+            member = self._split(key, value, topic_schema.split_member, changes)
             if member is not None:
                 self.topic_registry.put_member(*member, value is not None)
                 changes += self._if_erased(member[1]) if value is not None else ()

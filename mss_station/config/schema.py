@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import sys
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, Final
@@ -52,6 +53,10 @@ KEYS_MAX: Final = 16
 """The most keys in a station's record. Former signing keys count, because they verify old signatures."""
 
 HASH: Final = re.compile(r"[0-9a-f]{16}")
+USUAL_HOST: Final = re.compile(
+    rb"\xa3\x63key\x78\x28([!-~]{40})\x64slot([\x01-\x17])\x66number\x1b(\0\0\0\2....)", re.DOTALL
+)
+"""The encoding of a host that has its first key and a slot below 24. A start reads one for each host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +168,7 @@ def revocation(key: str) -> tuple[str, str]:
     name, _, digest = key.removeprefix(prefix).partition("/")
     if not NAME.fullmatch(name) or not HASH.fullmatch(digest):
         raise SchemaError(f"{key!r} must be {prefix}<name>/<16 hexadecimal digits>")
-    return name, digest
+    return sys.intern(name), digest
 
 
 # ---- values ----
@@ -270,7 +275,11 @@ def station_value(record: StationRecord, before: bytes | None = None) -> bytes:
 
 def read_host(key: str, value: bytes) -> HostRecord:
     """Decode a host record. Raises SchemaError."""
-    name = _name(key, HOSTS)
+    name = sys.intern(_name(key, HOSTS))
+    if usual := USUAL_HOST.fullmatch(value):
+        public, number = usual[1].decode(), int.from_bytes(usual[3])
+        if number & 0xFFFF_FFFF and is_key(public):
+            return HostRecord(name, number, public, number >> 32)
     values = read_map(key, value)
     number = _integer(key, values, "number", 1, INT64_MAX)
     slot = _integer(key, values, "slot", 1, SLOT_MAX)

@@ -16,6 +16,7 @@ either not arrived yet or been deleted ahead of the topic, and no host has the p
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -83,8 +84,8 @@ def split_member(key: str) -> tuple[str, str]:
     """Split the key of a member entry into group and host. Raises SchemaError."""
     group, _, host = key.removeprefix(GROUPS).partition("/")
     check_group(group)
-    check_members(group, [host])
-    return group, host
+    _check_member(group, host)
+    return group, sys.intern(host)
 
 
 def split_topic(key: str) -> tuple[str, str]:
@@ -178,9 +179,13 @@ def check_members(group: str, hosts: Iterable[str]) -> tuple[str, ...]:
     check_group(group)
     names = tuple(sorted(set(hosts)))
     for name in names:
-        if not NAME.fullmatch(name):
-            raise SchemaError(f"{group_key(group)}: {name!r} is not a host name")
+        _check_member(group, name)
     return names
+
+
+def _check_member(group: str, name: str) -> None:
+    if not NAME.fullmatch(name):
+        raise SchemaError(f"{group_key(group)}: {name!r} is not a host name")
 
 
 def list_bytes(names: Iterable[str]) -> int:

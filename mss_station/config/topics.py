@@ -175,7 +175,7 @@ class TopicRegistry:
 
     def unknown_names(self) -> dict[str, tuple[str, ...]]:
         """Return, by list key, the names that match no group and no current or revoked host."""
-        lists = self._lists | {group_key(name): members for name, members in self.groups().items()}
+        lists = self._lists | {group_key(name): members for name, members in self.host_groups.unknown_members().items()}
         found = {key: tuple(filter(self.is_unknown, members)) for key, members in sorted(lists.items())}
         return {key: names for key, names in found.items() if names}
 
@@ -186,7 +186,7 @@ class TopicRegistry:
         return name != EVERYBODY and name not in self._hosts.live and name not in self._hosts.out
 
     def faults(self) -> Iterator[str]:
-        """Yield one message for each problem. This scans all topics, lists and groups."""
+        """Yield one message for each problem. This scans all topics and permission lists."""
         self._refresh()
         for key, names in self.unknown_names().items():
             yield f"{key} names {some_names(names)}: no such host or group yet"

@@ -6,13 +6,19 @@ import json
 import sqlite3
 import zlib
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
+
+_ENCODER: Final = json.JSONEncoder(default=lambda content: [content.hex()], check_circular=False)
 
 
 def with_checksum(*columns: Any) -> tuple[Any, ...]:
     """Return the columns followed by the CRC-32 of their JSON form, which distinguishes their types."""
-    text = json.dumps(columns, default=lambda content: [content.hex()])
-    return *columns, zlib.crc32(text.encode())
+    return *columns, zlib.crc32(_ENCODER.encode(columns).encode())
+
+
+def corrupt(table: str, key: object) -> ValueError:
+    """Return the error for a row whose checksum is wrong."""
+    return ValueError(f"row {key!r} of {table} is corrupt: its checksum is wrong")
 
 
 def select_verified(
@@ -32,5 +38,5 @@ def select_verified(
     """
     for row in connection.execute(f"SELECT {names}, checksum FROM {table} {rest}", parameters):
         if with_checksum(*row[:-1]) != row:
-            raise ValueError(f"row {row[0]!r} of {table} is corrupt: its checksum is wrong")
+            raise corrupt(table, row[0])
         yield row[:-1]

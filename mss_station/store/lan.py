@@ -10,8 +10,7 @@ from __future__ import annotations
 import json
 import sqlite3
 import sys
-from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import (
@@ -19,7 +18,6 @@ from roamcast.middleware.model.config_records import (
     HISTORY_MAX,
     DropEntry,
     Entry,
-    LanImage,
     LanWrite,
     PutAlive,
     PutEntry,
@@ -49,12 +47,6 @@ PRUNE_HISTORY: Final = (
     "DELETE FROM lan_history WHERE key = ?1 AND (time, count, node, boot) IN"
     f" (SELECT time, count, node, boot FROM lan_history WHERE key = ?1 {NEWEST_FIRST} LIMIT -1 OFFSET {HISTORY_MAX})"
 )
-HISTORY_KEYS: Final = (  # seeks from each distinct key to the next, without scanning the rows
-    "WITH RECURSIVE keys (key) AS (SELECT min(key) FROM lan_history UNION ALL"
-    " SELECT (SELECT min(key) FROM lan_history WHERE key > keys.key) FROM keys WHERE key IS NOT NULL)"
-    " SELECT key FROM keys WHERE key IS NOT NULL"
-)
-NEWEST: Final = f"WHERE key = ? {NEWEST_FIRST} LIMIT 1"
 PAST: Final = "WHERE key > ? AND key < ? AND instr(substr(key, ?), '/') = 0 AND value IS NOT NULL"
 SINCE: Final = "WHERE key = ? AND time >= ?"
 
@@ -88,30 +80,6 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
     if history:
         connection.executemany(PUT_HISTORY, [_history_columns(record) for record in history.values()])
         connection.executemany(PRUNE_HISTORY, [(key,) for key in dict.fromkeys(key for key, _ in history)])
-
-
-def load_lan(connection: sqlite3.Connection) -> LanImage:
-    """Load the entries, and the part of the history that `LanImage.forget` keeps in memory.
-
-    Raises:
-        sqlite3.Error, ValueError: The tables are corrupt.
-    """
-    image = LanImage()
-    (image.alive,) = connection.execute("SELECT alive FROM self").fetchone()
-    for columns in select_verified(connection, "lan_entry", ENTRY_NAMES, "ORDER BY key"):
-        entry = _entry(columns)
-        image.entries[entry.key] = entry
-    for (key,) in connection.execute(HISTORY_KEYS).fetchall():
-        current = image.entries.get(key)
-        if current is None:
-            records = _history(connection, NEWEST, key)
-        else:
-            records = _history(connection, SINCE, key, current.after.time if current.after else 0)
-        # A fleet has an entry per host, so the current version is kept in memory once.
-        records = [replace(record, entry=current) if record.entry == current else record for record in records]
-        image.history[key] = {record.entry.version: record for record in records}
-        image.forget(key)
-    return image
 
 
 def load_entries(connection: sqlite3.Connection, keys: Iterable[str]) -> dict[str, Entry]:
@@ -157,28 +125,28 @@ def load_found(connection: sqlite3.Connection) -> list[PutFound]:
 
 def load_history(connection: sqlite3.Connection, key: str) -> list[PutHistory]:
     """Return the history of a key, oldest version first. Raises as `load_lan`."""
-    return sorted(_history(connection, SINCE, key, 0), key=lambda record: record.entry.version)
+    return sorted(select_history(connection, SINCE, key, 0), key=lambda record: record.entry.version)
 
 
 def load_past(connection: sqlite3.Connection, prefix: str) -> list[PutHistory]:
     """Return the history of the keys directly under `prefix`, without deletions. Raises as `load_lan`."""
-    return _history(connection, PAST, prefix, prefix.rstrip("/") + chr(ord("/") + 1), len(prefix) + 1)
+    return list(select_history(connection, PAST, prefix, prefix.rstrip("/") + chr(ord("/") + 1), len(prefix) + 1))
 
 
-def _history(connection: sqlite3.Connection, condition: str, *parameters: str | int) -> list[PutHistory]:
-    return [
-        PutHistory(_entry(columns), columns[ENTRY_COLUMNS], _version(columns[ENTRY_COLUMNS + 1 :]))
-        for columns in select_verified(connection, "lan_history", HISTORY_NAMES, condition, parameters)
-    ]
+def select_history(connection: sqlite3.Connection, condition: str, *parameters: str | int) -> Iterator[PutHistory]:
+    """Yield the history lines that meet `condition`. Raises as `load_lan`."""
+    for columns in select_verified(connection, "lan_history", HISTORY_NAMES, condition, parameters):
+        yield PutHistory(_entry(columns), columns[ENTRY_COLUMNS], version_of(columns[ENTRY_COLUMNS + 1 :]))
 
 
 def _version_columns(version: Version | None) -> tuple[Any, ...]:
     return (None,) * VERSION_COLUMNS if version is None else (*version[:-1], signed(version.boot))
 
 
-def _version(columns: tuple[Any, ...]) -> Version | None:
+def version_of(columns: tuple[Any, ...]) -> Version | None:
+    """Decode the four columns of a version."""
     time, count, node, boot = columns
-    return None if time is None else Version(time, count, node, unsigned(boot))
+    return None if time is None else Version(time, count, sys.intern(node), unsigned(boot))
 
 
 def _entry_columns(entry: Entry) -> tuple[Any, ...]:
@@ -199,4 +167,4 @@ def _history_columns(record: PutHistory) -> tuple[Any, ...]:
 def _entry(columns: tuple[Any, ...]) -> Entry:
     key, time, count, node, boot, value, *after, signature, holders = columns[:ENTRY_COLUMNS]
     version = Version(time, count, sys.intern(node), unsigned(boot))
-    return Entry(key, version, value, _version(tuple(after)), signature, frozenset(json.loads(holders)))
+    return Entry(key, version, value, version_of(tuple(after)), signature, frozenset(json.loads(holders)))

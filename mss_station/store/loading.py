@@ -10,7 +10,7 @@ from roamcast.middleware.model.rows import CONTROL_KINDS, SpoolItem
 from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.group import load_group
-from roamcast.mss_station.store.lan import load_lan
+from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.replicated import load_duplicates, load_host_states
 from roamcast.mss_station.store.retained import load_values
 

@@ -10,7 +10,7 @@ from typing import Final
 from roamcast.middleware.model.backlog import Duplicate
 from roamcast.middleware.model.host_state import HostState, pack_state, unpack_state
 from roamcast.middleware.model.rows import MessageId
-from roamcast.mss_station.store.checksums import select_verified, with_checksum
+from roamcast.mss_station.store.checksums import corrupt, select_verified, with_checksum
 from roamcast.mss_station.store.columns import item_columns, message_id, message_key, signed, unsigned
 
 PUT_STATE: Final = "INSERT OR REPLACE INTO host_state (number, checksum, content) VALUES (?,?,?)"
@@ -28,8 +28,8 @@ def load_host_states(connection: sqlite3.Connection) -> dict[int, HostState]:
     states = {}
     for number, checksum, content in connection.execute("SELECT number, checksum, content FROM host_state ORDER BY 1"):
         if zlib.crc32(content) != checksum or (state := unpack_state(content)).number != number:
-            raise ValueError(f"row {number} of host_state is corrupt: its checksum is wrong")
-        states[number] = state
+            raise corrupt("host_state", number)
+        states[state.number] = state
     return states
 
 

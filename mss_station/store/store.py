@@ -16,7 +16,6 @@ that deletions can always commit. `restore_reserve` recreates the reserve, shrin
 
 from __future__ import annotations
 
-import gc
 import sqlite3
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -40,10 +39,10 @@ from roamcast.mss_station.store.lan import (
     load_found,
     load_history,
     load_keys,
-    load_lan,
     load_mentions,
     load_past,
 )
+from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.loading import load_state
 from roamcast.mss_station.store.locks import OpenFiles
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
@@ -54,6 +53,7 @@ from roamcast.mss_station.store.scrubbing import Scrubber
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.tail import PutTail, load_tail
+from roamcast.mss_station.system.memory import long_lived
 
 T = TypeVar("T")
 
@@ -150,14 +150,8 @@ class Store:
         Raises:
             StoreDamaged: The content is corrupt.
         """
-        collecting = gc.isenabled()
-        gc.disable()  # with a million new objects and no garbage, collections would take a third of the time
-        try:
+        with long_lived():
             return translate_errors(self._path, lambda: load_state(self._connection, self._backlog))
-        finally:
-            if collecting:
-                gc.freeze()  # the loaded objects are long-lived, so exclude them from later collections
-                gc.enable()
 
     def load_tail(self) -> list[PutTail]:
         """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""

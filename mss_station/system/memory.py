@@ -31,8 +31,24 @@ def resident_bytes() -> int:
         return 0
 
 
+@contextmanager
+def long_lived() -> Iterator[None]:
+    """Suspend the cycle collector while a station's state is built, and exclude that state from later collections.
+
+    With a million new objects and no garbage, collections would take a third of the time.
+    """
+    collecting = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if collecting:
+            gc.freeze()
+            gc.enable()
+
+
 def collect_frozen() -> None:
-    """Free unreachable objects, including those that `Store.load` has excluded from garbage collection."""
+    """Free unreachable objects, including those that `long_lived` has excluded from garbage collection."""
     if gc.isenabled():
         gc.unfreeze()
         gc.collect()

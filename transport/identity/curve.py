@@ -10,6 +10,12 @@ from dataclasses import dataclass, field
 
 from roamcast.transport.limits import KEY_BYTES
 
+_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
+_VALUES = bytes(_DIGITS.find(chr(code)) % 256 for code in range(256))
+"""For `bytes.translate`: the value of each Z85 digit, and 255 for any other byte."""
+_WORD_MAX = b"%nSc0".translate(_VALUES)
+"""The five digits of 2^32 - 1."""
+
 
 @dataclass(frozen=True, slots=True)
 class CurveKeys:
@@ -35,9 +41,7 @@ def generate() -> CurveKeys:
 
 def is_key(text: str) -> bool:
     """Return whether `text` is the Z85 encoding of 32 bytes."""
-    from zmq.utils import z85
-
-    try:
-        return len(text) == KEY_BYTES and len(z85.decode(text.encode("ascii"))) == 32
-    except (KeyError, ValueError, struct.error):
+    if len(text) != KEY_BYTES or not text.isascii():
         return False
+    digits = text.encode().translate(_VALUES)
+    return 255 not in digits and max(struct.unpack("5s" * 8, digits)) <= _WORD_MAX

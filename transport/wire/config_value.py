@@ -42,9 +42,9 @@ def _read_map(reader: Reader, nesting: int) -> dict[str, Any]:
     previous_order = (-1, b"")
     for _ in range(reader.count(LAN_VALUE_BYTES_MAX, MAP)):
         key = reader.text(0, LAN_VALUE_BYTES_MAX)
-        if key_order(key) <= previous_order:
+        if (order := key_order(key)) <= previous_order:
             raise reader.error("map keys duplicated or out of order")
-        previous_order = key_order(key)
+        previous_order = order
         values[key] = _read_value(reader, nesting)
     return values
 

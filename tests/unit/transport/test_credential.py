@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import struct
 from pathlib import Path
 
 import pytest
+from zmq.utils import z85
 
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity import curve
@@ -115,6 +117,18 @@ def test_the_keys_of_a_pair_must_match() -> None:
     assert curve.CurveKeys(KEYS.public, KEYS.secret) == KEYS
     with pytest.raises(ValueError, match="does not match"):
         curve.CurveKeys(OTHER.public, KEYS.secret)
+
+
+@pytest.mark.parametrize("at", [*range(5), *range(35, 40)])
+def test_a_key_is_what_pyzmq_can_decode(at: int) -> None:
+    largest = z85.encode(b"\xff" * 32).decode()
+    for text in (largest[:at] + chr(code) + largest[at + 1 :] for code in range(300)):
+        try:
+            z85.decode(text)
+        except (KeyError, ValueError, struct.error):
+            assert not curve.is_key(text)
+        else:
+            assert curve.is_key(text)
 
 
 def test_is_key() -> None:

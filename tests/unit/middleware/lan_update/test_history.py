@@ -93,4 +93,4 @@ def test_history_that_only_operators_need_is_not_kept_in_memory(lan):
         lan.put("a", "k", b"%d" % i)
         lan.deliver()
     assert [len(lan.images[name].history["k"]) for name in lan.up] == [9, 9, 9]
-    assert [len(node._replica.image.history["k"]) for node in lan.up.values()] == [1, 1, 1]
+    assert [len(node._replica.image.lines("k")) for node in lan.up.values()] == [1, 1, 1]

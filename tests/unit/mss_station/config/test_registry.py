@@ -298,6 +298,9 @@ def answers(registry: ConfigRegistry) -> tuple[Any, ...]:
         registry.members(),
         registry.settings(),
         registry.faults,
+        registry.topic_registry.groups(),
+        registry.group_names.starting_with(""),
+        registry.erased,
         [registry.host(key) for key in KEYS],
         [registry.station(key) for key in KEYS],
         [registry.former(key) for key in KEYS],
@@ -330,6 +333,23 @@ def test_the_order_of_arrival_does_not_matter(_: int, seed: int) -> None:
     follow(live, again.reload(dict(rng.sample(list(held.items()), len(held)))))
     assert answers(again) == expected
     assert live == set(again.hosts())
+
+
+@pytest.mark.parametrize("_", range(50))
+def test_a_start_builds_the_same_registry_as_single_updates(_: int, seed: int) -> None:
+    rng = random.Random(seed)
+    names = ("ann", "bob", "cat", "dan", "eve")
+    keys = [schema.erasure_key(rng.choice(names)), schema.replacement_key(rng.choice(names), rng.choice(KEYS))]
+    keys += [f"groups/{rng.choice('xy')}/{name}" for name in (*names, "ann", "no name")]
+    arriving = [*world(rng), *(entry(key, encode_map({})) for key in keys), entry(rng.choice(keys), None)]
+    rng.shuffle(arriving)
+    registry = registry_of()
+    topics = registry.topic_registry
+    for each in arriving:
+        registry.apply(each)
+        unknown = {f"groups/{name}": tuple(filter(topics.is_unknown, hosts)) for name, hosts in topics.groups().items()}
+        assert topics.unknown_names() == {key: hosts for key, hosts in unknown.items() if hosts}
+    assert answers(registry) == answers(registry_of(*arriving))
 
 
 def test_two_members_at_one_address_are_a_fault() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import Any
 
@@ -127,3 +128,21 @@ def test_an_author_is_known_by_its_record_and_a_new_one_by_its_own() -> None:
     assert schema.author_keys(forged, {record.key: record}) == signing, "a known station cannot vouch for itself"
     assert schema.author_keys(host, {record.key: entry("stations/s1", b"\xff", "s2")}) == ()
     assert schema.author_keys(entry("stations/s1", None, "s1"), {}) == ()
+
+
+def test_the_shortcut_for_usual_hosts_agrees_with_the_decoder(monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(value: bytes) -> object:
+        try:
+            return schema.read_host("hosts/ann", value)
+        except SchemaError as error:
+            return str(error)
+
+    usual = schema.host_value(schema.HostRecord("ann", 3 << 32 | 1, HOST.key, 3))
+    assert schema.USUAL_HOST.fullmatch(usual)
+    values = [usual, usual + b"\n", usual[:-1]]
+    values += [
+        usual[:at] + bytes([old ^ 1 << bit]) + usual[at + 1 :] for at, old in enumerate(usual) for bit in range(8)
+    ]
+    results = list(map(read, values))
+    monkeypatch.setattr(schema, "USUAL_HOST", re.compile(b""))
+    assert list(map(read, values)) == results

@@ -103,6 +103,28 @@ def test_a_changed_value_is_detected(directory: Path, identity: StationIdentity,
             store.load()
 
 
+@pytest.mark.parametrize("column", [*COLUMNS["lan_history"].split(), "checksum"])
+@pytest.mark.parametrize("entry", [LIVE, DELETED], ids=["live", "deleted"])
+@pytest.mark.parametrize("has_entry", [True, False])
+def test_a_start_detects_a_change_in_the_newest_history_line(
+    directory: Path, identity: StationIdentity, entry: Entry, column: str, has_entry: bool
+) -> None:
+    with Store.open(directory, identity, durability="process") as store:
+        store.commit([PutEntry(entry) if has_entry else DropEntry(entry.key), PutHistory(entry, 12)])
+    other = f"CASE typeof({column}) WHEN 'integer' THEN {column} + 1 WHEN 'text' THEN {column} || ' ' ELSE x'' END"
+    assert edit(directory, f"UPDATE lan_history SET {column} = {other}") == 1
+    with pytest.raises(StoreDamaged, match="lan_history"):
+        read_lan(directory)
+
+
+def test_a_start_accepts_text_that_the_checksum_escapes(directory: Path, identity: StationIdentity) -> None:
+    text = 'a"\\\n\x7f\u00f6\U0001f4e1'
+    entry = Entry(text, DALE._replace(node=text), b"", HILL._replace(node=text), b"", frozenset({text}))
+    with Store.open(directory, identity) as store:
+        store.commit([PutEntry(entry), PutHistory(entry, 12)])
+        assert store.load().lan == LanImage({text: entry}, learned={text: 12})
+
+
 @pytest.mark.parametrize("value", ["NULL", "CAST(value AS TEXT)", "x''"])
 def test_a_value_of_another_type_is_refused(directory: Path, identity: StationIdentity, value: str) -> None:
     """An entry without its value would be a deletion."""
@@ -191,7 +213,7 @@ def test_a_start_loads_only_the_needed_history(directory: Path, identity: Statio
             assert list(store.load().lan.history[f"k{i}"]) == versions[-1:]
             store.commit([PutEntry(entry)])
             image = store.load().lan
-            assert sorted(image.history.get(f"k{i}", {})) == [v for v in versions if after is None or v > after]
+            assert sorted(image.lines(f"k{i}")) == [v for v in versions if after is None or v > after]
 
 
 def test_the_past_of_many_keys_is_read_at_once(directory: Path, identity: StationIdentity) -> None:
@@ -219,7 +241,7 @@ def test_a_start_does_not_read_older_history_or_lost_and_found(directory: Path, 
     assert edit(directory, "UPDATE lan_history SET wall = 9 WHERE time = 1000005") == 1
     assert edit(directory, "UPDATE lan_found SET wall = 9") == 1
     with Store.open(directory, identity) as store:
-        assert store.load().lan.history == {entry.key: {entry.version: PutHistory(entry, 2)}}
+        assert store.load().lan.lines(entry.key) == {entry.version: PutHistory(entry, 2)}
     with pytest.raises(StoreDamaged):
         read_history(directory, entry.key)
     with pytest.raises(StoreDamaged):

@@ -11,7 +11,7 @@ import pytest
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.backlog import Backlog, BacklogEntry, MemoryBacklog, PutBacklog
-from roamcast.middleware.model.config_records import HISTORY_MAX, LanImage
+from roamcast.middleware.model.config_records import HISTORY_MAX, Entry, LanImage, PutEntry, PutHistory, Version
 from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import (
     DropRows,
@@ -74,7 +74,9 @@ def stored_form(image: DurableState) -> dict[str, Any]:
     form["backlog"] = headers(image.backlog)
     form["items"] = {i: dataclasses.replace(it, item=None if it.size else b"") for i, it in image.items.items()}
     form["spools"] = {key: spool for key, spool in image.spools.items() if spool}
-    form["lan"] = LanImage(dict(image.lan.entries), image.lan.alive, [], dict(image.lan.history))
+    form["lan"] = LanImage(
+        dict(image.lan.entries), image.lan.alive, [], dict(image.lan.history), dict(image.lan.learned)
+    )
     for key in image.lan.history:
         form["lan"].forget(key)
     return form
@@ -90,6 +92,7 @@ def check(store: Store, directory: Path, workload: Any) -> set[str]:
         assert loaded[name] == value, name
     lan = workload.image.lan
     expected |= {f"lan.{field.name}": getattr(lan, field.name) for field in dataclasses.fields(LanImage)}
+    expected["lan.learned"] = expected["lan"].learned
     expected["invitations"] = expected["invitations"].invitations
     assert read_lan(directory) == loaded["lan"]
     assert read_found(directory) == lan.found and store.found_count() == len(lan.found)
@@ -120,6 +123,11 @@ def test_same_as_the_image_after_random_writes(
         if step % 10 == 0:
             seen |= check(store, directory, workload)
     check(store, directory, workload)
+    entry = Entry("hosts/usual", Version(5, 0, "a", 1), b"")
+    for write in (PutEntry(entry), PutHistory(entry, 6)):  # random writes rarely give a key just this one line
+        workload.image.lan.apply(write)
+        store.commit([write])
+    seen |= check(store, directory, workload)
     store.close()
     lan = {f"lan.{field.name}" for field in dataclasses.fields(LanImage)}
     if known_seed is None:
