@@ -5,7 +5,9 @@ interval. At most one is outstanding. The session ends when a PING, DATA or LEAV
 plus the measured delay of the link.
 
 A *lone exchange*, a few messages after a quiet `active_period`, causes no PING, which would keep a phone's radio awake.
-That applies only while the timers have their defaults.
+DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. Only a PONG
+carries the station's clock and the safe marks, so a PING still leaves once per `active_period`. Both rules apply only
+while the timers have their defaults.
 
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
@@ -235,9 +237,13 @@ class Liveness:
         self.ping_at = min(self.ping_at, now + self._ping_active)
 
     def progress(self, now: int, outstanding: bool) -> None:
-        """Restart the DATA timeout, or stop it if nothing is `outstanding`."""
+        """Restart the DATA timeout, or stop it if nothing is `outstanding`. Either stands in for a PING."""
         self._data_since = self._uplink_since = now if outstanding else NEVER
         self._ponged_since_progress = False
+        needs_pong = self._is_new or self._transferring or self._backoff or self.awaits_pong
+        if self._may_rest and not needs_pong and now >= self._expects_until:
+            latest = self._ping_sent + min(self._settings.active_period, self.idle_ping.interval)
+            self.ping_at = max(self.ping_at, min(now + self._ping_active, latest))
 
     def fragment_passed(self, now: int, uplink: bool, continues: bool = False) -> None:
         """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station.

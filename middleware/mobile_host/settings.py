@@ -81,7 +81,7 @@ class AgentSettings:
     """Microseconds for which an acknowledgement may wait before an ACK is sent."""
     ping_active: int = Default(5 * SECOND)
     """Microseconds between pings after traffic, and while anything is unacknowledged. With failover, the default is
-    3 s."""
+    3 s. A confirmed message counts as an answered ping, unless you pass a value for this or for `active_period`."""
     active_period: int = Default(30 * SECOND)
     """With failover: microseconds after the last traffic for which pings continue at the interval `ping_active`. A lone
     message after so long a pause causes no pings, unless you pass a positive value for this or for `ping_active`."""

@@ -95,10 +95,12 @@ export class Liveness {
     this.waitUntil = 0;
   }
 
-  /** Restart the DATA timeout, or stop it if nothing is outstanding. */
+  /** Restart the DATA timeout, or stop it if nothing is outstanding. Either stands in for a PING. */
   progress(isOutstanding: boolean): void {
     this.since.data = this.uplinkSince = isOutstanding ? this.context.now : NEVER;
     this.hasPongSinceProgress = false;
+    const { isNew, isTransferring, extra } = this.backoff;
+    if (!(isNew || isTransferring || extra || this.awaitsPong)) this.pings.skip(this.lastPing.at);
   }
 
   /** Restart the timeouts, because a fragment has arrived. Its gap is measured only if the link was not idle. */

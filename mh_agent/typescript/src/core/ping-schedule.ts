@@ -72,6 +72,14 @@ export class PingSchedule {
     this.postpone();
   }
 
+  /** Restart the interval without a PING. One still leaves per active period, for the clock and marks in its PONG. */
+  skip(lastPingAt: number): void {
+    const { now } = this.context;
+    if (now < this.expectsUntil) return;
+    const latest = lastPingAt + Math.min(ACTIVE_PERIOD, this.idle.interval);
+    this.dueAt = Math.max(this.dueAt, Math.min(now + this.activeInterval, latest));
+  }
+
   /** Set the next PING one interval from now. */
   postpone(): void {
     this.dueAt = this.context.now + Math.min(this.isActive ? this.activeInterval : NEVER, this.idle.interval);

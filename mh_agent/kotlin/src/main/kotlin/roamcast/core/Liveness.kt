@@ -127,10 +127,12 @@ internal class Liveness(private val context: Context, private val hasToken: () -
         waitUntil = 0
     }
 
-    /** Restarts the DATA timeout, or stops it if nothing is outstanding. */
+    /** Restarts the DATA timeout, or stops it if nothing is outstanding. Either stands in for a PING. */
     fun progress(isOutstanding: Boolean) {
         for (timeout in arrayOf(data, uplink)) if (isOutstanding) timeout.start() else timeout.stop()
         hasPongSinceProgress = false
+        val needsPong = backoff.isNew || backoff.isTransferring || backoff.extra > 0 || awaitsPong
+        if (!needsPong) pings.skip(lastPingAt)
     }
 
     /** Restarts the timeouts, because a fragment has arrived. Its gap is measured only if the link was not idle. */

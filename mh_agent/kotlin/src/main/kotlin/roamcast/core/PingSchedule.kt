@@ -59,6 +59,13 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
         postpone()
     }
 
+    /** Restarts the interval without a PING. One still leaves per active period, for its PONG's clock and marks. */
+    fun skip(lastPingAt: Double) {
+        if (context.now < expectsUntil) return
+        val latest = roundUp(lastPingAt + minOf(ACTIVE_PERIOD.toDouble(), idle.interval))
+        at = maxOf(at, minOf(nextActive, latest))
+    }
+
     /** Sets the next PING one interval from now. */
     fun postpone() {
         at = if (isActive) minOf(nextActive, nextIdle) else nextIdle
