@@ -123,6 +123,9 @@ class Host:
         return lost
 
     def _read_frames(self) -> None:
+        for number, (dealer, _) in self._connections.items():
+            if number != self._current or number not in self._established:
+                dealer.get(_EVENTS)  # or its descriptor stays readable, and the loop spins
         if self._current not in self._established:
             return
         dealer = self._connections[self._current][0]
