@@ -6,12 +6,18 @@ delay covers restored backups: a more recent backup contains the tombstone, and 
 
 from __future__ import annotations
 
+from itertools import islice
+
 from roamcast.middleware.lan_update.replica import Replica
+
+TOMBSTONES_PER_CALL = 1_000
+"""The tombstones that one call examines. If there are more, they take turns; a later purge is always safe."""
 
 
 def purge(replica: Replica, purge_after: int) -> None:
     """Drop the tombstones that all members have had for `purge_after` microseconds. Only a fresh node may call this."""
-    for key in list(replica.tombstones):
+    for key in list(islice(replica.tombstones, TOMBSTONES_PER_CALL)):
+        replica.tombstones[key] = replica.tombstones.pop(key)
         entry = replica.entries[key]
         if not replica.is_settled(entry):
             continue

@@ -45,7 +45,7 @@ class Replica:
         self.entries = image.entries
         self.digest = Digest()
         self.tombstones: dict[str, None] = {}
-        """The keys whose entry is a tombstone."""
+        """The keys whose entry is a tombstone, in the order in which `purge` examines them."""
         self.members: dict[str, Member] = {}
         """All current and removed members, by id."""
         self.peers: tuple[str, ...] = ()

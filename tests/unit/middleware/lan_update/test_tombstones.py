@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from roamcast.middleware.lan_update import purging
 from roamcast.middleware.lan_update.effects import Dropped
 from roamcast.middleware.simulator.nodes.lan import membership
 
@@ -41,6 +42,20 @@ def test_a_tombstone_is_purged_everywhere_once_all_have_held_it_long_enough(lan)
     assert ["k" in lan.images[name].entries for name in "abc"] == [False] * 3
     assert lan.of("a", Dropped) == [Dropped("k")]
     assert lan.is_equal()
+
+
+def test_many_tombstones_are_examined_in_turns_and_all_purged(lan, monkeypatch):
+    monkeypatch.setattr(purging, "TOMBSTONES_PER_CALL", 2)
+    for number in range(10):
+        lan.put("a", f"k{number}", None)
+    lan.deliver()
+    lan.run(5 * lan.settings.exchange_interval)
+    lan.leap(lan.settings.purge_after)
+    before = len(lan.of("a", Dropped))
+    lan.run(lan.settings.exchange_interval)
+    assert len(lan.of("a", Dropped)) == before + 2
+    lan.run(5 * lan.settings.exchange_interval)
+    assert len(lan.of("a", Dropped)) == 10 and lan.is_equal()
 
 
 def test_a_tombstone_stays_while_one_member_lacks_it(deleted):
