@@ -160,18 +160,30 @@ class Subscriptions:
                 removed += [topic, *retained.members(topic)]
         if writes := retained.remove(removed):
             station.persist(*writes)
-        subscribers = station.registry.subscribers
-        candidates = [t for t in subscribers if changed is None or (wildcard_of(t) or t) in changed]
-        denied: dict[int, list[int]] = {}
-        for topic in sorted(candidates):
-            for host in subscribers[topic]:
-                if not topics.may_receive(topic, host):
-                    denied.setdefault(host, []).append(topic)
+        denied = self._newly_denied(changed, topics.departed_since(before))
         for host in sorted(denied):
             self.revoke_denied(host, denied[host])
         for session in station.channels.values():
             if session.record.spool and (writes := self.drop_revoked(session.record)):
                 station.persist(*writes)
+
+    def _newly_denied(self, changed: set[int] | None, departed: Collection[int] | None) -> dict[int, list[int]]:
+        """Return the denied topics by host, among the `changed` topics and the `departed` hosts. None means all."""
+        station = self.station
+        subscribers = station.registry.subscribers
+        if changed is None or departed is None:
+            candidates = list(subscribers)
+        else:
+            candidates = [topic for topic in subscribers if (wildcard_of(topic) or topic) in changed] if changed else []
+        denied: dict[int, list[int]] = {}
+        for topic in sorted(candidates):
+            for host in subscribers[topic]:
+                if not station.topics.may_receive(topic, host):
+                    denied.setdefault(host, []).append(topic)
+        for host in sorted(departed or ()):
+            if ends := self.denied(host):
+                denied[host] = sorted(ends)
+        return denied
 
     def ends(self, host: int, among: Collection[int] | None = None) -> dict[int, EndedSub]:
         """Return an end for each of the host's subscriptions, or for those to the topics `among`, by topic."""

@@ -9,7 +9,7 @@ the *wildcard* `pos.*`. Their names and numbers are derived from the family's, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from roamcast.middleware.model.rows import FAMILIES_FROM, PRESENCE, owner_of, wildcard_of
@@ -36,7 +36,7 @@ class Topic:
 
 
 class Topics:
-    """An immutable snapshot of all topics.
+    """A snapshot of all topics. Only its sets of hosts may change, because snapshots share the large ones.
 
     Args:
         topics: the configured topics.
@@ -45,6 +45,7 @@ class Topics:
         trusted: the hosts that may learn from a refusal whether a topic, and so the owner of a member, exists.
         senders: the permissions that concern no topic.
         before: the previous snapshot, from which the names of removed topics are kept.
+        departed: the hosts that may have left any of the shared sets since `before`.
         former: further names of current or removed topics, by number, that predate `before`.
     """
 
@@ -57,11 +58,15 @@ class Topics:
         trusted: Hosts = None,
         senders: Senders | None = None,
         before: Topics | None = None,
+        departed: Collection[int] = (),
         former: Mapping[int, str] | None = None,
     ) -> None:
         self.presence = presence
         self.watchers = watchers
         self._trusted = trusted
+        self._departed = departed
+        self._departures: int = len(departed) + (0 if before is None else before._departures)
+        """The total length of `departed` in this snapshot and all its predecessors."""
         self.senders = senders or Senders()
         self._by_number = {topic.number: topic for topic in topics}
         self._by_name = {topic.name: number for number, topic in self._by_number.items() if number < FAMILIES_FROM}
@@ -128,9 +133,14 @@ class Topics:
             for number, topic in new_topics.items()
             if (old := old_topics.get(number)) is not topic and old != topic
         }
-        if self.watchers is not None:  # its groups may have changed
+        if self.watchers != before.watchers:
             different.add(PRESENCE)
         return different | (old_topics.keys() - new_topics.keys())
+
+    def departed_since(self, before: Topics) -> Collection[int] | None:
+        """Return the hosts that may have lost a permission on a topic that has not `changed`; None if any may have."""
+        count = self._departures - before._departures
+        return () if not count else self._departed if count == len(self._departed) else None
 
     def hides_names_from(self, host: int) -> bool:
         """Return whether `host` must get the same refusal for a forbidden topic as for an unknown one."""

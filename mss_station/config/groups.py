@@ -1,4 +1,4 @@
-"""The registry of host groups. Adding a member takes constant time, whatever the size of its group."""
+"""The registry of host groups. Adding or removing a member takes constant time, whatever the size of its group."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from roamcast.mss_station.config.hosts import HostRegistry
+from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import EVERYBODY, GROUP_PREFIX
 
 
@@ -15,23 +16,23 @@ class _Group:
     """The group's own name. All hosts that are in no other group share this set."""
     listed: frozenset[str] | None = None
     """The names in the group's list; None if it has none."""
-    added: set[str] = field(default_factory=set)
-    """The names that have a member entry."""
+    added: dict[str, None] = field(default_factory=dict)
+    """The names that have a member entry. A large set would take up to five times the memory."""
     numbers: set[int] | None = None
-    """The host numbers of all members; None if they must be resolved again."""
+    """The host numbers of all members; None until they are asked for."""
 
     def __contains__(self, host: str) -> bool:
         return host in self.added or host in (self.listed or ())
 
     def names(self) -> set[str]:
-        return self.added.union(self.listed or ())
+        return {*self.added, *(self.listed or ())}
 
 
 class GroupRegistry:
     """Groups by name. A group exists if it has a list or a member entry.
 
-    The set that `numbers` has returned for a group grows with the group. After any other change, `numbers` returns a
-    new set, and the update that caused it returns the group's name.
+    The set that `numbers` has returned for a group follows its members, and `take_departed` tells who has left. An
+    update returns the group's name if it has no such set, as when it is new or was deleted.
 
     Args:
         hosts: The registry that resolves host names. Call `host_changed` after changing it.
@@ -42,6 +43,7 @@ class GroupRegistry:
         self._groups: dict[str, _Group] = {}
         self._groups_of: dict[str, set[str] | frozenset[str]] = {}
         """The groups of each host name."""
+        self._departed: set[int] = set()
         self._unknown: set[str] = set()
         """The members that were no current or revoked host when they were added, and have not become one since."""
 
@@ -56,7 +58,10 @@ class GroupRegistry:
     def put_member(self, name: str, host: str, is_present: bool) -> list[str]:
         """Add or remove the member entry of `host` in the group `name`."""
         group = self._group(name)
-        (group.added.add if is_present else group.added.discard)(host)
+        if is_present:
+            group.added[host] = None
+        else:
+            group.added.pop(host, None)
         return self._update(name, group, (host,))
 
     def _group(self, name: str) -> _Group:
@@ -81,7 +86,10 @@ class GroupRegistry:
             self._groups_of[host] = groups
         else:
             self._unknown.discard(host)
-        group.numbers = None
+        if (record := self._hosts.live.get(host)) is not None:
+            self._departed.add(record.number)
+            if group.numbers is not None:
+                group.numbers.discard(record.number)
 
     def _update(self, name: str, group: _Group, hosts: Iterable[str]) -> list[str]:
         for host in hosts:
@@ -95,16 +103,22 @@ class GroupRegistry:
         if group.numbers is not None and (record := self._hosts.live.get(host)) is not None:
             group.numbers.add(record.number)
 
-    def host_changed(self, host: str, *, is_new: bool) -> list[str]:
-        """Note that a host was added (`is_new`), replaced or removed."""
-        self._unknown.discard(host)
-        names = sorted(self._groups_of.get(host, ()))
-        for name in names:
-            if is_new:
-                self._add_number(self._groups[name], host)
-            else:
-                self._groups[name].numbers = None
-        return [name for name in names if self._groups[name].numbers is None]
+    def host_changed(self, record: HostRecord) -> None:
+        """Note that a host's record has become valid or invalid. Its number may have passed to another host."""
+        self._unknown.discard(record.name)
+        owner = self._hosts.by_number.get(record.number)
+        if owner != record:
+            self._departed.add(record.number)
+        for name in self._groups_of.get(record.name, ()):
+            group = self._groups[name]
+            if group.numbers is not None:
+                is_member = owner is not None and owner.name in group
+                (group.numbers.add if is_member else group.numbers.discard)(record.number)
+
+    def take_departed(self) -> set[int]:
+        """Return the host numbers that may have left a group or a `HostSet` since the last call."""
+        departed, self._departed = self._departed, set()
+        return departed
 
     # ---- queries ----
 
@@ -152,6 +166,12 @@ class HostSet:
         self._group_names = frozenset(name[1:] for name in self._names if name.startswith(GROUP_PREFIX))
         self._hosts = hosts
         self._groups = groups
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, HostSet) and self._names == other._names and self._hosts is other._hosts
+
+    def __hash__(self) -> int:
+        return hash(self._names)
 
     def __contains__(self, number: object) -> bool:
         record = self._hosts.by_number.get(number) if isinstance(number, int) else None

@@ -23,7 +23,7 @@ from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.clusters import ClusterRegistry
 from roamcast.mss_station.config.groups import HostSet
 from roamcast.mss_station.config.host_lists import senders_of
-from roamcast.mss_station.config.hosts import Fault, HostChange, HostKnown, HostRegistry
+from roamcast.mss_station.config.hosts import Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.name_index import NameIndex
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
@@ -308,9 +308,8 @@ class ConfigRegistry:
 
     def _with_topics(self, changes: Sequence[HostChange]) -> list[Change]:
         """Return the host changes, followed by TopicsChanged if a permission or group names one of the hosts."""
-        names = {change.card.name for change in changes if not isinstance(change, Fault)}
-        old = {change.card.name for change in changes if not isinstance(change, Fault | HostKnown)}
-        listed = [name for name in names if self.topic_registry.host_changed(name, is_new=name not in old)]
+        records = [change.card for change in changes if not isinstance(change, Fault)]
+        listed = [record for record in records if self.topic_registry.host_changed(record)]
         return [*changes, *(self._topics_changed() if listed else ())]
 
     def hosts(self) -> list[HostRecord]:
@@ -571,6 +570,7 @@ class ConfigRegistry:
                 watchers=hosts["may-see-presence"],
                 trusted=hosts["topic-default"],
                 senders=senders_of(hosts.__getitem__),
+                departed=self.topic_registry.host_groups.take_departed(),
                 before=self._topics,
             )
         return self._topics

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from roamcast.middleware.model.topics import HOST_PLACEHOLDER, WILDCARD, Hosts, Topic
 from roamcast.mss_station.config.groups import GroupRegistry
 from roamcast.mss_station.config.hosts import HostRegistry
+from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import (
     EVERYBODY,
     GROUP_PREFIX,
@@ -116,12 +117,13 @@ class TopicRegistry:
         """Add or remove a member entry of a group."""
         self._invalidate_groups(self.host_groups.put_member(group, host, is_present))
 
-    def host_changed(self, name: str, *, is_new: bool) -> bool:
-        """Note that a host was added (`is_new`), replaced or removed. Return whether any list or group names it."""
+    def host_changed(self, record: HostRecord) -> bool:
+        """Note that a host's record has become valid or invalid. Return whether any list or group names the host."""
+        name = record.name
         keys = self._named.get(name, ())
         for key in keys:
             self._invalidate(key)
-        self._invalidate_groups(self.host_groups.host_changed(name, is_new=is_new))
+        self.host_groups.host_changed(record)
         self._default_changed |= name in self.default
         return bool(keys or name in self.default or self.host_groups.groups_of(name))
 

@@ -134,3 +134,28 @@ def test_the_topics_that_a_configuration_change_affects():
     assert Topics([narrower, Topic(2, "b", receive=frozenset({7}))]).changed(first) == {1, 3}
     assert Topics([*[Topic(1, "a"), Topic(3, "c")], Topic(4, "d")]).changed(first) == {2, 4}
     assert Topics(presence=True).changed(first) is None
+
+
+@pytest.mark.parametrize("skips_a_snapshot", [False, True])
+def test_only_a_host_that_has_left_a_shared_set_is_checked_and_unsubscribed(busy, skips_a_snapshot):
+    net, (a, b, c), _ = busy
+    checked = set()
+
+    class Members(set):
+        def __contains__(self, host):
+            checked.add(host)
+            return super().__contains__(host)
+
+    members = Members(host.number for host in (a, b, c))
+    listed = [Topic(i, name, receive=members) for i, name in enumerate(NAMES, 1)]
+    topics = Topics(listed)
+    net.tick(1, lambda core: core.set_topics(topics))
+    checked.clear()
+    members.remove(b.number)
+    topics = Topics(listed, before=topics, departed={b.number})
+    if skips_a_snapshot:
+        topics = Topics(listed, before=topics, departed={a.number})
+    net.tick(1, lambda core: core.set_topics(topics))
+    assert skips_a_snapshot or checked == {b.number}
+    net.run(SECOND)
+    assert [net.cores[1].subscriber_count(topic) for topic in range(1, 6)] == [1, 2, 1, 1, 1]

@@ -54,7 +54,7 @@ def test_a_revocation_wins_against_a_concurrent_new_key() -> None:
         assert registry.is_revoked("ann") and registry.host(REKEYED.key) is None
 
 
-def test_a_member_entry_grants_in_any_order_and_its_deletion_changes_the_topic() -> None:
+def test_a_member_entry_grants_in_any_order_and_its_deletion_is_reported() -> None:
     for order in permutations(
         (ENROLMENT, MEMBER, TOPIC, PERMISSION, entry("groups/crew", topic_schema.names_value([])))
     ):
@@ -66,7 +66,8 @@ def test_a_member_entry_grants_in_any_order_and_its_deletion_changes_the_topic()
         assert before.may_receive(7, ANN.number) and ANN.number in crew
         registry.apply(entry(MEMBER.key, None))
         after = registry.topics()
-        assert after.changed(before) == {7} and not after.may_receive(7, ANN.number) and ANN.number not in crew
+        assert after.departed_since(before) == {ANN.number} and not after.changed(before)
+        assert not after.may_receive(7, ANN.number) and ANN.number not in crew
 
 
 def test_a_host_stays_a_member_while_the_list_or_an_entry_names_it() -> None:

@@ -346,7 +346,12 @@ def test_a_start_builds_the_same_registry_as_single_updates(_: int, seed: int) -
     registry = registry_of()
     topics = registry.topic_registry
     for each in arriving:
+        before = {name: set(topics.host_groups.numbers(name) or ()) for name in "xy"}
         registry.apply(each)
+        departed = topics.host_groups.take_departed()
+        for name, numbers in before.items():
+            members = {record.number for record in map(registry.named, topics.host_groups.members(name)) if record}
+            assert (topics.host_groups.numbers(name) or set()) == members and numbers - members <= departed
         unknown = {f"groups/{name}": tuple(filter(topics.is_unknown, hosts)) for name, hosts in topics.groups().items()}
         assert topics.unknown_names() == {key: hosts for key, hosts in unknown.items() if hosts}
     assert answers(registry) == answers(registry_of(*arriving))
