@@ -82,7 +82,7 @@ class Contender(NamedTuple):
     """True if the order is not the one that the enrolling station has assigned."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True)  # never changed, but freezing slows its construction
 class HostState:
     """The state of one host name. The session and the subscriptions belong to its newest incarnation."""
 
@@ -134,7 +134,7 @@ class HostState:
 
     def __post_init__(self) -> None:
         if not self.joined_at:
-            object.__setattr__(self, "own_floor", self.floor)
+            self.own_floor = self.floor
 
     @property
     def has_expired(self) -> bool:

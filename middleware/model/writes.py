@@ -124,7 +124,7 @@ UNKNOWN_POSITION: Final = 1 << 62
 """The value of `RecordImage.sent` while the host is attached: any entry may have been sent before a crash."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class RecordImage:
     """The in-memory form (*image*) of a stored custody record, without its spool (docs/internals/custody.md).
 
@@ -172,7 +172,7 @@ class RecordImage:
         return (*self.host_id, self.arrival_epoch)
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class HostEntry:
     """A host's membership, as derived from the log entries delivered at this station."""
 

@@ -42,8 +42,8 @@ class Registry:
         """The highest sequence number delivered, by incarnation. An entry at or below it is a duplicate."""
         self.entered: dict[HostId, int] = {}
         """The highest sequence number among this station's own entries that are not delivered yet."""
-        for _, state in sorted(image.host_states.items()):
-            self.put(state)
+        for host in sorted(image.host_states):
+            self.put(image.host_states[host])
         for origin in table.origins:
             for row in origin.rows:
                 if row.kind not in STATION_KINDS and (row.position is not None or row.slot == own):

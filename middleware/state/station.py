@@ -83,7 +83,7 @@ class StationState:
         own: This station's slot.
         founders: The slots of the members, used if `image` has no membership view.
         settings: The initial settings.
-        image: The contents of the store.
+        image: The contents of the store. Its custody records are taken out of it.
         encode_item: The encoder of a message into the payload that hosts receive.
         on_own_row: Called with each log entry that this station originates.
         layout: The initial cluster layout.
@@ -119,7 +119,7 @@ class StationState:
         """The hybrid clock."""
         self.clock_lag = image.clock_lag
         """The stored lag of the wall clock behind the fastest peer's. `live.skew` maintains it."""
-        self.hosts = dict(sorted(image.hosts.items()))
+        self.hosts = {number: image.hosts[number] for number in sorted(image.hosts)}
         """The membership of each host, by host number, as derived from delivered log entries."""
         self.names: dict[int, str] = {}
         """The host names by number, from the configuration. `numbers` is the inverse."""
@@ -134,7 +134,7 @@ class StationState:
         """The number of messages retained since the start whose sender's number had no name, or had lost it."""
         self.records: dict[HostId, dict[int, Record]] = {}
         """The custody records, by host incarnation and arrival epoch."""
-        self._incarnations: dict[int, list[int]] = {}
+        self._incarnations: dict[int, tuple[int, ...]] = {}
         """The incarnations that have records, by host number."""
         self.channels: dict[Channel, HostSession] = {}
         """The session on each channel that has one."""
@@ -150,9 +150,8 @@ class StationState:
         self.configured = False
         """True once the topics have been configured. Until then no subscription counts as denied."""
         self.spools = Spools()
-        for _, record_image in sorted(image.records.items()):
-            record = Record.of(record_image)
-            self.add(record)
+        for key in sorted(image.records):
+            self.add(Record.of(image.records.pop(key)))  # the next record can reuse the image's memory
         self.stations: tuple[tuple[str, int, str, bytes], ...] = ()
         """(id, slot, endpoint, key) of the stations that serve hosts, for WELCOME and MOVE."""
         self.replacements: Mapping[int, int] = {}
@@ -247,7 +246,8 @@ class StationState:
         """Register `record` in memory."""
         if record.host_id not in self.records:
             self.records[record.host_id] = {}
-            self._incarnations.setdefault(record.host_id[0], []).append(record.host_id[1])
+            number, incarnation = record.host_id
+            self._incarnations[number] = (*self._incarnations.get(number, ()), incarnation)
         self.records[record.host_id][record.arrival_epoch] = record
 
     def remove(self, record: Record) -> None:
@@ -257,10 +257,9 @@ class StationState:
         del stays[record.arrival_epoch]
         if not stays:
             del self.records[record.host_id]
-            incarnations = self._incarnations[record.host_id[0]]
-            incarnations.remove(record.host_id[1])
-            if not incarnations:
-                del self._incarnations[record.host_id[0]]
+            number, incarnation = record.host_id
+            if others := tuple(other for other in self._incarnations.pop(number) if other != incarnation):
+                self._incarnations[number] = others
 
     def get(self, host_id: HostId, arrival_epoch: int) -> Record | None:
         """Return the record of the stay that began with `arrival_epoch`, or None."""

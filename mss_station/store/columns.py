@@ -33,7 +33,6 @@ RECORD_COLUMNS: Final = (
     "host, incarnation, arr, last_epoch, session_epoch, highest_epoch, base, base_cursor, sent, past, moved_slot,"
     " moved_epoch, joining, gap, tokens, ephemeral, away_since, shift, legacy"
 )
-_RECORD_NAMES: Final = RECORD_COLUMNS.split(", ")
 HOST_COLUMNS: Final = "number, incarnation, stamp_order, stamp_slot, stamp_n, gone, replaced, taken"
 
 KINDS: Final = {int(kind): kind for kind in Kind}
@@ -87,7 +86,7 @@ def vector_blob(vector: Vector) -> bytes:
 
 def vector(blob: bytes) -> Vector:
     """Decode the result of `vector_blob`."""
-    return _vector_struct(len(blob) // 8).unpack(blob)
+    return () if blob == b"" else _vector_struct(len(blob) // 8).unpack(blob)
 
 
 def stamp_blob(stamp: tuple[tuple[int, int], ...]) -> bytes:
@@ -198,27 +197,36 @@ def record_columns(image: RecordImage) -> tuple[Any, ...]:
     )
 
 
-def record_image(columns: Sequence[Any]) -> RecordImage:
+class Shared(dict[Any, Any]):
+    """Maps a value to the first equal one that was looked up, so that the rows about one host share their objects."""
+
+    def __missing__(self, value: Any) -> Any:
+        self[value] = value
+        return value
+
+
+def record_image(columns: Sequence[Any], shared: Shared) -> RecordImage:
     """Decode a custody record from RECORD_COLUMNS."""
-    column = dict(zip(_RECORD_NAMES, columns, strict=True))
+    host, incarnation, arrival_epoch, last_epoch, session_epoch, highest_epoch, base, base_cursor, *rest = columns
+    sent, past, moved_slot, moved_epoch, join, gap, tokens, ephemeral, away_since, shift, legacy = rest
     return RecordImage(
-        host_id=(column["host"], unsigned(column["incarnation"])),
-        arrival_epoch=column["arr"],
-        last_epoch=column["last_epoch"],
-        session_epoch=column["session_epoch"],
-        highest_epoch=column["highest_epoch"],
-        base=vector(column["base"]),
-        base_cursor=column["base_cursor"],
-        sent=column["sent"],
-        past=vector(column["past"]),
-        moved_to=None if column["moved_slot"] is None else (column["moved_slot"], column["moved_epoch"]),
-        join=column["joining"],
-        gap=bool(column["gap"]),
-        tokens=bool(column["tokens"]),
-        ephemeral=bool(column["ephemeral"]),
-        away_since=column["away_since"],
-        shift=column["shift"],
-        legacy=None if column["legacy"] is None else _legacy(column["legacy"]),
+        host_id=(shared[host], shared[unsigned(incarnation)]),
+        arrival_epoch=arrival_epoch,
+        last_epoch=last_epoch,
+        session_epoch=session_epoch,
+        highest_epoch=highest_epoch,
+        base=shared[vector(base)],
+        base_cursor=shared[base_cursor],
+        sent=shared[sent],
+        past=shared[vector(past)],
+        moved_to=None if moved_slot is None else (moved_slot, moved_epoch),
+        join=join,
+        gap=bool(gap),
+        tokens=bool(tokens),
+        ephemeral=bool(ephemeral),
+        away_since=shared[away_since],
+        shift=shift,
+        legacy=None if legacy is None else _legacy(legacy),
     )
 
 
@@ -243,15 +251,15 @@ def host_columns(entry: HostEntry) -> tuple[Any, ...]:
     return entry.number, signed(entry.incarnation), *entry.stamp, entry.gone, vector_blob(entry.replaced), taken
 
 
-def host_entry(columns: tuple[Any, ...]) -> HostEntry:
+def host_entry(columns: tuple[Any, ...], shared: Shared) -> HostEntry:
     """Decode a host's membership entry from HOST_COLUMNS."""
     number, incarnation, order, slot, n, gone, replaced, taken = columns
     ends = vector(taken)
     return HostEntry(
-        number=number,
-        incarnation=unsigned(incarnation),
-        stamp=(order, slot, n),
+        number=shared[number],
+        incarnation=shared[unsigned(incarnation)],
+        stamp=shared[order, slot, n],
         gone=bool(gone),
         replaced=vector(replaced),
-        collected=tuple(zip(ends[::2], ends[1::2], strict=True)),
+        collected=tuple(zip(ends[::2], ends[1::2], strict=True)) if ends else (),
     )

@@ -13,7 +13,7 @@ from json.encoder import encode_basestring_ascii as quoted
 from typing import Any, Final
 from zlib import crc32
 
-from roamcast.middleware.model.config_records import Entry, LanImage, Version
+from roamcast.middleware.model.config_records import Entry, LanImage, Version, has_seen
 from roamcast.mss_station.store.checksums import corrupt
 from roamcast.mss_station.store.lan import ENTRY_NAMES, NEWEST_FIRST, select_history, version_of
 
@@ -46,8 +46,10 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
     (image.alive,) = connection.execute("SELECT alive FROM self").fetchone()
     _load_entries(connection, image)
     for line in select_history(connection, OTHER_LINES):
-        image.apply(line)
-        image.forget(line.entry.key)
+        current = image.entries.get(line.entry.key)
+        if current is None or not has_seen(current, line.entry.version):
+            image.apply(line)
+            image.forget(line.entry.key)
     return image
 
 

@@ -40,13 +40,18 @@ def load_state(connection: sqlite3.Connection, backlog: Backlog) -> DurableState
             if row.position is None and row.kind in CONTROL_KINDS:
                 row.item = columns.item(slot, row.n, *connection.execute(ROW_ITEM, values[:1]).fetchone())
             state.rows[row.id] = row
+    state.host_states = load_host_states(connection)
+    known = (
+        value for host in state.host_states.values() for value in (host.number, host.floor, host.cursor, host.since)
+    )
+    shared = columns.Shared((value, value) for value in known)
     for values in connection.execute(f"SELECT {columns.RECORD_COLUMNS} FROM record ORDER BY host, incarnation, arr"):
-        image = columns.record_image(values)
+        image = columns.record_image(values, shared)
         state.records[image.key] = image
     for origin, *rest in connection.execute(
         f"SELECT origin, {columns.RECORD_COLUMNS} FROM held ORDER BY host, incarnation, arr"
     ):
-        image = columns.record_image(rest)
+        image = columns.record_image(rest, shared)
         state.held[image.key] = origin, image
     for host, incarnation, arrival_epoch, pos, message, topic, sub in connection.execute(
         "SELECT host, incarnation, arr, pos, message, topic, sub FROM spool ORDER BY host, incarnation, arr, pos"
@@ -57,9 +62,8 @@ def load_state(connection: sqlite3.Connection, backlog: Backlog) -> DurableState
         slot, n = columns.message_id(key)
         state.items[slot, n] = SpoolItem(slot, n, columns.item_unread(slot, n, size, checksum), size)
     for values in connection.execute(f"SELECT {columns.HOST_COLUMNS} FROM host ORDER BY number"):
-        entry = columns.host_entry(values)
+        entry = columns.host_entry(values, shared)
         state.hosts[entry.number] = entry
-    state.host_states = load_host_states(connection)
     state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)

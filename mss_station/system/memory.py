@@ -11,8 +11,9 @@ import gc
 import mmap
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cache
 from typing import Final
 
 INTERVAL_S: Final = 10.0
@@ -45,6 +46,7 @@ def long_lived() -> Iterator[None]:
         if collecting:
             gc.freeze()
             gc.enable()
+        return_free_memory()
 
 
 def collect_frozen() -> None:
@@ -88,15 +90,25 @@ class CollectionPacer:
             gc.collect(1)
 
 
+@cache
+def _find_trim() -> Callable[[ctypes.c_size_t], int] | None:
+    return getattr(ctypes.CDLL(None), "malloc_trim", None)
+
+
+def return_free_memory() -> None:
+    """Call glibc's `malloc_trim`. With another C library, do nothing."""
+    if (trim := _find_trim()) is not None:
+        trim(ctypes.c_size_t(0))
+
+
 @contextmanager
 def returning_free_memory(interval_s: float = INTERVAL_S) -> Iterator[None]:
-    """Call glibc's `malloc_trim` periodically in a thread. With another C library, do nothing."""
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    """Call `return_free_memory` periodically in a thread."""
     ended = threading.Event()
 
     def run() -> None:
-        while trim is not None and not ended.wait(interval_s):
-            trim(ctypes.c_size_t(0))
+        while not ended.wait(interval_s):
+            return_free_memory()
 
     thread = threading.Thread(target=run, name="roamcast-memory", daemon=True)
     thread.start()
