@@ -40,7 +40,7 @@ from benchmarks.releases import run as releases
 from benchmarks.releases import tables as release_tables
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.plan import Plan, default_plan, quick_plan
-from benchmarks.station import fan_out, headers, latency, log_cost, restart, scrubbing, tables
+from benchmarks.station import fan_out, headers, latency, log_cost, restart, scrubbing, sleeping, tables
 from benchmarks.station_link import causal_headers, publish
 from benchmarks.topics import costs as topic_costs
 from benchmarks.topics import fan as topic_fan
@@ -109,6 +109,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
         "--kotlin": "CPU per message and shrunk size of the Kotlin agent, against Paho's Java client",
         "--restart": "the return of 3,000 hosts to a restarted station that gets a tenth of a core",
+        "--sleeping": "memory and start-up CPU of a station with 20,000 absent, revoked or erased hosts",
         "--erasure": "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure",
         "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",
         "--bridge": "rates, latency and takeover of the PostgreSQL bridge, against a plain agent; the cost of `claim`",
@@ -216,6 +217,9 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
     if args.restart:
         hosts = restart.QUICK_HOSTS if args.quick else restart.HOSTS
         return lambda workdir, plan: restart.measure(workdir, hosts), restart.report, restart.passed
+    if args.sleeping:
+        size = (sleeping.QUICK_HOSTS, sleeping.QUICK_ROUNDS) if args.quick else (sleeping.HOSTS, sleeping.ROUNDS)
+        return lambda workdir, plan: sleeping.measure(workdir, *size), sleeping.report, lambda results: True
     if args.erasure:
         seconds = scrubbing.QUICK_SECONDS if args.quick else scrubbing.SECONDS
         return lambda workdir, plan: scrubbing.measure(workdir, seconds), scrubbing.report, lambda results: True
@@ -309,7 +313,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.topics or args.live or args.headers or args.clusters or args.failover or args.peers is not None
-    long = long or args.restart or args.kotlin or args.releases is not None
+    long = long or args.sleeping or args.restart or args.kotlin or args.releases is not None
     signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
