@@ -64,8 +64,8 @@ exit codes:
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
      8 + 2 x stations bytes; stations did not converge; the audit, the relay or the bridge
-     missed a limit; the agent's import cost more than paho's; or a live flood more than doubled
-     the latency of durable messages
+     missed a limit; the agent's import cost more than paho's; a live flood more than doubled
+     the latency of durable messages; or a running station was taken for dead
   2  usage error
   3  the benchmark could not run
 """
@@ -114,6 +114,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",
         "--bridge": "rates, latency and takeover of the PostgreSQL bridge, against a plain agent; the cost of `claim`",
         "--bridge-writers": "slow commits of 16 writers into the bridge's outbox, against a plain table",
+        "--deployment": "three stations with 100,000 hosts and the bridge: rates, failover, backup, join, retirement",
         "--failover": "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
     }.items():
         modes.add_argument(flag, action="store_true", help=description)
@@ -141,8 +142,13 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         metavar="WORKLOAD",
         help=f"the current code against earlier releases (default: all of {', '.join(releases.WORKLOADS)})",
     )
+    parser.add_argument(
+        "--prepared", type=Path, metavar="DIR", help="with --deployment: keep the enrolled hosts here for later runs"
+    )
     peer_options.add_arguments(parser, modes)
     args = parser.parse_args(arguments)
+    if args.prepared and not args.deployment:
+        parser.error("--prepared needs --deployment")
     peer_options.check_arguments(parser, args)
     try:
         args.hosts = tuple(int(number) for number in args.hosts.split(","))
@@ -226,6 +232,17 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
     if args.relay:
         connections = web_relay.QUICK_HOSTS if args.quick else web_relay.HOSTS
         return lambda workdir, plan: web_relay.measure(workdir, connections), web_relay.report, web_relay.passed
+    if args.deployment:
+        from benchmarks.deployment import run as deployment
+        from benchmarks.deployment import tables as deployment_tables
+        from benchmarks.deployment import verdicts
+
+        size = deployment.QUICK if args.quick else deployment.FULL
+        return (
+            lambda workdir, plan: deployment.measure(workdir, plan, size, args.prepared),
+            deployment_tables.report,
+            verdicts.passed,
+        )
     if args.bridge:
         from benchmarks.bridge import run as bridge
 
@@ -313,7 +330,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGALRM, on_alarm)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     long = args.topics or args.live or args.headers or args.clusters or args.failover or args.peers is not None
-    long = long or args.sleeping or args.restart or args.kotlin or args.releases is not None
+    long = long or args.sleeping or args.restart or args.kotlin or args.deployment or args.releases is not None
     signal.alarm(AUDIT_LIMIT_S if args.audit is not None else LONG_LIMIT_S if long else LIMIT_S)
     plan.progress(load_line("before"))
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))

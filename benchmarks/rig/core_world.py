@@ -51,11 +51,7 @@ class CoreStation:
     def __init__(self, world: CoreWorld, slot: int) -> None:
         self._world = world
         self.slot = slot
-        workdir = world.workdir / f"core{slot}"
-        workdir.mkdir()
-        identity = StationIdentity(f"s{slot}", slot, slot)
-        Store.create(workdir, identity)
-        self.store = Store.open(workdir, identity)
+        self.store = world.open_store(slot)
         self.core = StationCore(
             slot=slot, founders=world.slots, settings=world.settings, image=self.store.load(), encode_item=encode_item
         )
@@ -76,7 +72,7 @@ class CoreStation:
         inputs, self.inputs = self.inputs, []
         began = time.thread_time()
         core = self.core
-        core.begin(self._world.now, WALL + self._world.now)
+        core.begin(self._world.now, self._world.wall + self._world.now)
         for slot, data in inbox:
             frame = cast(PeerFrame, decode_peer(data))
             self.received[type(frame).__name__] += 1
@@ -214,6 +210,9 @@ class CoreHost:
 class CoreWorld:
     """Fully connected stations with slots 1 to `stations`."""
 
+    wall = WALL
+    """The UTC time at which `now` was 0."""
+
     def __init__(self, workdir: Path, stations: int, **settings: Any) -> None:
         workdir.mkdir()
         self.workdir = workdir
@@ -225,6 +224,14 @@ class CoreWorld:
         self.stations = {slot: CoreStation(self, slot) for slot in self.slots}
         for station in self.stations.values():
             station.tick(StationCore.set_linked)
+
+    def open_store(self, slot: int) -> Store:
+        """Create and open the store of the station `slot`."""
+        directory = self.workdir / f"core{slot}"
+        directory.mkdir()
+        identity = StationIdentity(f"s{slot}", slot, slot)
+        Store.create(directory, identity)
+        return Store.open(directory, identity)
 
     def connect(self, host: CoreHost) -> int:
         """Open a channel for `host` and return its number."""

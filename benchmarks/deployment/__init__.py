@@ -1,0 +1,1 @@
+"""The recommended deployment at full size: three stations with failover, a large fleet, and the bridge."""

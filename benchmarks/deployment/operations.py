@@ -1,0 +1,129 @@
+"""What an operator does to a running group. Each function returns its figures, with times from its own beginning."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from benchmarks.deployment.prepare import HOST_GROUP
+from benchmarks.deployment.site import PATIENCE_S, Site, wait, wait_ready
+from benchmarks.rig.child import ChildFailed, Json
+from examples.support.cluster import Station, invite
+from examples.support.commands import check_command, run_command
+from roamcast.mss_station.admin.batch import NewHost
+from roamcast.mss_station.config.profiles import BACKEND
+from roamcast.mss_station.system.control import ask
+
+SIGN_UPS = 300
+"""The hosts that enrol while a station is down. Their entries change nine in ten buckets of the digest."""
+
+
+def _stopwatch() -> Callable[[], float]:
+    began = time.monotonic()
+    return lambda: time.monotonic() - began
+
+
+def _entries(station: Station) -> int:
+    """Return the size of a station's configuration. The status of a single host needs no scan of the others."""
+    return int(ask(station.directory, {"command": "status", "host": BACKEND})["status"]["configuration"]["entries"])
+
+
+def _wait_configured(station: Station, source: Station) -> None:
+    wanted = _entries(source)
+    wait(lambda: _entries(station) >= wanted, f"{station.id} to receive the configuration")
+
+
+def _take_out(site: Site, station: Station, end: Callable[[], object]) -> Json:
+    hosts = site.traffic.ask("places").get(station.id, 0)
+    sessions_lost = site.traffic.ask("counts")["sessions_lost"]
+    elapsed = _stopwatch()
+    end()
+    site.wait_attached(sessions_lost + hosts)
+    return {"hosts_moved": hosts, "moved_s": elapsed()}
+
+
+def inspect(site: Site) -> Json:
+    """Run the commands that read the whole fleet."""
+    results = {}
+    for command in ("status", "doctor", "hosts list"):
+        elapsed = _stopwatch()
+        done = run_command("mss-station", *command.split(), site.founders[0].directory)
+        if not done.stdout:  # `doctor` also fails for its findings, such as stations on one machine
+            raise ChildFailed(f"mss-station {command} failed: {done.stderr}")
+        results[f"{command.replace(' ', '_')}_s"] = elapsed()
+    return results
+
+
+def back_up(site: Site) -> Json:
+    """Write a backup of a running station."""
+    file, elapsed = site.workdir / "station.backup", _stopwatch()
+    check_command("mss-station", "backup", site.founders[0].directory, file)
+    return {"backup_s": elapsed(), "file_mib": file.stat().st_size >> 20}
+
+
+def fail_over(site: Site) -> Json:
+    """Kill the station that has the bridge and a third of the hosts."""
+    return _take_out(site, site.founders[0], site.founders[0].kill)
+
+
+def recover(site: Site) -> Json:
+    """Enrol some hosts, and then start the station that `fail_over` has killed."""
+    killed, other, _ = site.founders
+    hosts = [NewHost(f"late-{index}", groups=[HOST_GROUP]) for index in range(SIGN_UPS)]
+    other.admin.hosts.enrol_many(hosts, site.workdir / "credentials")
+    elapsed = _stopwatch()
+    killed.spawn()
+    wait_ready(killed)
+    ready_s = elapsed()
+    _wait_configured(killed, other)
+    return {"ready_s": ready_s, "configured_s": elapsed()}
+
+
+def restart(site: Site) -> Json:
+    """Stop a station with SIGTERM, and start it when its hosts have moved."""
+    station, elapsed = site.founders[1], _stopwatch()
+    moved = _take_out(site, station, station.stop)
+    station.spawn()
+    wait_ready(station)
+    return {**moved, "ready_s": elapsed()}
+
+
+def join(site: Site) -> Json:
+    """Invite a fourth station, and run it until it is ready and has the whole configuration."""
+    station, sponsor, elapsed = site.newcomer, site.founders[0], _stopwatch()
+    station.join(invite(sponsor))
+    wait(station.has_joined, f"{station.id} to join")
+    station.spawn()
+    wait_ready(station)
+    ready_s = elapsed()
+    _wait_configured(station, sponsor)
+    return {"ready_s": ready_s, "configured_s": elapsed()}
+
+
+def _retire(site: Site, station: Station) -> Json:
+    remaining = [each for each in site.stations if each.running and each is not station]
+
+    def is_final(at: Station) -> bool:
+        group = ask(at.directory, {"command": "status", "group_only": True})["status"]["group"]
+        return any(end["id"] == station.id and end["cut"] is not None for end in group["ended"]) and not group["held"]
+
+    elapsed = _stopwatch()
+    command = ("mss-station", "stations", "retire", remaining[0].directory, station.id)
+    moved = _take_out(site, station, lambda: check_command(*command))
+    if station.wait_end(PATIENCE_S):
+        raise ChildFailed(f"{station.id} failed to retire:\n{station.output()[-3000:]}")
+    wait(lambda: all(map(is_final, remaining)), f"the removal of {station.id} to become final")
+    return {**moved, "final_s": elapsed()}
+
+
+OPERATIONS: dict[str, Callable[[Site], Json]] = {
+    "commands": inspect,
+    "backup": back_up,
+    "failover": fail_over,
+    "start after the kill": recover,
+    "restart": restart,
+    "join": join,
+    "retiring a founder": lambda site: _retire(site, site.founders[2]),
+    "retiring the new station": lambda site: _retire(site, site.newcomer),
+}
+"""By the name of its phase, in the order in which they must run."""

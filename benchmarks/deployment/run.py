@@ -1,0 +1,105 @@
+"""The order of the phases of `--deployment`. Each phase prints its figures when it ends."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from benchmarks.deployment.jetstream import JetStream
+from benchmarks.deployment.operations import OPERATIONS
+from benchmarks.deployment.prepare import FLEET_FILE
+from benchmarks.deployment.site import Site
+from benchmarks.deployment.tables import listed
+from benchmarks.deployment.verdicts import is_sustained
+from benchmarks.rig.child import REPOSITORY, ChildFailed, Json
+from benchmarks.rig.plan import Plan
+from benchmarks.servers import nats_server
+from benchmarks.servers.debian_packages import nats_can_sync
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """The size of a run."""
+
+    enrolled: int
+    attached: int
+    rates: tuple[int, ...]
+    """Ascending messages per second. The warm-up and the operations run at the first."""
+    step_s: float
+    aftermath_s: float
+    """The time for which traffic continues after an operation, so that its late effects count."""
+
+
+FULL = Workload(100_000, 3_000, (300, 600, 1_000, 1_500, 2_000, 3_000, 4_000, 6_000), 10.0, 3.0)
+QUICK = Workload(2_000, 60, (50, 200), 2.0, 0.5)
+
+
+def _prepare(directory: Path, plan: Plan, workload: Workload) -> None:
+    """Create `directory` unless an earlier run has. Raises ChildFailed if it holds anything else."""
+    sizes = (workload.enrolled, workload.attached)
+    if not directory.exists():
+        plan.progress(f"deployment: preparing {workload.enrolled:,} hosts in {directory}")
+        directory.parent.mkdir(parents=True, exist_ok=True)
+        command = [sys.executable, "-m", "benchmarks.deployment.prepare", str(directory), *map(str, sizes)]
+        subprocess.run(command, cwd=REPOSITORY, check=False)
+    file = directory / FLEET_FILE
+    fleet = json.loads(file.read_text()) if file.is_file() else None
+    if fleet is None or (fleet["enrolled"], len(fleet["awake"])) != sizes:
+        raise ChildFailed(f"{directory} is not a complete preparation of {sizes[0]:,} hosts; name a new directory")
+
+
+def _followed_by(seconds: float, action: Callable[[Site], Json], site: Site) -> Json:
+    results = action(site)
+    time.sleep(seconds)
+    return results
+
+
+def _climb(name: str, plan: Plan, workload: Workload, offer: Callable[[int], Json]) -> list[Json]:
+    """Warm up, and then offer each rate until one is not sustained."""
+    offer(workload.rates[0])
+    steps = []
+    for rate in workload.rates:
+        steps.append(offer(rate))
+        plan.progress(f"{name}: {listed(steps[-1])}")
+        if not is_sustained(steps[-1]):
+            break
+    return steps
+
+
+def _measure_stations(site: Site, plan: Plan, workload: Workload) -> Json:
+    steady = partial(_followed_by, workload.step_s, lambda site: {})
+    rates = _climb("Roamcast", plan, workload, lambda rate: site.measure(rate, steady))
+    operations = {}
+    for name, operation in OPERATIONS.items():
+        operations[name] = site.measure(workload.rates[0], partial(_followed_by, workload.aftermath_s, operation))
+        plan.progress(f"{name}: {listed(operations[name])}")
+    checks = site.check()
+    plan.progress(f"checks: {listed(checks)}")
+    return {"rates": rates, "operations": operations, **checks}
+
+
+def _measure_jetstream(workdir: Path, plan: Plan, workload: Workload) -> list[Json]:
+    program = nats_server.find()
+    if program is None or not nats_can_sync(program):
+        return []
+    with ExitStack() as stack:
+        servers = JetStream(stack, workdir / "jetstream", workload.attached, program)
+        return _climb("JetStream", plan, workload, lambda rate: servers.offer(rate, workload.step_s))
+
+
+def measure(workdir: Path, plan: Plan, workload: Workload, prepared: Path | None = None) -> Json:
+    """Run the benchmark on a copy of the stations in `prepared`, which is created if it does not exist."""
+    prepared = (prepared or workdir / "prepared").absolute()
+    _prepare(prepared, plan, workload)
+    plan.progress("deployment: starting the stations, the bridge and the hosts")
+    with ExitStack() as stack:
+        results = _measure_stations(Site(stack, workdir, prepared), plan, workload)
+    jetstream = _measure_jetstream(workdir, plan, workload)
+    return {"enrolled": workload.enrolled, "attached": workload.attached, **results, "jetstream": jetstream}

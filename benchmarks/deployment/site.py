@@ -1,0 +1,157 @@
+"""The running deployment: the stations, PostgreSQL, the bridge and the attached hosts."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from functools import partial
+from pathlib import Path
+
+import psycopg
+
+from benchmarks.deployment.inbox import inbox_faults
+from benchmarks.deployment.pauses import metered_main, read_pauses
+from benchmarks.deployment.prepare import FLEET_FILE, STATIONS, install
+from benchmarks.rig.child import Child, ChildFailed, Json
+from benchmarks.rig.cpu import process_cpu_s, resident_kib
+from benchmarks.servers.postgres import Postgres
+from examples.support.cluster import Station
+from roamcast.mss_station.config.profiles import BACKEND
+from roamcast.mss_station.system.control import ControlError, ask
+from roamcast.mss_station.system.files import read_station
+from roamcast.mss_station.testing.local_station import fork_command
+
+POLL_S = 0.1
+PATIENCE_S = 300.0
+DRAIN_S_MAX = 60.0
+"""The time after which a message that is not in the inbox counts as lost."""
+
+
+def happens(condition: Callable[[], object], within_s: float) -> bool:
+    """Return whether `condition` becomes true in time. It is tested rarely, so that this costs the stations little."""
+    end = time.monotonic() + within_s
+    while not condition():
+        if time.monotonic() > end:
+            return False
+        time.sleep(POLL_S)
+    return True
+
+
+def wait(condition: Callable[[], object], what: str) -> None:
+    """Wait until `condition` is true. Raises ChildFailed."""
+    if not happens(condition, PATIENCE_S):
+        raise ChildFailed(f"waited {PATIENCE_S:g} s in vain for {what}")
+
+
+def wait_ready(station: Station) -> None:
+    """Wait until a station accepts messages. Raises ChildFailed."""
+
+    def is_ready() -> bool:
+        if not station.running:
+            raise ChildFailed(f"{station.id} has exited:\n{station.output()[-3000:]}")
+        try:
+            return bool(ask(station.directory, {"command": "health"})["health"]["ready"])
+        except ControlError:
+            return False
+
+    wait(is_ready, f"{station.id} to become ready")
+
+
+class Site:
+    """All processes, started from a copy of the directory `prepared`. `stack` stops them."""
+
+    def __init__(self, stack: ExitStack, workdir: Path, prepared: Path) -> None:
+        self.workdir = workdir
+        url = stack.enter_context(Postgres()).create_database()
+        self._database = stack.enter_context(psycopg.connect(url, autocommit=True))
+        launch = partial(fork_command, program=metered_main)
+        slots = range(1, STATIONS + 2)
+        self.stations = [stack.enter_context(closing(Station(workdir, slot, launch))) for slot in slots]
+        *self.founders, self.newcomer = self.stations
+        install(prepared, self.founders)
+        for station in self.founders:
+            station.spawn()
+        for station in self.founders:
+            wait_ready(station)
+        self._bridge_pid = self._start_bridge(stack, url)
+        places = json.loads((prepared / FLEET_FILE).read_text())["awake"]
+        self.hosts: list[str] = [place["name"] for place in places]
+        self.traffic = stack.enter_context(closing(self._start_hosts(places)))
+        self.wait_attached()
+
+    def _start_bridge(self, stack: ExitStack, url: str) -> int:
+        credential, log = self.workdir / "backend.toml", self.workdir / "bridge.log"
+        self.founders[0].admin.hosts.enrol(BACKEND, out=credential)
+        with log.open("ab") as output:
+            bridge = fork_command(["bridge", str(credential), "--database", url], output, os.environ)
+        stack.callback(bridge.wait)
+        stack.callback(bridge.send_signal, signal.SIGKILL)
+        wait(lambda: "attached:" in log.read_text(), "the bridge to attach")
+        self.founders[0].admin.sync(PATIENCE_S)
+        return bridge.pid
+
+    def _start_hosts(self, places: list[Json]) -> Child:
+        infos = [read_station(station.directory).info for station in self.founders]
+        addresses = {info.slot: {"endpoint": info.hosts, "key": info.key} for info in infos}
+        file = self.workdir / "hosts.json"
+        file.write_text(json.dumps([place | addresses[place["slot"]] for place in places]))
+        return Child("hosts", self.workdir, "deployment.traffic", file)
+
+    def wait_attached(self, sessions_lost: int = 0) -> None:
+        """Wait until all hosts are attached, after they have lost at least so many sessions since the start."""
+
+        def are_attached() -> bool:
+            counts = self.traffic.ask("counts")
+            return bool(counts["open"] == len(self.hosts) and counts["sessions_lost"] >= sessions_lost)
+
+        wait(are_attached, "the hosts to attach")
+
+    def measure(self, rate: int, action: Callable[[Site], Json]) -> Json:
+        """Run `action` while the hosts send at `rate`, and wait for their messages. Return the phase's figures.
+
+        An action that stops a station returns the number of that station's hosts as `hosts_moved`.
+        """
+        cpu_before = {pid: process_cpu_s(pid) for pid in self._pids().values()}
+        before = self.traffic.ask("offer", rate=rate)
+        results = action(self)
+        after = self.traffic.ask("offer", rate=0)
+        seconds, pids = after["at"] - before["at"], self._pids()
+        cores = {name: (process_cpu_s(pid) - cpu_before.get(pid, 0)) / seconds for name, pid in pids.items()}
+        happens(partial(self._has_drained, after["sent"]), DRAIN_S_MAX)
+        drained = self.traffic.ask("counts")
+        pauses = {each.id: found for each in self.stations if (found := read_pauses(each.directory, before["at"]))}
+        return {
+            "results": results,
+            "rate": rate,
+            "offered": (after["sent"] - before["sent"]) / seconds,
+            **self.traffic.ask("waits", first=before["confirmed"]),
+            "drain_s": drained["at"] - after["at"],
+            "abandoned": drained["sessions_lost"] - before["sessions_lost"] - results.get("hosts_moved", 0),
+            "pause_s": {id: max(pause.seconds for pause in found) for id, found in pauses.items()},
+            "pause_cpu_s": {id: max(pause.cpu_s for pause in found) for id, found in pauses.items()},
+            "cores": cores,
+            "mib": {name: resident_kib(pid) >> 10 for name, pid in pids.items()},
+        }
+
+    def _pids(self) -> dict[str, int]:
+        stations = {each.id: each.process.pid for each in self.stations if each.process is not None and each.running}
+        return {**stations, "bridge": self._bridge_pid, "hosts": self.traffic.pid}
+
+    def _has_drained(self, sent: int) -> bool:
+        [(rows,)] = self._database.execute("SELECT count(*) FROM roamcast.inbox")
+        return bool(rows >= sent and self.traffic.ask("counts")["confirmed"] >= sent)
+
+    def check(self) -> Json:
+        """Return the number of messages, the faults in the inbox, and how often a station has found itself isolated."""
+        counts = self.traffic.ask("counts")
+        rows = self._database.execute("SELECT sender, body FROM roamcast.inbox ORDER BY id")
+        faults = inbox_faults(self.hosts, counts["sent"], rows)
+        return {
+            "messages": counts["sent"],
+            "faults": {**faults, "unconfirmed": counts["sent"] - counts["confirmed"]},
+            "isolations": sum(station.output().count(" isolated: ") for station in self.stations),
+        }
