@@ -6,8 +6,9 @@ versions. A peer that is not a known member is answered, and its session is then
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any
 
 from roamcast.middleware.lan_update.effects import SendLan
@@ -40,7 +41,7 @@ class PeerSession:
     sync: bool = False
     """True if the digest is to be sent."""
     describe: dict[int, None] = field(default_factory=dict)
-    """The buckets whose versions are to be listed."""
+    """The buckets whose versions are to be listed, in that order."""
     want: dict[str, Version] = field(default_factory=dict)
     """The keys to request, each with the newer version that the peer has."""
     dirty: dict[str, None] = field(default_factory=dict)
@@ -48,7 +49,7 @@ class PeerSession:
     failed_keys: dict[str, None] = field(default_factory=dict)
     """The keys of failed packets. They return to `dirty` when the peer responds again."""
     overflowed: bool = False
-    """True if a queue has overflowed. The digest is then sent once the queues are empty."""
+    """True if keys were left out of a queue. The digest is then sent once the queues are empty."""
     lapsed: bool = False
     """True if a packet has failed and the peer has not responded since."""
     retry_at: int = 0
@@ -84,7 +85,7 @@ def make_packet(
     """Dequeue as much as fits in one packet, and return the packet; None if there is nothing to send.
 
     Version lists and requested keys share `entries_bytes_max`, and the entries have the same budget again. At least one
-    whole bucket and one entry are always included.
+    whole bucket and one entry are included, whatever their size.
     """
     if session.is_idle():
         return None
@@ -93,9 +94,9 @@ def make_packet(
         session.overflowed = False
     sums = tuple(replica.digest.sums) if session.sync else ()
     session.sync = False
-    described, versions, room = _describe(session, replica, settings.entries_bytes_max)
+    described, versions, room = _describe(session, replica, settings)
     want = _wanted(session, replica, room)
-    entries = tuple(_entries(session, replica, settings))
+    entries = _entries(session, replica, settings)
     if not (sums or described or want or entries):
         return None
     return LanPacket(
@@ -111,21 +112,32 @@ def make_packet(
 
 
 def _describe(
-    session: PeerSession, replica: Replica, room: int
+    session: PeerSession, replica: Replica, settings: LanSettings
 ) -> tuple[tuple[int, ...], tuple[tuple[str, Version, frozenset[str]], ...], int]:
-    """Return the buckets that fit, the versions of their keys, and the bytes that remain."""
-    described: list[int] = []
-    lines: list[tuple[str, Version, frozenset[str]]] = []
-    for bucket in sorted(session.describe):
-        held = [replica.entries[key] for key in replica.digest.keys[bucket]]
+    """Return the buckets that fit, the versions of their keys, and the bytes that remain.
+
+    Nothing is listed while many entries are queued, because the peer's requests would overflow that queue.
+    """
+    room = settings.entries_bytes_max
+    if len(session.dirty) >= settings.versions_max:
+        return (), (), room
+    left = settings.versions_max
+    chosen: dict[int, list[Entry]] = {}
+    for bucket in list(session.describe):
+        keys = replica.digest.keys[bucket]
+        if chosen and len(keys) > left:
+            break
+        held = [replica.entries[key] for key in keys]
         size = sum(map(_line_bytes, held))
-        if described and size > room:
+        if chosen and size > room:
             break
         room -= size
-        described.append(bucket)
-        lines += [(entry.key, entry.version, entry.holders) for entry in held]
+        left -= len(held)
+        chosen[bucket] = held
         del session.describe[bucket]
-    return tuple(described), tuple(lines), room
+    described = tuple(sorted(chosen))
+    lines = tuple((entry.key, entry.version, entry.holders) for bucket in described for entry in chosen[bucket])
+    return described, lines, room
 
 
 def _wanted(session: PeerSession, replica: Replica, room: int) -> tuple[str, ...]:
@@ -141,21 +153,23 @@ def _wanted(session: PeerSession, replica: Replica, room: int) -> tuple[str, ...
     return tuple(wanted)
 
 
-def _entries(session: PeerSession, replica: Replica, settings: LanSettings) -> Iterator[Entry]:
-    """Yield the queued entries that fit. Membership entries come first, since they authenticate the others."""
-    first = [member.key for member in replica.members.values() if member.key in session.dirty]
+def _entries(session: PeerSession, replica: Replica, settings: LanSettings) -> tuple[Entry, ...]:
+    """Dequeue the entries that fit. Membership entries come first, since they authenticate the others."""
+    first = {member.key: None for member in replica.members.values() if member.key in session.dirty}
     room = settings.entries_bytes_max
-    left = settings.entries_max
-    for key in list(dict.fromkeys((*first, *session.dirty))):
+    entries: list[Entry] = []
+    dequeued = []
+    for key in chain(first, (key for key in session.dirty if key not in first)):
         entry = replica.entries.get(key)
         if entry is not None:
-            size = entry_bytes(entry)
-            if left == 0 or (size > room and left < settings.entries_max):
-                return
-            room -= size
-            left -= 1
-            yield entry
+            room -= entry_bytes(entry)
+            if len(entries) == settings.entries_max or (entries and room < 0):
+                break
+            entries.append(entry)
+        dequeued.append(key)
+    for key in dequeued:
         del session.dirty[key]
+    return tuple(entries)
 
 
 def entry_bytes(entry: Entry) -> int:
@@ -178,6 +192,8 @@ class Sessions:
         self._settings = settings
         self._number = boot >> 2
         """The last packet number. It starts at a random value, so an earlier process's `LanAck` matches nothing."""
+        self._compare_at: int | None = None
+        """The time at which a digest makes up for entries that were not relayed."""
 
     def of(self, peer: str) -> PeerSession:
         """Return the session with `peer`, creating it if necessary."""
@@ -215,6 +231,11 @@ class Sessions:
         """Queue the digest for all members."""
         for session in self.members():
             session.sync = True
+
+    def compare_soon(self) -> None:
+        """Send the digest to all members after at most `packet_timeout`, once their queues are empty."""
+        if self._compare_at is None:
+            self._compare_at = self._replica.now + self._settings.packet_timeout
 
     def follow_members(self) -> None:
         """Update the sessions after a membership entry was stored.
@@ -260,6 +281,7 @@ class Sessions:
         """Clear all queues, because this node was removed. If it wrote the removal itself, still send that."""
         replica = self._replica
         self.sessions = {peer: PeerSession() for peer in replica.peers}
+        self._compare_at = None
         key = replica.members[replica.own].key
         if replica.entries[key].version.node == replica.own:
             self.enqueue_for_all(key)
@@ -346,13 +368,16 @@ class Sessions:
             self.enqueue(session, key)
 
     def run_timers(self) -> None:
-        """Abandon the packets that have timed out."""
+        """Abandon the packets that have timed out, and queue the digests of `compare_soon`."""
+        if self._compare_at is not None and self._compare_at <= self._replica.now:
+            self._compare_at = None
+            for session in self.members():
+                session.overflowed = True
         for peer, session in list(self.sessions.items()):
             if session.flight is not None and session.flight.due <= self._replica.now:
                 self.failed(peer, session.flight.number)
 
     def next_deadline(self) -> int | None:
-        """Return when the next packet times out, or None."""
-        return min(
-            (session.flight.due for session in self.sessions.values() if session.flight is not None), default=None
-        )
+        """Return when `run_timers` has work next, or None."""
+        due = [session.flight.due for session in self.sessions.values() if session.flight is not None]
+        return min(due if self._compare_at is None else [*due, self._compare_at], default=None)

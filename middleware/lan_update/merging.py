@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions
+from roamcast.middleware.lan_update.digest import bucket_of
 from roamcast.middleware.lan_update.freshness import Freshness
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
@@ -118,10 +119,18 @@ class Merging:
 
     def _relay(self, session: PeerSession, entry: Entry, received_holders: frozenset[str]) -> None:
         """Relay an entry to the other members unless this node is stale, and back to the sender if it lacks holders."""
-        if not self._freshness.stale:
+        if self._is_initial_bulk(entry):
+            self._sessions.compare_soon()
+        elif not self._freshness.stale:
             self._sessions.enqueue_for_all(entry.key, but=session)
         if entry.holders != received_holders:
             self._sessions.enqueue(session, entry.key)
+
+    def _is_initial_bulk(self, entry: Entry) -> bool:
+        """Return whether the entry is part of a new node's large first transfer, which the others have already."""
+        replica = self._replica
+        is_large = len(replica.entries) - len(replica.members) > self._settings.kept_max
+        return not replica.image.alive and is_large and replica.role(entry.key, None) is None
 
     def _merge_same_version(self, session: PeerSession, held: Entry, holders: frozenset[str]) -> None:
         """Handle a version that both nodes have. For a tombstone, merge the holders."""
@@ -144,10 +153,16 @@ class Merging:
         for key, version, holders in packet.versions:
             listed[key] = None
             self._compare(session, key, version, holders)
+        replica = self._replica
         for bucket in packet.described:
-            for key in list(self._replica.digest.keys[bucket]):
+            if session.overflowed and len(session.dirty) >= self._settings.kept_max:
+                # Only membership entries still fit. The digest that follows an overflow finds the others.
+                keys = [member.key for member in replica.members.values() if bucket_of(member.key) == bucket]
+            else:
+                keys = list(replica.digest.keys[bucket])
+            for key in keys:
                 if key not in listed:
-                    self._handle_missing_at_peer(peer, session, self._replica.entries[key])
+                    self._handle_missing_at_peer(peer, session, replica.entries[key])
 
     def _compare(self, session: PeerSession, key: str, version: Version, holders: frozenset[str]) -> None:
         replica = self._replica
@@ -187,11 +202,16 @@ class Merging:
                     self._sessions.enqueue(session, key)
 
     def compare_digest(self, session: PeerSession, sums: tuple[int, ...]) -> bool:
-        """Queue version lists for the buckets that differ. Return whether the digests are equal."""
-        own = self._replica.digest.sums
+        """Queue version lists for the buckets that differ, and for no others. Return whether the digests are equal.
+
+        Each node lists buckets in an order of its own, so a peer that lacks many gets different ones from each.
+        """
+        replica = self._replica
+        own = replica.digest.sums
         differing = [bucket for bucket in range(BUCKETS) if sums[bucket] != own[bucket]]
-        for bucket in differing:
-            session.describe[bucket] = None
+        differing.sort(key=lambda bucket: bucket_of(f"{replica.own} {bucket}"))
+        queued = [bucket for bucket in session.describe if sums[bucket] != own[bucket]]
+        session.describe = dict.fromkeys([*queued, *differing])
         return not differing
 
 

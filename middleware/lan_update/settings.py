@@ -23,6 +23,8 @@ class LanSettings:
     """The most entries in one packet."""
     entries_bytes_max: int = 512 << 10
     """The budget for a packet's entries. Its version lists and requests share the same budget again."""
+    versions_max: int = 1_000
+    """The most versions in one packet, unless a single bucket has more. None are listed while so many entries wait."""
     kept_max: int = 10_000
     """The most keys in each queue for a peer. The digests find any others."""
     stale_after: int = 25 * DAY

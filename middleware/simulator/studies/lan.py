@@ -51,6 +51,7 @@ def _many_keys(slow: bool, seed: int, share: float) -> bool:
         "updates": 4,
         "entries_max": 100,
         "kept_max": 10_000,
+        "versions_max": 1_000,
         "purges": False,
         "crashes": 0,
         "crash_per_effect": 0.0,

@@ -38,6 +38,7 @@ class KeysOptions(RunOptions):
     keys: int
     entries_max: int
     kept_max: int
+    versions_max: int
     updates: int
     deletes: float
     doubles: float
@@ -85,7 +86,8 @@ class KeysOptions(RunOptions):
     def is_theorem(self) -> bool:
         """Whether theorem 1 applies: no node is partitioned, restored, stale, added or removed."""
         disturbed = self.partitions or self.old_backups or self.young_backups or self.night
-        return not (disturbed or self.joiners or self.removals or self.guarded or self.kept_max < self.keys)
+        is_paced = self.kept_max < self.keys or self.versions_max < self.keys + self.population
+        return not (disturbed or self.joiners or self.removals or self.guarded or is_paced)
 
     def settings(self, day: int) -> LanSettings:
         """Return the nodes' settings. `day` is the time for one pass of the schedule."""
@@ -95,6 +97,7 @@ class KeysOptions(RunOptions):
             exchange_interval=10 * self.timeout,
             entries_max=self.entries_max,
             kept_max=self.kept_max,
+            versions_max=self.versions_max,
             stale_after=stale_after,
             purge_after=2 * stale_after if self.purges else NEVER,
             skew_max=2 * self.timeout if self.guarded else NEVER,
@@ -145,4 +148,6 @@ def draw_keys(seed: int, overrides: Mapping[str, Any] | None = None) -> KeysOpti
         "night": night,
         "purges": skew == 0 and (backup == "old" or pick("purges", True, False)),
     }
+    is_beyond_theorem = joiners or backup or night or drawn["partitions"] or drawn["kept_max"] < keys
+    drawn["versions_max"] = pick("versions_max", 1_000, 1, 4) if is_beyond_theorem else 1_000
     return draw.build({**drawn, "story": story, "keys": keys, "skew": skew})
