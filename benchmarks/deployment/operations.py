@@ -123,7 +123,7 @@ OPERATIONS: dict[str, Callable[[Site], Json]] = {
     "start after the kill": recover,
     "restart": restart,
     "join": join,
-    "retiring a founder": lambda site: _retire(site, site.founders[2]),
     "retiring the new station": lambda site: _retire(site, site.newcomer),
+    "retiring a founder": lambda site: _retire(site, site.founders[2]),
 }
 """By the name of its phase, in the order in which they must run."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import signal
 import time
 from collections.abc import Callable
@@ -79,6 +80,7 @@ class Site:
             wait_ready(station)
         self._bridge_pid = self._start_bridge(stack, url)
         places = json.loads((prepared / FLEET_FILE).read_text())["awake"]
+        random.Random("turns").shuffle(places)  # or the stations would get their messages one after another
         self.hosts: list[str] = [place["name"] for place in places]
         self.traffic = stack.enter_context(closing(self._start_hosts(places)))
         self.wait_attached()

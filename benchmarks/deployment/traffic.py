@@ -5,8 +5,10 @@ They keep running between the benchmark's requests. Each host numbers its messag
 
 from __future__ import annotations
 
+import gc
 import json
 import queue
+import random
 import sys
 import threading
 import time
@@ -17,6 +19,10 @@ from pathlib import Path
 from benchmarks.peers.bodies import numbered
 from benchmarks.rig.agent_fleet import AgentFleet
 from benchmarks.rig.child import Handler, Json, answer, percentile
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.host_frames import VERSION_1_7
 from roamcast.mss_station.config.profiles import BACKEND
 
 IDLE_S = 0.02
@@ -72,6 +78,24 @@ class Traffic:
         return {name: 1_000 * percentile(waits_s, share) for name, share in shares.items()}
 
 
+def _roaming_fleet(places: list[Json]) -> AgentFleet:
+    """Return a fleet in which each host knows the stations of all hosts, and so can fail over."""
+    fleet = AgentFleet(places)
+    stations = sorted({(f"s{each['slot']}", each["slot"], each["endpoint"], each["key"].encode()) for each in places})
+    for host, place in zip(fleet.hosts, places, strict=True):
+        host.core = AgentCore(
+            name=place["name"],
+            stations=stations,
+            enrolled_at=place["slot"],
+            image=AgentImage(),
+            settings=AgentSettings(),
+            rng=random.Random(place["name"]),
+            version=VERSION_1_7,
+        )
+    gc.freeze()
+    return fleet
+
+
 def main(file: Path) -> None:
     """Serve until stdin ends."""
     lines: queue.SimpleQueue[str] = queue.SimpleQueue()
@@ -82,7 +106,7 @@ def main(file: Path) -> None:
 
     reader = threading.Thread(target=read, daemon=True)
     reader.start()
-    with closing(AgentFleet(json.loads(file.read_text()), roams=True)) as fleet:
+    with closing(_roaming_fleet(json.loads(file.read_text()))) as fleet:
         traffic = Traffic(fleet)
         handlers: dict[str, Handler] = {name: getattr(traffic, name) for name in ("offer", "counts", "places", "waits")}
         while reader.is_alive():
