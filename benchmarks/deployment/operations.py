@@ -34,8 +34,8 @@ def _wait_configured(station: Station, source: Station) -> None:
 
 
 def _take_out(site: Site, station: Station, end: Callable[[], object]) -> Json:
-    hosts = site.traffic.ask("places").get(station.id, 0)
-    sessions_lost = site.traffic.ask("counts")["sessions_lost"]
+    hosts = site.hosts.attached_at(station.id)
+    sessions_lost = site.hosts.counts()["sessions_lost"]
     elapsed = _stopwatch()
     end()
     site.wait_attached(sessions_lost + hosts)

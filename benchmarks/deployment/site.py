@@ -14,10 +14,11 @@ from pathlib import Path
 
 import psycopg
 
+from benchmarks.deployment.hosts import Hosts
 from benchmarks.deployment.inbox import inbox_faults
 from benchmarks.deployment.pauses import metered_main, read_pauses
 from benchmarks.deployment.prepare import FLEET_FILE, STATIONS, install
-from benchmarks.rig.child import Child, ChildFailed, Json
+from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.cpu import process_cpu_s, resident_kib
 from benchmarks.servers.postgres import Postgres
 from examples.support.cluster import Station
@@ -79,10 +80,7 @@ class Site:
         for station in self.founders:
             wait_ready(station)
         self._bridge_pid = self._start_bridge(stack, url)
-        places = json.loads((prepared / FLEET_FILE).read_text())["awake"]
-        random.Random("turns").shuffle(places)  # or the stations would get their messages one after another
-        self.hosts: list[str] = [place["name"] for place in places]
-        self.traffic = stack.enter_context(closing(self._start_hosts(places)))
+        self.hosts = Hosts(stack, workdir, self._places(prepared))
         self.wait_attached()
 
     def _start_bridge(self, stack: ExitStack, url: str) -> int:
@@ -96,19 +94,19 @@ class Site:
         self.founders[0].admin.sync(PATIENCE_S)
         return bridge.pid
 
-    def _start_hosts(self, places: list[Json]) -> Child:
+    def _places(self, prepared: Path) -> list[Json]:
         infos = [read_station(station.directory).info for station in self.founders]
         addresses = {info.slot: {"endpoint": info.hosts, "key": info.key} for info in infos}
-        file = self.workdir / "hosts.json"
-        file.write_text(json.dumps([place | addresses[place["slot"]] for place in places]))
-        return Child("hosts", self.workdir, "deployment.traffic", file)
+        places = json.loads((prepared / FLEET_FILE).read_text())["awake"]
+        random.Random("turns").shuffle(places)  # or the stations would get their messages one after another
+        return [place | addresses[place["slot"]] for place in places]
 
     def wait_attached(self, sessions_lost: int = 0) -> None:
         """Wait until all hosts are attached, after they have lost at least so many sessions since the start."""
 
         def are_attached() -> bool:
-            counts = self.traffic.ask("counts")
-            return bool(counts["open"] == len(self.hosts) and counts["sessions_lost"] >= sessions_lost)
+            counts = self.hosts.counts()
+            return bool(counts["open"] == self.hosts.count and counts["sessions_lost"] >= sessions_lost)
 
         wait(are_attached, "the hosts to attach")
 
@@ -118,20 +116,20 @@ class Site:
         An action that stops a station returns the number of that station's hosts as `hosts_moved`.
         """
         cpu_before = {pid: process_cpu_s(pid) for pid in self._pids().values()}
-        before = self.traffic.ask("offer", rate=rate)
+        began, before = time.monotonic(), self.hosts.offer(rate)
         results = action(self)
-        after = self.traffic.ask("offer", rate=0)
-        seconds, pids = after["at"] - before["at"], self._pids()
+        after, ended = self.hosts.offer(0), time.monotonic()
+        seconds, pids = ended - began, self._pids()
         cores = {name: (process_cpu_s(pid) - cpu_before.get(pid, 0)) / seconds for name, pid in pids.items()}
         happens(partial(self._has_drained, after["sent"]), DRAIN_S_MAX)
-        drained = self.traffic.ask("counts")
-        pauses = {each.id: found for each in self.stations if (found := read_pauses(each.directory, before["at"]))}
+        drain_s, drained = time.monotonic() - ended, self.hosts.counts()
+        pauses = {each.id: found for each in self.stations if (found := read_pauses(each.directory, began))}
         return {
             "results": results,
             "rate": rate,
             "offered": (after["sent"] - before["sent"]) / seconds,
-            **self.traffic.ask("waits", first=before["confirmed"]),
-            "drain_s": drained["at"] - after["at"],
+            **self.hosts.waits(),
+            "drain_s": drain_s,
             "abandoned": drained["sessions_lost"] - before["sessions_lost"] - results.get("hosts_moved", 0),
             "pause_s": {id: max(pause.seconds for pause in found) for id, found in pauses.items()},
             "pause_cpu_s": {id: max(pause.cpu_s for pause in found) for id, found in pauses.items()},
@@ -141,17 +139,17 @@ class Site:
 
     def _pids(self) -> dict[str, int]:
         stations = {each.id: each.process.pid for each in self.stations if each.process is not None and each.running}
-        return {**stations, "bridge": self._bridge_pid, "hosts": self.traffic.pid}
+        return {**stations, "bridge": self._bridge_pid, **{each.name: each.pid for each in self.hosts.processes}}
 
     def _has_drained(self, sent: int) -> bool:
         [(rows,)] = self._database.execute("SELECT count(*) FROM roamcast.inbox")
-        return bool(rows >= sent and self.traffic.ask("counts")["confirmed"] >= sent)
+        return bool(rows >= sent and self.hosts.counts()["confirmed"] >= sent)
 
     def check(self) -> Json:
         """Return the number of messages, the faults in the inbox, and how often a station has found itself isolated."""
-        counts = self.traffic.ask("counts")
+        counts = self.hosts.counts()
         rows = self._database.execute("SELECT sender, body FROM roamcast.inbox ORDER BY id")
-        faults = inbox_faults(self.hosts, counts["sent"], rows)
+        faults = inbox_faults(self.hosts.sent(), rows)
         return {
             "messages": counts["sent"],
             "faults": {**faults, "unconfirmed": counts["sent"] - counts["confirmed"]},

@@ -17,27 +17,52 @@ from contextlib import closing
 from pathlib import Path
 
 from benchmarks.peers.bodies import numbered
-from benchmarks.rig.agent_fleet import AgentFleet
-from benchmarks.rig.child import Handler, Json, answer, percentile
+from benchmarks.rig.agent_fleet import AgentFleet, now
+from benchmarks.rig.child import Handler, Json, answer
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import VERSION_1_7
+from roamcast.middleware.model.settings import MS
 from roamcast.mss_station.config.profiles import BACKEND
 
+START_INTERVAL = 5 * MS
+"""The hosts start one after another, so that each attaches at the station that has enrolled it."""
 IDLE_S = 0.02
 BURST_MAX = 20
 """The most messages that a generator which is behind sends without reading."""
 
 
+class RoamingFleet(AgentFleet):
+    """Hosts that know the stations of all hosts, and so can fail over."""
+
+    def __init__(self, places: list[Json]) -> None:
+        super().__init__(places)
+        self.names: list[str] = [place["name"] for place in places]
+        stations = sorted({(f"s{one['slot']}", one["slot"], one["endpoint"], one["key"].encode()) for one in places})
+        for index, (host, place) in enumerate(zip(self.hosts, places, strict=True)):
+            host.core = AgentCore(
+                name=place["name"],
+                stations=stations,
+                enrolled_at=place["slot"],
+                image=AgentImage(),
+                settings=AgentSettings(),
+                rng=random.Random(place["name"]),
+                version=VERSION_1_7,
+            )
+            host.due = now() + index * START_INTERVAL
+            self._timers[index] = host.due, index
+        gc.freeze()
+
+
 class Traffic:
     """A fleet that sends at a steady rate, whether or not its messages are confirmed."""
 
-    def __init__(self, fleet: AgentFleet) -> None:
+    def __init__(self, fleet: RoamingFleet) -> None:
         self._fleet = fleet
         self._rate = 0.0
         self._due = 0.0
-        self._sent = 0
+        self._sent = self._reported = 0
 
     def step(self) -> None:
         """Drive the hosts until the next message is due, and send it."""
@@ -60,7 +85,6 @@ class Traffic:
         """Return the numbers of messages and of lost sessions so far, and that of the open sessions."""
         sessions = self._fleet.counts
         return {
-            "at": time.monotonic(),
             "sent": self._sent,
             "confirmed": len(self._fleet.confirmation_s),
             "sessions_lost": sessions["sessions_lost"],
@@ -71,29 +95,15 @@ class Traffic:
         """Return the number of attached hosts by station id."""
         return dict(Counter(host.core.status()["station"] for host in self._fleet.hosts if host.is_open))
 
-    def waits(self, first: int) -> Json:
-        """Return percentiles of the time until a confirmation, from the confirmation number `first` on."""
-        waits_s = self._fleet.confirmation_s[first:]
-        shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0}
-        return {name: 1_000 * percentile(waits_s, share) for name, share in shares.items()}
+    def sent(self) -> Json:
+        """Return the number of messages that each host has sent."""
+        names = self._fleet.names
+        return {name: len(range(index, self._sent, len(names))) for index, name in enumerate(names)}
 
-
-def _roaming_fleet(places: list[Json]) -> AgentFleet:
-    """Return a fleet in which each host knows the stations of all hosts, and so can fail over."""
-    fleet = AgentFleet(places)
-    stations = sorted({(f"s{each['slot']}", each["slot"], each["endpoint"], each["key"].encode()) for each in places})
-    for host, place in zip(fleet.hosts, places, strict=True):
-        host.core = AgentCore(
-            name=place["name"],
-            stations=stations,
-            enrolled_at=place["slot"],
-            image=AgentImage(),
-            settings=AgentSettings(),
-            rng=random.Random(place["name"]),
-            version=VERSION_1_7,
-        )
-    gc.freeze()
-    return fleet
+    def waits(self) -> Json:
+        """Return the time until each confirmation since the last call."""
+        first, self._reported = self._reported, len(self._fleet.confirmation_s)
+        return {"seconds": self._fleet.confirmation_s[first:]}
 
 
 def main(file: Path) -> None:
@@ -106,9 +116,11 @@ def main(file: Path) -> None:
 
     reader = threading.Thread(target=read, daemon=True)
     reader.start()
-    with closing(_roaming_fleet(json.loads(file.read_text()))) as fleet:
+    with closing(RoamingFleet(json.loads(file.read_text()))) as fleet:
         traffic = Traffic(fleet)
-        handlers: dict[str, Handler] = {name: getattr(traffic, name) for name in ("offer", "counts", "places", "waits")}
+        handlers: dict[str, Handler] = {
+            name: getattr(traffic, name) for name in ("offer", "counts", "places", "sent", "waits")
+        }
         while reader.is_alive():
             if not lines.empty():
                 answer({"hello": dict, **handlers}, lines.get())
