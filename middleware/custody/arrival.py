@@ -123,8 +123,7 @@ class Arrival:
         if attempt.is_number_checked or not attempt.hello.last_epoch or not (attempt.alone or attempt.former == LOST):
             return False
         attempt.is_number_checked = True
-        station, incarnation = self.station, attempt.hello.incarnation
-        return any(one.incarnation == incarnation and station.is_nameless(one.number) for one in station.hosts.values())
+        return self.sessions.nameless.has_incarnation(attempt.hello.incarnation)
 
     def reset(self, attempt: Attempt) -> None:
         """Send RESET: the named session is unknown, or the host's state has rolled back (restored or cloned)."""

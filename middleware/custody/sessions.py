@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from roamcast.middleware.custody.nameless import NamelessHosts
 from roamcast.middleware.custody.rollback import RollbackEvidence
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.presence import Presence
@@ -86,6 +87,7 @@ class Sessions:
         self.arrived: dict[Record, None] = {}
         """The records of hosts that have moved here and confirmed their session. `ProgressPublisher` empties it."""
         self.evidence = RollbackEvidence(station)
+        self.nameless = NamelessHosts(station)
         self._announced: tuple[int, ...] = ()
 
     def next_join_order(self) -> int:

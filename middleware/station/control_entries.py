@@ -93,6 +93,7 @@ class ControlEntries:
         state = contenders.after_binding(state, station.hosts.get(row.host), row, update)
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         station.raise_join_order(row.number)
+        self._sessions.nameless.note(row.host)
         self._expiry.end_replaced(row.host)
         for record in station.records_of(row.host):
             if record.legacy is not None:

@@ -329,7 +329,10 @@ class StationCore:
         if rekeys:
             self.station.rekeys[number] = rekeys
         self.station.names[number] = name
+        former = self.station.numbers.get(name)
         self.station.numbers[name] = number
+        if former is not None:
+            self.sessions.nameless.note(former)
 
     def enrol(self, number: int, name: str) -> None:
         """Enrol a host here. Its custody record, without an incarnation yet, and its ENROL entry are one write."""

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.writes import HostEntry
+from tests.unit.calls import counting_lines
 from tests.unit.middleware.failover.group import COLLECTED
 
 WINNER = 2 << 32 | 99
@@ -31,6 +35,40 @@ def test_the_token_of_a_losing_number_skips_no_message_of_the_winner(net, sent, 
     assert ada.got == ["for the loser", "StateLost", "for the winner"]
     ada.send("later", "office")
     assert office.got == [*sent, "later"]
+
+
+def test_numbers_that_become_nameless_after_the_first_search_are_found(net):
+    (ada,) = net.attach(ada=1)
+    nameless, station = net.cores[2].sessions.nameless, net.cores[2].station
+    assert not nameless.has_incarnation(station.hosts[ada.number].incarnation)
+    net.tick(2, lambda core: core.learn_host(WINNER, "ada"))
+    assert nameless.has_incarnation(station.hosts[ada.number].incarnation)
+    with patch.object(net.cores[2], "learn_host"):  # the name does not reach this station
+        (bob,) = net.attach(bob=1)
+    assert nameless.has_incarnation(station.hosts[bob.number].incarnation)
+    net.tick(2, lambda core: core.learn_host(bob.number, "bob"))
+    assert not nameless.has_incarnation(station.hosts[bob.number].incarnation)
+
+
+def test_a_host_that_fails_over_causes_no_visit_of_every_host(net):
+    first, second, third = hosts = net.attach(first=1, second=1, third=1)
+    for host in hosts:
+        host.suspend()
+    net.kill(1)
+
+    def fail_over(host) -> int:
+        net.run(COLLECTED)
+        with counting_lines() as lines:
+            host.boot(2)
+        assert host.station == 2
+        return lines.count
+
+    fail_over(first)
+    few = fail_over(second)
+    for number in range(3 << 32, (3 << 32) + 10_000):
+        net.cores[2].learn_host(number, str(number))
+        net.cores[2].station.hosts[number] = HostEntry(number, number, (0, 3, 1), False)
+    assert fail_over(third) < few + 5_000
 
 
 def test_a_host_whose_name_has_not_arrived_keeps_its_backlog(net):
