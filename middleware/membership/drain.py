@@ -13,6 +13,7 @@ that this station holds as a successor, each with the slot of the retiring stati
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
@@ -64,6 +65,8 @@ class Drain:
         """True once `HandedOver` has been emitted."""
         self._adopted: set[RecordKey] = set()
         """The records that the successor has acknowledged."""
+        self._to_offer: deque[Record] = deque()
+        """The records that were unacknowledged when this queue was last empty."""
         self._sent_parts: dict[RecordKey, int] = {}
         """The index of the next spool part to send, by record."""
         self._offer_at: dict[RecordKey, int] = {}
@@ -82,6 +85,7 @@ class Drain:
         station = self.station
         if not self._announced and self._successor != successor and successor in station.fifo.peers:
             self._adopted.clear()
+            self._to_offer.clear()
             self._bodies = KeptBodies(station)
             self._offer_at.clear()
             station.set_view(replace(station.view, retiring=successor))
@@ -180,12 +184,24 @@ class Drain:
         """Return the records that the successor has not acknowledged."""
         return [record for record in self.station.all_records() if record.key not in self._adopted]
 
+    def _next_to_offer(self) -> list[Record]:
+        """Return the queued records for one round, and dequeue those that were acknowledged or deleted."""
+        records: list[Record] = []
+        while self._to_offer and len(records) < RECORDS_AT_ONCE:
+            record = self._to_offer.popleft()
+            if record.key not in self._adopted and self.station.get(record.host_id, record.arrival_epoch) is record:
+                records.append(record)
+        self._to_offer.extendleft(reversed(records))
+        return records
+
     def _hand_over(self) -> None:
         """Offer the unacknowledged records and bodies, and emit `HandedOver` once the successor has everything."""
         station = self.station
-        records = self._records_to_hand_over()
+        if not (records := self._next_to_offer()):
+            self._to_offer.extend(self._records_to_hand_over())
+            records = self._next_to_offer()
         room = BYTES_AT_ONCE
-        for record in records[:RECORDS_AT_ONCE]:
+        for record in records:
             if room > 0 and self._offer_at.get(record.key, 0) <= station.now:
                 self._offer_at[record.key] = station.now + RETRY
                 room -= self._offer(record)

@@ -5,7 +5,7 @@ retained messages. Each of the three is sent in the order of the log position at
 changes during the transfer is sent again. The last part completes all three at one instant, and has that instant's
 stream counters and view.
 
-The sponsor keeps no state for the transfer, so any part can be built again after a crash on either side.
+The sponsor stores nothing for the transfer, so any part can be built again after a crash on either side.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 
+from roamcast.middleware.membership.change_order import ChangeOrder
 from roamcast.middleware.model.backlog import NOBODY, audience_of
 from roamcast.middleware.model.effects import Halt, Renew, SendPeer
 from roamcast.middleware.model.host_state import HostState, pack_state
@@ -54,6 +55,10 @@ class Sponsor:
 
     def __init__(self, station: StationState) -> None:
         self.station = station
+        self._hosts = ChangeOrder(
+            lambda: station.hosts | station.registry.states, lambda host: station.registry.changed_at.get(host, 0)
+        )
+        self._values = ChangeOrder(station.retained.topics, station.retained.position)
 
     def receive(self, sender: int, request: SnapshotReq) -> None:
         """Send the next part: entries after `request.after`, then hosts and retained messages as space allows."""
@@ -61,7 +66,7 @@ class Sponsor:
         if station.view.sponsor:
             return
         part = _Part(station, request)
-        complete = part.add_rows() and part.add_hosts() and part.add_values()
+        complete = part.add_rows() and part.add_hosts(self._hosts) and part.add_values(self._values)
         reached = part.following.after
         snapshot = Snapshot(
             request=request,
@@ -116,11 +121,10 @@ class _Part:
         self.following = replace(self.following, after=self._station.table.last_position)
         return True
 
-    def add_hosts(self) -> bool:
+    def add_hosts(self, order: ChangeOrder) -> bool:
         station = self._station
         registry = station.registry
-        versions = ((registry.changed_at.get(host, 0), host) for host in station.hosts.keys() | registry.states.keys())
-        for version in sorted(version for version in versions if version > self.following.host):
+        for version in order.after(self.following.host):
             if self._size > PART_BYTES or max(len(self.hosts), len(self.host_states)) >= PART_HOSTS:
                 return False
             entry = station.hosts.get(version[1])
@@ -136,10 +140,11 @@ class _Part:
             self.following = replace(self.following, host=version)
         return True
 
-    def add_values(self) -> bool:
-        for value, kept in self._station.retained.since(self.following.value):
+    def add_values(self, order: ChangeOrder) -> bool:
+        for _, topic in order.after((self.following.value + 1, 0)):
             if self._size > PART_BYTES or len(self.values) >= PART_HOSTS:
                 return False
+            value, kept = self._station.retained.with_payload(topic)
             self.values.append((value, kept))
             self._size += kept.size + HOST_BYTES
             self.following = replace(self.following, value=value.position)

@@ -8,7 +8,7 @@ needs no complete vector timestamp, and matches what people mean by "newest".
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from roamcast.middleware.model.message_table import MessageTable
@@ -172,10 +172,13 @@ class RetainedMessages:
         before = position is not None and value.position < position
         return self.holder(topic) if before or has_passed(value.slot, value.n) else None
 
-    def since(self, position: int) -> Iterator[tuple[LastValue, SpoolItem]]:
-        """Yield the values after `position` in log order, each with its payload, which is empty if it is cleared."""
-        later = (value for value in self._values.values() if value.position > position)
-        for value in sorted(later, key=lambda value: value.position):
-            holder = self.holder(value.topic)
-            payload = (b"", 0) if holder is None else (holder.item, holder.size)
-            yield value, SpoolItem(value.slot, value.n, *payload)
+    def position(self, topic: int) -> int | None:
+        """Return the log position of a topic's value, or None if it has none."""
+        value = self._values.get(topic)
+        return None if value is None else value.position
+
+    def with_payload(self, topic: int) -> tuple[LastValue, SpoolItem]:
+        """Return the value that a topic has, and its payload, which is empty if it is cleared."""
+        value, holder = self._values[topic], self.holder(topic)
+        payload = (b"", 0) if holder is None else (holder.item, holder.size)
+        return value, SpoolItem(value.slot, value.n, *payload)

@@ -1,0 +1,72 @@
+"""The work of a join and of a retirement grows in proportion to the number of hosts."""
+
+from __future__ import annotations
+
+from itertools import islice
+from random import Random
+
+from roamcast.middleware.membership.change_order import ChangeOrder
+from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Adopt, Adopted, Snapshot
+from tests.unit.calls import counting_lines
+
+
+def fleet(make_net, hosts: int):
+    net = make_net(1, 2)
+    net.tick(1, lambda core: [core.enrol(1 << 32 | number, f"h{number}") for number in range(1, hosts + 1)])
+    net.run(20 * SECOND)
+    return net
+
+
+def test_a_later_part_of_a_snapshot_does_not_visit_every_host(make_net, monkeypatch):
+    monkeypatch.setattr("roamcast.middleware.membership.snapshot.PART_HOSTS", 2)
+
+    def second_part(hosts: int) -> int:
+        net = fleet(make_net, hosts)
+        net.lose = lambda source, target, frame: isinstance(frame, Snapshot)
+        net.join(1, 3)
+        net.deliver()
+        request = net.frames(Snapshot)[0].following
+        with counting_lines() as lines:
+            net.cores[1].sponsor.receive(3, request)
+        return lines.count
+
+    assert second_part(300) < second_part(10) + 100
+
+
+def test_a_later_round_of_a_handover_does_not_visit_every_record(make_net, monkeypatch):
+    monkeypatch.setattr("roamcast.middleware.membership.drain.RECORDS_AT_ONCE", 2)
+
+    def second_round(hosts: int) -> int:
+        net = fleet(make_net, hosts)
+        net.lose = lambda source, target, frame: isinstance(frame, Adopted)
+        net.tick(1, lambda core: core.retire(2))
+        net.run(2 * SECOND)
+        answer = net.frames(Adopted)[0]
+        with counting_lines() as lines:
+            net.hand(2, 1, answer)
+        assert len({frame.image.key for frame in net.frames(Adopt)}) == 3
+        return lines.count
+
+    assert second_round(300) < second_round(10) + 100
+
+
+def test_readers_that_share_an_order_end_with_the_last_change_of_every_item(seed):
+    rng = Random(seed)
+    positions = dict.fromkeys(range(1, 60), 1)
+    order = ChangeOrder(positions.keys, positions.get)
+    readers = [((0, 0), {}), ((0, 0), {})]
+    completed = 0
+    for position in range(2, 1_000):
+        positions.update(dict.fromkeys(rng.sample(range(1, 80), rng.randrange(3)), position))
+        positions.pop(rng.randrange(200), None)
+        cursor, seen = readers.pop(rng.randrange(2))
+        part = list(islice(order.after(cursor), 6))
+        seen |= {number: positions[number] for _, number in part}
+        if len(part) < 6:
+            assert positions.items() <= seen.items()
+            completed += 1
+            readers.append(((0, 0), {}))
+        else:
+            readers.append((part[-1] if rng.random() < 0.9 else cursor, seen))
+    assert completed > 10
