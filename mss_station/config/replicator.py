@@ -39,6 +39,8 @@ from roamcast.transport.wire.peer import encode_peer
 
 TRANSFER_PAUSE: Final = 3 * SECOND
 """The time without a full packet after which a new station's configuration counts as complete."""
+UNTIL_NEXT_TICK: Final = 1 << 63
+"""The value of `incomplete_until` during a reload."""
 
 Subscriber = Callable[[list[Change], bool], None]
 """A consumer of configuration changes. The flag is true if they undo a rolled-back tick."""
@@ -57,8 +59,15 @@ class PeerSender(Protocol):
 def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
     """Build a protocol node from the stored configuration, with a new boot number."""
 
+    authors: dict[str, tuple[Entry, tuple[bytes, ...]]] = {}  # so that each record is decoded once
+
     def is_signed(entry: Entry, entries: Mapping[str, Entry]) -> bool:
-        return verify(entry, own.group, schema.author_keys(entry, entries))
+        author = entry.version.node
+        if (record := entries.get(schema.station_key(author))) is None:
+            return verify(entry, own.group, schema.author_keys(entry, entries))
+        if author not in authors or authors[author][0] is not record:
+            authors[author] = record, schema.author_keys(entry, entries)
+        return verify(entry, own.group, authors[author][1])
 
     return LanNode(own.id, image, secrets.randbits(64), LanSettings(), schema.role, signer.sign, is_signed)
 
@@ -149,6 +158,8 @@ class ConfigReplicator:
     def begin(self, now: int, wall: int) -> None:
         """Open a tick, and report the previous tick's failed sends to the node."""
         self._now = now
+        if self._registry.incomplete_until == UNTIL_NEXT_TICK:
+            self._registry.incomplete_until = now + TRANSFER_PAUSE
         self._node.begin(now, wall)
         if not self._started:
             self._started = True
@@ -248,6 +259,8 @@ class ConfigReplicator:
 
     def reload(self, image: DurableState, *, rolled_back: bool) -> None:
         """After a rollback, rebuild the node and the registry from the store, and notify the subscribers."""
+        if self._registry.incomplete_until > self._now:  # a reload can take longer than `TRANSFER_PAUSE`
+            self._registry.incomplete_until = UNTIL_NEXT_TICK
         if not rolled_back:
             return
         self._node = make_node(self._own, image.lan, self._signer)

@@ -265,3 +265,14 @@ def test_the_entries_of_an_earlier_run_are_confirmed_by_sending_them_again(pair:
     assert not confirmed(one, inherited=True) and one.port.confirmations.to_resend("s2") == []
     pair.settle()
     assert confirmed(one, inherited=True)
+
+
+def test_a_long_reload_does_not_end_the_wait_for_a_first_transfer(pair: Pair) -> None:
+    complete, new = pair.one, pair.other
+    new.directory.incomplete_until = new.now + SECOND
+    for station in (complete, new):
+        station.port.reload(DurableState(), rolled_back=False)
+        station.now += 60 * SECOND
+    assert complete.directory.incomplete_until < complete.now and new.directory.incomplete_until > new.now
+    new.tick()
+    assert new.directory.incomplete_until == new.now + 3 * SECOND
