@@ -40,7 +40,8 @@ A call that raises an error has changed nothing, with two exceptions. After `Out
 the result. A call that changes many hosts works in steps: the earlier steps remain, and the same call completes it.
 
 A refusal without a class of its own, such as that of a stale configuration, is a plain `Error`. A change waits up to
-15 s for a station that is starting or that another process has locked, and then raises `StoreError` or `NotNow`."""
+15 s for a station that is starting or that another process has locked, and then raises `StoreError` or `NotNow`.
+Every 2 MiB of the station's store add a second to that wait, up to two minutes in all."""
 
 MAIL_REFUSALS = """\
 | `MailRefused.code` | Cause |

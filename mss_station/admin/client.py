@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -15,6 +15,7 @@ from roamcast.mss_station.errors import (
     OutcomeUnknown,
     StationStarting,
 )
+from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Crowded, Json, NotRunning, Unread, ask
 
 if TYPE_CHECKING:
@@ -25,6 +26,9 @@ BATCH: Final = 50
 
 START_WAIT_S: Final = 15.0
 """The time for which a change waits for a station that is starting, stopping or locked by another command."""
+START_BYTES_PER_S: Final = 2 << 20
+START_EXTRA_S_MAX: Final = 105
+"""A large store takes longer to load, so each `START_BYTES_PER_S` of it add a second to that time, up to this limit."""
 COPY_WAIT_S: Final = 5.0
 """The time for which a change waits for a peer to confirm it."""
 LAST_ANSWER_S: Final = 1.0
@@ -65,13 +69,13 @@ class AdminSession:
     def request(self, request: Json, offline: Callable[[], Json] | None = None) -> Json:
         """Make one change and return the answer. If that is a refusal, raise it; nothing has changed then.
 
-        A station that is starting or stopping, or that another command has locked, is awaited for `START_WAIT_S`.
+        A station that is starting or stopping, or that another command has locked, is awaited; see `START_WAIT_S`.
 
         Args:
             request: The control request.
             offline: Makes the change at a stopped station, if the request is not one of `change_commands`.
         """
-        pauses = _pauses(START_WAIT_S)
+        pauses = _start_pauses(self._path)
         while self._stopped is None:
             try:
                 if (answer := self._ask_or_lock(request)) is not None:
@@ -139,6 +143,14 @@ def confirmations(path: Path, question: Json, seconds: float) -> Iterator[Json |
 def _ask(path: Path, request: Json, timeout_s: float | None = None) -> Json:
     with _CONNECTIONS:
         return check_answer(ask(path, request, timeout_s))
+
+
+def _start_pauses(path: Path) -> Iterator[bool]:
+    """Return the `_pauses` for the start of the station in `path`."""
+    extra_s = 0
+    with suppress(OSError):  # the request reports a missing store
+        extra_s = min((path / STORE_NAME).stat().st_size // START_BYTES_PER_S, START_EXTRA_S_MAX)
+    yield from _pauses(START_WAIT_S + extra_s)
 
 
 def _pauses(seconds: float) -> Iterator[bool]:

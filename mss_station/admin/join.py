@@ -27,7 +27,7 @@ from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_b
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
-from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import SchemaError, StoreError
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import STATION_FILE, StationConfig, StationInfo
@@ -173,7 +173,7 @@ def _already_joined(directory: Path, station: NewStation | Rejoin, token: Token)
     if has_begun(directory) or not (directory / STATION_FILE).exists():
         return None
     try:
-        config, _, registry = read_configuration(directory)
+        config, registry = read_group(directory)
     except (KeyFileError, StoreError):  # reported by the later steps
         return None
     info = config.info

@@ -13,13 +13,14 @@ from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.config.schema import LOGS
+from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.listing import describe, format_listing, list_events
 from roamcast.mss_station.log.public_keys import keys_json_text
 from roamcast.mss_station.log.upload import COPIED, NOT_CLOSED, REPAIRED, upload
 from roamcast.mss_station.log.verify import verify_log
-from roamcast.mss_station.store import STORE_NAME, read_tail
+from roamcast.mss_station.store import STORE_NAME, read_entries, read_tail
 from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationInfo, write_new
@@ -80,9 +81,9 @@ def add_parsers(commands: Commands) -> None:
 
 def verify(options: argparse.Namespace) -> Result:
     """Check the delivery log and return one report per segment."""
-    config, image, registry = read_configuration(options.dir)
+    config, registry = read_group(options.dir)
     public_keys = _own_keys(config.info, registry)
-    head = read_heads(image.entries).get(config.info.slot)
+    head = read_heads(read_entries(options.dir, [LOGS])).get(config.info.slot)
     reports = list(verify_log(options.dir, config.info, public_keys, head, _required_end(options.dir), _show_progress))
     code = ExitCode.PROBLEM_FOUND if any(report.problem for report in reports) else ExitCode.OK
     if options.json:
@@ -111,7 +112,7 @@ def _required_end(path: Path) -> tuple[int, int]:
 
 def upload_segments(options: argparse.Namespace) -> str:
     """Copy the closed segments that the destination lacks."""
-    config, _, registry = read_configuration(options.dir)
+    config, registry = read_group(options.dir)
     keys = keys_json_text(options.dir, config.info, registry, Clock().wall())
     repair_keys = _own_keys(config.info, registry) if options.repair else None
     segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress, repair_keys=repair_keys))
@@ -154,7 +155,7 @@ def _row_range(text: str) -> range:
 
 def show_keys(options: argparse.Namespace) -> str:
     """Return the public signing keys, or write them to a file."""
-    config, _, registry = read_configuration(options.dir)
+    config, registry = read_group(options.dir)
     text = keys_json_text(options.dir, config.info, registry, Clock().wall())
     if options.out is None:
         return text.rstrip()

@@ -22,7 +22,7 @@ from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.profiles import PROFILES
 from roamcast.mss_station.config.settings import failover_advice
-from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID
 from roamcast.mss_station.system.clock import Clock
@@ -209,7 +209,7 @@ def join_group(options: argparse.Namespace) -> str:
         wall=wall,
         progress=lambda text: sys.stderr.write(f"{text}\n"),
     ).info
-    _, _, registry = read_configuration(directory)
+    _, registry = read_group(directory)
     if (advice := failover_advice(1 + len(registry.stations()), registry.settings().failover)) is not None:
         sys.stderr.write(f"{advice}\n")
     return (
@@ -226,7 +226,7 @@ def rotate(options: argparse.Namespace) -> str:
         if options.hosts:
             rotation.rotate_hosts(path)
         else:
-            config, _, registry = read_configuration(path)
+            config, registry = read_group(path)
             rotation.begin(path, wanted_record(path, config.info, registry.own_record()))
         return {"waits_for": []}
 

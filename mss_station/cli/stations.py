@@ -10,7 +10,7 @@ from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import counted, format_table
-from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 
@@ -106,7 +106,7 @@ def add_parsers(commands: Commands) -> None:
 
 def list_stations(options: argparse.Namespace) -> str:
     """Return a list of all stations, with the state of links and removals if this station is running."""
-    config, _, registry = read_configuration(options.dir)
+    config, registry = read_group(options.dir)
     try:
         status = ask(options.dir, {"command": "status", "group_only": True})["status"]
     except NotRunning:

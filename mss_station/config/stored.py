@@ -8,6 +8,7 @@ from pathlib import Path
 from roamcast.middleware.model.config_records import LanImage
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.topic_schema import TOPICS
 from roamcast.mss_station.store import read_entries, read_lan
 from roamcast.mss_station.system.files import StationConfig, read_station
 
@@ -29,6 +30,11 @@ def read_part(path: Path, keys: Iterable[str]) -> ConfigRegistry:
     A key that ends with a slash selects all keys below it.
     """
     return ConfigRegistry(read_station(path).info, read_entries(path, keys))
+
+
+def read_group(path: Path) -> tuple[StationConfig, ConfigRegistry]:
+    """Return the contents of station.toml, and a registry without hosts and host groups, which can take seconds."""
+    return read_station(path), read_part(path, [schema.STATIONS, schema.SETTINGS, TOPICS])
 
 
 def host_keys(names: Iterable[str]) -> list[str]:

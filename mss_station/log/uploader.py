@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.log.files import segments
 from roamcast.mss_station.log.public_keys import keys_json_text
 from roamcast.mss_station.log.upload import NOT_CLOSED, upload
@@ -127,7 +127,7 @@ class Uploader:
             self._progress_at = None
 
     def _upload(self) -> None:
-        config, _, registry = read_configuration(self._path)
+        config, registry = read_group(self._path)
         keys = keys_json_text(self._path, config.info, registry, self._clock.wall())
         for result in upload(self._path, config.info, self._settings.destination, keys, self._note_progress):
             if result.state != NOT_CLOSED:
