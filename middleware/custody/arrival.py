@@ -209,7 +209,7 @@ class Arrival:
         hello = attempt.hello
         is_local = attempt.former == station.own
         record = station.find(attempt.host_id, hello.last_epoch) if is_local else None
-        for other in list(station.records.get(attempt.host_id, {}).values()):
+        for other in station.stays(attempt.host_id):
             if other is not record and (not other.confirmed or other.session_epoch < hello.last_epoch):
                 self.sessions.discard(other)  # the host can name neither of its sessions any more
         if order:
