@@ -6,6 +6,7 @@ The fields that `RecordImage` also has are durable, and are documented there.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from roamcast.middleware.model.effects import Channel
@@ -64,7 +65,7 @@ class Record:
     """The monotonic time of the last frame in the last session that has ended."""
 
     # ---- changed by `state.spools` ----
-    spool: list[SpoolEntry] = field(default_factory=list)
+    spool: Sequence[SpoolEntry] = ()
     """The spooled messages, by ascending position. Their payloads stay in the store."""
     spool_bytes: int = 0
     """The total payload size of `spool`."""

@@ -24,6 +24,13 @@ from roamcast.middleware.model.writes import (
 from roamcast.middleware.state.record import Record, SpoolEntry
 
 
+def _append(record: Record, entry: SpoolEntry) -> None:
+    """Extend a spool. Most records never have one, so the list is created with the first entry."""
+    if not isinstance(record.spool, list):
+        record.spool = list(record.spool)
+    record.spool.append(entry)
+
+
 class Spools:
     """The spools of all records at one station. Methods that change a spool return the writes to persist."""
 
@@ -43,7 +50,7 @@ class Spools:
         """Load the spool of `record` from the store's contents."""
         for position, slot, n, topic, sub in image.spools.get(record.key, ()):
             item = image.items[slot, n]
-            record.spool.append(SpoolEntry(position, SpoolItem(slot, n, None, item.size, topic, sub)))
+            _append(record, SpoolEntry(position, SpoolItem(slot, n, None, item.size, topic, sub)))
             record.spool_bytes += item.size
             self.use(slot, n)
 
@@ -72,7 +79,7 @@ class Spools:
             if self.use(slot, n):
                 fresh.append(SpoolItem(slot, n, holder.item, size))
             topic, sub = (holder.topic, holder.sub) if isinstance(holder, SpoolItem) else (0, (0, 0))
-            record.spool.append(SpoolEntry(position, SpoolItem(slot, n, None, size, topic, sub)))
+            _append(record, SpoolEntry(position, SpoolItem(slot, n, None, size, topic, sub)))
             record.spool_bytes += size
             references.append((position, slot, n, topic, sub))
         return [SpoolAdd(record.key, tuple(references), tuple(fresh))]
@@ -101,7 +108,7 @@ class Spools:
 
     def clear(self, record: Record) -> list[Write]:
         """Release all items of a record that is being deleted."""
-        dropped, record.spool = record.spool, []
+        dropped, record.spool = record.spool, ()
         return self._released(record, dropped)
 
     def _released(self, record: Record, entries: Sequence[SpoolEntry]) -> list[Write]:
