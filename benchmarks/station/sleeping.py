@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from statistics import median
@@ -76,7 +76,7 @@ def _totals(directory: Path) -> Json:
 def prepare(workdir: Path, station: LocalStation, hosts: int) -> None:
     """Leave a station directory for each case in `workdir`, named after the case."""
     keys = {f"phone-{number:06d}": generate() for number in range(hosts)}
-    steps = (
+    steps: Sequence[Callable[[], object]] = (
         lambda: None,
         lambda: _enrol(station, keys),
         lambda: _attach_once(station, keys),
