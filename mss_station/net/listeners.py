@@ -35,6 +35,8 @@ ADMISSIONS: Final = 8
 """The hosts' handshakes that complete in one turn of the loop. A turn reads at least twice as many HELLOs."""
 ADMISSIONS_WHEN_BEHIND: Final = 1
 """The same while frames of hosts are unread. It is not zero, or one flooding host would shut out all others."""
+OVERLOADED_S: Final = 3.0
+"""The wait for admission from which the station takes as few new connections as it can."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,15 @@ def admit_hosts(zap: ZapResponder, hosts: zmq.Socket[bytes]) -> None:
     """
     if zap.waiting:
         zap.admit(ADMISSIONS_WHEN_BEHIND if hosts.poll(0) else ADMISSIONS)
+
+
+def limit_connections(zap: ZapResponder, monitor: HandshakeMonitor) -> None:
+    """Keep further hosts from connecting while earlier ones wait. Call this once a second.
+
+    libzmq does all the cryptography of a handshake before it asks for admission. That is wasted if the host gives up.
+    """
+    monitor.catch_up()
+    monitor.accept_queue.adjust(is_overloaded=zap.longest_wait_s >= OVERLOADED_S)
 
 
 @contextmanager
@@ -114,4 +125,5 @@ def open_listeners(
         loop.after_poll(schedule.check)
         loop.add_deadline(schedule.next_deadline)
         loop.every_second(schedule.patrol)
+        loop.every_second(partial(limit_connections, zap, handshakes[HOSTS]))
         yield Listeners(context, authenticator, zap, hosts, stations, handshakes, guards)

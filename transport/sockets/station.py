@@ -22,6 +22,7 @@ from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, PEER_FRAME_BYTES_MAX, UP_FRAME_BYTES_MAX
 from roamcast.transport.plain_text import printable
+from roamcast.transport.sockets.accept_queue import AcceptQueue
 from roamcast.transport.sockets.context import HANDSHAKE_MS, KEEPALIVE, set_client
 from roamcast.transport.sockets.file_limit import FILES_MAX, raise_file_limit
 from roamcast.transport.sockets.listener import NOT_LOCAL, Listener, bind_candidates, new_listener
@@ -49,7 +50,7 @@ PEER_QUEUE_FRAMES: Final = 256
 LIVE_QUEUE_FRAMES: Final = 64
 """Live frames that libzmq queues per peer. Further ones wait in the station, which drops them when they expire."""
 BACKLOG: Final = 1_024
-"""The TCP listen backlog. All hosts of a station may reconnect at once."""
+"""The largest TCP listen backlog. All hosts of a station may reconnect at once."""
 BIND_TRIES: Final = 10_000
 BIND_PAUSE_S: Final = 0.001
 """libzmq's I/O thread closes a listener after `unbind` has returned; on a busy machine, seconds later."""
@@ -201,7 +202,9 @@ class HandshakeMonitor(Monitor):
         on_accepted: Callable[[int], None] = lambda descriptor: None,
         on_ended: Callable[[int], None] = lambda descriptor: None,
     ) -> None:
-        super().__init__(watched, sum(REASONS) | sum(ANSWERED) | zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
+        changes = zmq.EVENT_LISTENING | zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED
+        super().__init__(watched, sum(REASONS) | sum(ANSWERED) | changes)
+        self.accept_queue = AcceptQueue(BACKLOG)
         self._on_accepted = on_accepted
         self._on_ended = on_ended
         self.ended = 0
@@ -216,12 +219,15 @@ class HandshakeMonitor(Monitor):
         failures = 0
         for event, value in itertools.islice(self.events(), HANDSHAKES_MAX):
             if event == zmq.EVENT_ACCEPTED:
+                self.accept_queue.accepted += 1
                 self._on_accepted(value)
             elif event == zmq.EVENT_DISCONNECTED:
                 self.ended += 1
                 self._on_ended(value)
             elif event in ANSWERED:
                 self.outcomes += 1
+            elif event == zmq.EVENT_LISTENING:
+                self.accept_queue.add(value)
             else:
                 self.outcomes += event != zmq.EVENT_ACCEPT_FAILED
                 failures += 1

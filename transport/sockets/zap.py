@@ -33,6 +33,7 @@ ANSWERS_MAX: Final = 512
 REPLY_DELAY_S: Final = 0.0005
 """libzmq's thread needs a microsecond but may be descheduled. Without this delay, 4 of 5 replies came too early."""
 ID_BYTES: Final = 8
+IN_ORDER_S: Final = 10.0
 
 TRY_LATER: Final = ""
 Allow = Callable[[str, str, str], str | None]
@@ -91,15 +92,25 @@ class ZapResponder:
         self._send(replies)
         return requests
 
+    @property
+    def longest_wait_s(self) -> float:
+        """The time for which the oldest request has waited; 0 if none waits."""
+        return self._clock() - self.waiting[0][0] if self.waiting else 0.0
+
     def admit(self, count: int) -> None:
-        """Answer waiting requests in order until `count` are accepted. Drop those whose handshake has timed out."""
+        """Answer waiting requests until `count` are accepted. Drop those whose handshake has timed out.
+
+        They are answered in order, unless the oldest has waited for `IN_ORDER_S`. Then the newest go first, or an
+        overloaded station would answer only clients that are about to give up.
+        """
         replies: list[list[bytes]] = []
-        oldest = self._clock() - HANDSHAKE_MS / 1_000
+        now = self._clock()
+        while self.waiting and self.waiting[0][0] <= now - HANDSHAKE_MS / 1_000:
+            self.waiting.popleft()
         while self.waiting and count > 0 and len(replies) < ANSWERS_MAX:
-            arrived, parts = self.waiting.popleft()
-            if arrived > oldest:
-                replies.append(self._reply(parts))
-                count -= replies[-1][4] == b"200"
+            _, parts = self.waiting.popleft() if self.longest_wait_s < IN_ORDER_S else self.waiting.pop()
+            replies.append(self._reply(parts))
+            count -= replies[-1][4] == b"200"
         self._send(replies)
 
     def _reply(self, parts: list[bytes]) -> list[bytes]:

@@ -2,18 +2,32 @@
 
 from __future__ import annotations
 
+import os
+import socket
+import struct
+import sys
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 
 import pytest
 import zmq
 from zmq.utils import z85
 
-from roamcast.mss_station.net.listeners import ADMISSIONS, ADMISSIONS_WHEN_BEHIND, admit_hosts
+from roamcast.mss_station.net.listeners import (
+    ADMISSIONS,
+    ADMISSIONS_WHEN_BEHIND,
+    OVERLOADED_S,
+    admit_hosts,
+    limit_connections,
+)
+from roamcast.transport.descriptors import borrowed_socket
+from roamcast.transport.sockets.accept_queue import BACKLOG_MIN, AcceptQueue
 from roamcast.transport.sockets.context import HANDSHAKE_MS
-from roamcast.transport.sockets.station import HOSTS, STATIONS
-from roamcast.transport.sockets.zap import ENDPOINT, ZapResponder
+from roamcast.transport.sockets.station import BACKLOG, HOSTS, STATIONS, HandshakeMonitor
+from roamcast.transport.sockets.zap import ENDPOINT, IN_ORDER_S, ZapResponder
 
 KNOWN, STRANGE = bytes(32), b"\1" * 32
+ON_LINUX = pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the length of a listen queue")
 
 
 class Rig:
@@ -77,3 +91,62 @@ def test_a_handshake_that_has_timed_out_is_not_answered(rig: Rig) -> None:
     rig.now += HANDSHAKE_MS / 1_000
     rig.ask(HOSTS, 1)
     assert rig.turn() == [100] and not rig.zap.waiting
+
+
+def test_after_a_long_wait_the_newest_go_first_and_the_others_follow(rig: Rig) -> None:
+    rig.ask(HOSTS, ADMISSIONS)
+    rig.now += IN_ORDER_S
+    rig.ask(HOSTS, ADMISSIONS)
+    assert rig.turn() + rig.turn() == list(reversed(range(2 * ADMISSIONS)))
+
+
+def backlog_of(descriptor: int) -> int:
+    """Return the kernel's limit on the queue of a listening socket."""
+    with borrowed_socket(descriptor) as listener:
+        return struct.unpack("=28xI", listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 32))[0]
+
+
+@ON_LINUX
+def test_the_listen_queue_closes_while_hosts_wait_for_admission_and_then_grows_back(rig: Rig) -> None:
+    with closing(HandshakeMonitor(rig.hosts)) as monitor:
+        rig.hosts.backlog = BACKLOG
+        rig.hosts.bind("tcp://127.0.0.1:*")
+        assert monitor.socket.poll(10_000) and monitor.count() == 0
+        (descriptor,) = monitor.accept_queue._identities
+        largest = backlog_of(descriptor)
+
+        def adjusted() -> int:
+            limit_connections(rig.zap, monitor)
+            return backlog_of(descriptor)
+
+        rig.ask(HOSTS, 1)
+        assert adjusted() == largest
+        rig.now += OVERLOADED_S
+        assert adjusted() == 0
+        rig.turn()
+        assert [adjusted() for _ in range(9)] == [min(BACKLOG_MIN << i, largest) for i in range(9)]
+
+
+@ON_LINUX
+@pytest.mark.parametrize(("accepted", "backlog"), [(0, BACKLOG_MIN), (20, 20), (40, 100)])
+def test_the_listen_queue_shrinks_only_if_a_connection_stays_in_it(accepted: int, backlog: int) -> None:
+    with socket.create_server(("127.0.0.1", 0), backlog=100) as listener, ExitStack() as clients:
+        queue = AcceptQueue(100)
+        queue.add(listener.fileno())
+        for _ in range(40):
+            clients.enter_context(socket.create_connection(listener.getsockname()))
+        queue.adjust(is_overloaded=False)
+        assert backlog_of(listener.fileno()) == 100
+        queue.accepted = accepted
+        queue.adjust(is_overloaded=False)
+        assert backlog_of(listener.fileno()) == backlog
+
+
+@ON_LINUX
+def test_a_descriptor_that_has_passed_to_another_socket_is_left_alone() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0), backlog=7) as other:
+        queue = AcceptQueue(100)
+        queue.add(first.fileno())
+        os.dup2(other.fileno(), first.fileno())
+        queue.adjust(is_overloaded=True)
+        assert backlog_of(other.fileno()) == 7
