@@ -1,6 +1,7 @@
 """The return of a fleet to a restarted station that has little CPU time. Linux only.
 
-The station is paused with SIGSTOP whenever it has used more than its share of a core. It has one peer, without hosts.
+The station is paused with SIGSTOP: in one case whenever it has used more than its share of a core, and in the other for
+most of every 50 ms, so that it also loses the time in which it waits. It has one peer, without hosts.
 """
 
 from __future__ import annotations
@@ -10,8 +11,9 @@ import signal
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +29,11 @@ HOSTS_PER_PROCESS: Final = 500
 HANDSHAKES_PER_HOST_MAX: Final = 1.5
 RETURN_S_MAX: Final = 300.0
 SLICE_S: Final = 0.01
+RUN_S: Final = 0.004
+PERIOD_S: Final = 0.05
+
+Throttle = Callable[[int, threading.Event], None]
+"""Pauses and continues the process with this id until the event is set."""
 
 
 def cpu_seconds(pid: int) -> float:
@@ -35,19 +42,38 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-@contextmanager
-def throttled(pid: int, share: float) -> Iterator[None]:
+def by_share(share: float, pid: int, ended: threading.Event) -> None:
     """Limit a process to `share` of a core. It can save up the allowance of one second."""
+    allowed, at = cpu_seconds(pid), time.monotonic()
+    while not ended.wait(SLICE_S):
+        used, before, at = cpu_seconds(pid), at, time.monotonic()
+        allowed = min(allowed + share * (at - before), used + share)
+        os.kill(pid, signal.SIGSTOP if used > allowed else signal.SIGCONT)
+
+
+def by_slices(run_s: float, pid: int, ended: threading.Event) -> None:
+    """Let a process run for `run_s` of every `PERIOD_S`. A slice that ends late lengthens the next pause."""
+    ran_s = run_s
+    while True:
+        os.kill(pid, signal.SIGSTOP)
+        if ended.wait(ran_s * (PERIOD_S / run_s - 1)):
+            return
+        began = time.monotonic()
+        os.kill(pid, signal.SIGCONT)
+        time.sleep(max(0, began + run_s - time.monotonic()))
+        ran_s = time.monotonic() - began
+
+
+CASES: Final[dict[str, Throttle]] = {
+    "a tenth of a core": partial(by_share, SHARE),
+    "4 ms in every 50": partial(by_slices, RUN_S),
+}
+
+
+@contextmanager
+def _throttled(pid: int, throttle: Throttle) -> Iterator[None]:
     ended = threading.Event()
-
-    def run() -> None:
-        allowed, at = cpu_seconds(pid), time.monotonic()
-        while not ended.wait(SLICE_S):
-            used, before, at = cpu_seconds(pid), at, time.monotonic()
-            allowed = min(allowed + share * (at - before), used + share)
-            os.kill(pid, signal.SIGSTOP if used > allowed else signal.SIGCONT)
-
-    thread = threading.Thread(target=run)
+    thread = threading.Thread(target=throttle, args=(pid, ended))
     thread.start()
     try:
         yield
@@ -71,15 +97,22 @@ def _run_until(fleets: Sequence[Child], attached: int) -> Counter[str]:
     return counts
 
 
-def measure(workdir: Path, hosts: int, share: float = SHARE) -> Json:
+def measure(workdir: Path, hosts: int, cases: Mapping[str, Throttle] = CASES) -> Json:
+    """Return the results of each case, by its name."""
+    return {name: _measure_case(workdir / f"restart{i}", hosts, cases[name]) for i, name in enumerate(cases)}
+
+
+def _measure_case(directory: Path, hosts: int, throttle: Throttle) -> Json:
     """Attach the hosts, restart their station, and follow them until all are back or `RETURN_S_MAX` has passed."""
     placements = [Placement(f"p{i // HOSTS_PER_PROCESS:02d}-{i}", 0) for i in range(hosts)]
     with ExitStack() as stack:
-        group = stack.enter_context(closing(StationGroup(workdir / "restart", 2, placements)))
+        group = stack.enter_context(closing(StationGroup(directory, 2, placements)))
         group.wait_linked()
         prefixes = sorted({placement.name[:3] for placement in placements})
         fleets = [stack.enter_context(closing(group.fleet("rig.agent_fleet", prefix))) for prefix in prefixes]
+        first_cpu = cpu_seconds(group.stations[0].pid)
         _run_until(fleets, hosts)
+        first_cpu = cpu_seconds(group.stations[0].pid) - first_cpu
         group.stations[0].close()
         _run_until(fleets, 0)
         before = _run(fleets)
@@ -87,7 +120,7 @@ def measure(workdir: Path, hosts: int, share: float = SHARE) -> Json:
         group.wait_linked()
         pid, peer = group.stations[0].pid, group.workdir / group.station_ids[1]
         began, cpu, unlinked = time.monotonic(), cpu_seconds(pid), 0
-        with throttled(pid, share):
+        with _throttled(pid, throttle):
             while (counts := _run(fleets))["open"] < hosts and time.monotonic() < began + RETURN_S_MAX:
                 links = ask(peer, {"command": "status"})["status"]["links"]
                 unlinked += not all(link["linked"] for link in links)
@@ -99,6 +132,8 @@ def measure(workdir: Path, hosts: int, share: float = SHARE) -> Json:
             "back": counts["open"],
             "seconds": seconds,
             "share": cpu / seconds,
+            "cpu_ms_per_host": 1_000 * cpu / max(1, counts["open"]),
+            "first_cpu_ms_per_host": 1_000 * first_cpu / hosts,
             "handshakes_per_host": since["handshakes"] / hosts,
             "dials_per_host": since["dials"] / hosts,
             "sessions_lost": since["sessions_lost"],
@@ -109,15 +144,21 @@ def measure(workdir: Path, hosts: int, share: float = SHARE) -> Json:
 
 def report(results: Json) -> str:
     """Format the results."""
-    return (
-        "Restart: {back} of {hosts} hosts back after {seconds:.0f} s, with {share:.2f} of a core and "
+    text = (
+        "Restart with {name}: {back} of {hosts} hosts back after {seconds:.0f} s, with {share:.2f} of a core and "
         "{resident_mib:.0f} MiB\n"
         "per host: {handshakes_per_host:.2f} completed handshakes, {dials_per_host:.2f} connections opened\n"
+        "station CPU per host: {cpu_ms_per_host:.1f} ms; {first_cpu_ms_per_host:.1f} ms for the first attachment\n"
         "sessions lost again: {sessions_lost}; samples in which the peer was not linked: {samples_unlinked}"
-    ).format_map(results)
+    )
+    return "\n\n".join(text.format(name=name, **case) for name, case in results.items())
 
 
 def passed(results: Json) -> bool:
     """Return whether all hosts returned with few handshakes, while the peer stayed linked."""
-    is_cheap = results["handshakes_per_host"] <= HANDSHAKES_PER_HOST_MAX
-    return bool(results["back"] == results["hosts"] and is_cheap and not results["samples_unlinked"])
+    return all(
+        case["back"] == case["hosts"]
+        and case["handshakes_per_host"] <= HANDSHAKES_PER_HOST_MAX
+        and not case["samples_unlinked"]
+        for case in results.values()
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
 
 import pytest
 
@@ -15,7 +16,9 @@ pytestmark = pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
 def test_a_small_fleet_returns(tmp_path):
     find_tool("ps")
-    results = restart.measure(tmp_path, hosts=20, share=0.5)
-    assert results["back"] == 20 and results["handshakes_per_host"] >= 1
+    cases = {"share": partial(restart.by_share, 0.5), "slices": partial(restart.by_slices, 0.025)}
+    results = restart.measure(tmp_path, 20, cases)
+    for name in cases:
+        assert results[name]["back"] == 20 and results[name]["handshakes_per_host"] >= 1
     assert "20 of 20 hosts back" in restart.report(results)
-    assert not restart.passed(results | {"back": 19})
+    assert not restart.passed(results | {"slices": results["slices"] | {"back": 19}})
