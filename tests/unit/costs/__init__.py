@@ -1,0 +1,1 @@
+"""Budgets for the calls, SQL statements and syncs of the most frequent operations."""

@@ -1,0 +1,104 @@
+"""A real station and real agents that work only when the test steps them, in its thread and on a virtual clock."""
+
+from __future__ import annotations
+
+import threading
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from unittest.mock import patch
+
+from roamcast.mh_agent import Agent
+from roamcast.mh_agent.driver import Driver
+from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.mss_station import Station
+from roamcast.mss_station.system.clock import Clock
+
+PATIENCE_S = 60
+
+
+class VirtualClock(Clock):
+    """A clock that stands still unless `elapsed` is raised."""
+
+    def __init__(self) -> None:
+        self.elapsed = 1_000 * SECOND
+        self._origin = super().wall() - self.elapsed
+
+    def now(self) -> int:
+        return self.elapsed
+
+    def wall(self) -> int:
+        return self._origin + self.elapsed
+
+
+class _Idle(Exception):
+    """Ends `Engine.run` between two ticks."""
+
+
+class SteppedStation:
+    """A station with its store, delivery log, services and sockets, until `stack` closes."""
+
+    def __init__(self, stack: ExitStack, directory: Path, clock: VirtualClock) -> None:
+        station = stack.enter_context(Station(directory, alone=True))
+        station._clock = self._clock = clock
+        self.engine = station._assemble(stack)
+        self.engine.loop.add_deadline(lambda: 0)
+        self.engine.loop.before_poll(self._before_poll)
+        self._has_polled = False
+
+    def await_frame(self) -> None:
+        """Wait until a frame from a host can be read."""
+        assert self.engine.hosts.socket.poll(1_000 * PATIENCE_S)
+
+    def step(self) -> None:
+        """Poll once, and finish the tick that this opens."""
+        self._has_polled = False
+        with suppress(_Idle):
+            self.engine.run()
+
+    def _before_poll(self) -> None:
+        if self.engine.has_open_tick:
+            self._clock.elapsed += MS
+        elif self._has_polled:
+            raise _Idle
+        self._has_polled = True
+
+
+class SteppedAgent:
+    """An agent with its state file, until `stack` closes. Its own thread does nothing but close it."""
+
+    def __init__(self, stack: ExitStack, credential: Path) -> None:
+        closing, run = threading.Event(), Driver._run
+
+        def run_when_closing(driver: Driver) -> None:
+            closing.wait()
+            run(driver)
+
+        with patch.object(Driver, "_run", run_when_closing):
+            self.agent = Agent(credential)
+        stack.callback(self.agent.close, timeout=0)
+        stack.callback(closing.set)
+        self._driver = self.agent._driver
+
+    def attach(self, station: SteppedStation) -> None:
+        """Step both sides until the session is open and no frame is under way."""
+        end = time.monotonic() + PATIENCE_S
+        while not self._driver.core.drained:
+            assert time.monotonic() < end, self.agent.status
+            self._driver.tick(lambda core: core.probe())
+            station.engine.hosts.socket.poll(1)
+            station.step()
+            self.step()
+
+    def await_frame(self) -> None:
+        """Wait until a frame from the station can be read."""
+        assert self._driver._link._dealer.poll(1_000 * PATIENCE_S)
+
+    def acknowledge(self) -> None:
+        """Send the ACK that would otherwise follow after `ack_delay`."""
+        self._driver.tick(lambda core: core.session.send_ack())
+
+    def step(self) -> None:
+        """Run one turn of the agent's thread."""
+        self._driver._link.wake()
+        self._driver._run_once()
