@@ -39,7 +39,8 @@ from roamcast.transport.sockets.monitor import NO_HANDSHAKE, UP, LinkMonitor
 from roamcast.transport.sockets.station import raise_limits
 from roamcast.transport.wire.host import decode_down, encode_up
 
-_EVENTS, _NOBLOCK, _READABLE, _WRITABLE = map(int, (zmq.EVENTS, zmq.NOBLOCK, zmq.POLLIN, zmq.POLLOUT))  # enums are slow
+_EVENTS, _NOBLOCK = int(zmq.EVENTS), int(zmq.NOBLOCK)
+_READABLE, _WRITABLE = int(zmq.POLLIN), int(zmq.POLLOUT)  # operators on the flags themselves are slow
 
 
 def _is_readable(socket: zmq.Socket[bytes]) -> bool:
