@@ -15,6 +15,9 @@ from roamcast.mss_station import Station
 from roamcast.mss_station.system.clock import Clock
 
 PATIENCE_S = 60
+DAY = 86_400 * SECOND
+ORIGIN = (Clock().wall() // DAY + 1) * DAY + DAY // 2
+"""Tomorrow's noon, because midnight starts a new segment of the delivery log."""
 
 
 class VirtualClock(Clock):
@@ -22,13 +25,12 @@ class VirtualClock(Clock):
 
     def __init__(self) -> None:
         self.elapsed = 1_000 * SECOND
-        self._origin = super().wall() - self.elapsed
 
     def now(self) -> int:
         return self.elapsed
 
     def wall(self) -> int:
-        return self._origin + self.elapsed
+        return ORIGIN + self.elapsed
 
 
 class _Idle(Exception):

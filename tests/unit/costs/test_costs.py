@@ -23,7 +23,7 @@ def group(tmp_path):
 
 
 @pytest.fixture
-def clock(group, monkeypatch):
+def clock(monkeypatch):
     clock = VirtualClock()
     monkeypatch.setattr("roamcast.mh_agent.clock.now", clock.now)
     monkeypatch.setattr("roamcast.mh_agent.clock.wall", clock.wall)
