@@ -162,7 +162,7 @@ class Expiry:
         host = state.number
         entry = station.hosts.get(host)
         host_id = (host, 0 if entry is None else entry.incarnation)
-        records = list(station.records.get(host_id, {}).values()) or [Record(host_id, 0)]
+        records = station.stays(host_id) or [Record(host_id, 0)]
         self._report(max(records, key=lambda record: record.session_epoch), cause, even_if_empty=True)
         station.log(MEMBER, *host_id, EXPIRED, station.vector())
         station.publish([HostProgress(*host_id, floor=station.vector(), life=state.life + 1)])

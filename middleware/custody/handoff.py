@@ -101,7 +101,7 @@ class Handoff:
             if asker != station.own:
                 station.out.append(Reject(asker, "bad-claim", f"HANDOFF_REQ claims position {request.cursor}"))
             return HandoffNack(host_id, request.epoch, fault)
-        for other in list(station.records.get(host_id, {}).values()):
+        for other in station.stays(host_id):
             self.sessions.end(other)
         if record is None:
             return self._state(asker, request, None)
@@ -114,7 +114,7 @@ class Handoff:
     def _fault(self, record: Record | None, request: HandoffReq) -> str | None:
         """Return the code of a refusal if the host reports progress that is impossible or older than it was."""
         station = self.station
-        stays = station.records.get(request.host_id, {}).values()
+        stays = station.stays(request.host_id)
         if any(other.confirmed and other.last_epoch > request.last_epoch for other in stays):
             return "reset"
         if record is None or request.last_epoch != record.session_epoch:

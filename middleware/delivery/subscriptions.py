@@ -111,7 +111,7 @@ class Subscriptions:
         """Apply a delivered SUB, UNSUB or NOSUB to the index, and revoke a SUB that is not permitted."""
         station = self.station
         host_id = (row.host, row.incarnation)
-        for record in station.records.get(host_id, {}).values():
+        for record in station.stays(host_id):
             channel = record.channel
             if channel in self._by_channel:
                 self._end(channel, row.addressee)
@@ -126,7 +126,7 @@ class Subscriptions:
         station = self.station
         state = station.registry.state(host_id[0])
         fresh = [end for topic, end in state.ended.items() if before.ended.get(topic) != end]
-        for record in station.records.get(host_id, {}).values():
+        for record in station.stays(host_id):
             record.confirmed_subs &= {(end.slot, end.n) for end in state.ended.values()}
             if (session := station.session_of(record)) is None:
                 continue

@@ -132,8 +132,8 @@ class StationState:
         """The numbers of the revoked hosts of which no presence and no retained message is kept."""
         self.retained_of_nameless = 0
         """The number of messages retained since the start whose sender's number had no name, or had lost it."""
-        self.records: dict[HostId, dict[int, Record]] = {}
-        """The custody records, by host incarnation and arrival epoch."""
+        self.records: dict[HostId, tuple[Record, ...]] = {}
+        """The custody records, by host incarnation. Each has another arrival epoch."""
         self._incarnations: dict[int, tuple[int, ...]] = {}
         """The incarnations that have records, by host number."""
         self.channels: dict[Channel, HostSession] = {}
@@ -232,30 +232,32 @@ class StationState:
 
     def all_records(self) -> Iterable[Record]:
         """Return all custody records, grouped by incarnation in order of creation."""
-        return [record for stays in self.records.values() for record in stays.values()]
+        return [record for stays in self.records.values() for record in stays]
 
     def stays(self, host_id: HostId) -> tuple[Record, ...]:
         """Return the records of one incarnation, in order of creation."""
-        return tuple(self.records.get(host_id, {}).values())
+        return self.records.get(host_id, ())
 
     def records_of(self, number: int) -> list[Record]:
         """Return the records of all incarnations of the host `number`."""
-        return [r for i in self._incarnations.get(number, ()) for r in self.records[number, i].values()]
+        return [r for i in self._incarnations.get(number, ()) for r in self.records[number, i]]
 
     def add(self, record: Record) -> None:
-        """Register `record` in memory."""
-        if record.host_id not in self.records:
-            self.records[record.host_id] = {}
+        """Register `record` in memory, in place of any with the same key."""
+        stays = self.stays(record.host_id)
+        if record in stays:
+            return
+        if not stays:
             number, incarnation = record.host_id
             self._incarnations[number] = (*self._incarnations.get(number, ()), incarnation)
-        self.records[record.host_id][record.arrival_epoch] = record
+        self.records[record.host_id] = tuple({stay.arrival_epoch: stay for stay in (*stays, record)}.values())
 
     def remove(self, record: Record) -> None:
         """Unregister `record` in memory."""
         self.touched.pop(record, None)
-        stays = self.records[record.host_id]
-        del stays[record.arrival_epoch]
-        if not stays:
+        if stays := tuple(stay for stay in self.records[record.host_id] if stay.arrival_epoch != record.arrival_epoch):
+            self.records[record.host_id] = stays
+        else:
             del self.records[record.host_id]
             number, incarnation = record.host_id
             if others := tuple(other for other in self._incarnations.pop(number) if other != incarnation):
@@ -263,14 +265,14 @@ class StationState:
 
     def get(self, host_id: HostId, arrival_epoch: int) -> Record | None:
         """Return the record of the stay that began with `arrival_epoch`, or None."""
-        return self.records.get(host_id, {}).get(arrival_epoch)
+        return next((stay for stay in self.stays(host_id) if stay.arrival_epoch == arrival_epoch), None)
 
     def find(self, host_id: HostId, last_epoch: int) -> Record | None:
         """Return the record whose current or previous session is `last_epoch`, or None.
 
         An unconfirmed record has merely copied its `last_epoch` from a HELLO, so it does not match by that field.
         """
-        stays = sorted(self.records.get(host_id, {}).values(), key=lambda record: -record.arrival_epoch)
+        stays = sorted(self.stays(host_id), key=lambda record: -record.arrival_epoch)
         current = (record for record in stays if record.session_epoch == last_epoch)
         previous = (record for record in stays if record.last_epoch == last_epoch and record.confirmed)
         return next(current, None) or next(previous, None)
@@ -278,7 +280,7 @@ class StationState:
     def highest_epoch(self, host_id: HostId) -> int:
         """Return the highest attach epoch of `host_id` that this station knows of, or 0."""
         published = self.registry.state(host_id[0]).epoch if self.is_current(host_id) else 0
-        return max([published, *(record.highest_epoch for record in self.records.get(host_id, {}).values())])
+        return max([published, *(record.highest_epoch for record in self.stays(host_id))])
 
     def save(self, record: Record, *more: Write) -> None:
         """Register `record` and persist it atomically with `more`."""
