@@ -224,8 +224,8 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
         hosts = restart.QUICK_HOSTS if args.quick else restart.HOSTS
         return lambda workdir, plan: restart.measure(workdir, hosts), restart.report, restart.passed
     if args.sleeping:
-        size = (sleeping.QUICK_HOSTS, sleeping.QUICK_ROUNDS) if args.quick else (sleeping.HOSTS, sleeping.ROUNDS)
-        return lambda workdir, plan: sleeping.measure(workdir, *size), sleeping.report, lambda results: True
+        extent = (sleeping.QUICK_HOSTS, sleeping.QUICK_ROUNDS) if args.quick else (sleeping.HOSTS, sleeping.ROUNDS)
+        return lambda workdir, plan: sleeping.measure(workdir, *extent), sleeping.report, lambda results: True
     if args.erasure:
         seconds = scrubbing.QUICK_SECONDS if args.quick else scrubbing.SECONDS
         return lambda workdir, plan: scrubbing.measure(workdir, seconds), scrubbing.report, lambda results: True
