@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import subprocess
 import time
 from collections.abc import Callable
 
+from benchmarks.deployment.pauses import take_longest_pause
 from benchmarks.deployment.prepare import HOST_GROUP
 from benchmarks.deployment.site import PATIENCE_S, Site, wait, wait_ready
 from benchmarks.rig.child import ChildFailed, Json
 from examples.support.cluster import Station, invite
-from examples.support.commands import check_command, run_command
+from examples.support.commands import program
 from roamcast.mss_station.admin.batch import NewHost
+from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.system.control import ask
 
@@ -21,6 +24,13 @@ SIGN_UPS = 300
 def _stopwatch() -> Callable[[], float]:
     began = time.monotonic()
     return lambda: time.monotonic() - began
+
+
+def _command(*arguments: object) -> None:
+    """Run `mss-station` in a new process. The findings of `doctor`, such as stations on one machine, are no failure."""
+    done = subprocess.run([program("mss-station"), *map(str, arguments)], capture_output=True, text=True)
+    if done.returncode and not (done.returncode == ExitCode.PROBLEM_FOUND and done.stdout):
+        raise ChildFailed(f"mss-station {arguments[0]} failed: {done.stderr}")
 
 
 def _entries(station: Station) -> int:
@@ -47,9 +57,7 @@ def inspect(site: Site) -> Json:
     results = {}
     for command in ("status", "doctor", "hosts list"):
         elapsed = _stopwatch()
-        done = run_command("mss-station", *command.split(), site.founders[0].directory)
-        if not done.stdout:  # `doctor` also fails for its findings, such as stations on one machine
-            raise ChildFailed(f"mss-station {command} failed: {done.stderr}")
+        _command(*command.split(), site.founders[0].directory)
         results[f"{command.replace(' ', '_')}_s"] = elapsed()
     return results
 
@@ -57,7 +65,7 @@ def inspect(site: Site) -> Json:
 def back_up(site: Site) -> Json:
     """Write a backup of a running station."""
     file, elapsed = site.workdir / "station.backup", _stopwatch()
-    check_command("mss-station", "backup", site.founders[0].directory, file)
+    _command("backup", site.founders[0].directory, file)
     return {"backup_s": elapsed(), "file_mib": file.stat().st_size >> 20}
 
 
@@ -95,9 +103,9 @@ def join(site: Site) -> Json:
     wait(station.has_joined, f"{station.id} to join")
     station.spawn()
     wait_ready(station)
-    ready_s = elapsed()
+    ready_s, pause_s = elapsed(), take_longest_pause(station.directory)
     _wait_configured(station, sponsor)
-    return {"ready_s": ready_s, "configured_s": elapsed()}
+    return {"ready_s": ready_s, "configured_s": elapsed(), "pause_until_ready_s": pause_s}
 
 
 def _retire(site: Site, station: Station) -> Json:
@@ -108,8 +116,8 @@ def _retire(site: Site, station: Station) -> Json:
         return any(end["id"] == station.id and end["cut"] is not None for end in group["ended"]) and not group["held"]
 
     elapsed = _stopwatch()
-    command = ("mss-station", "stations", "retire", remaining[0].directory, station.id)
-    moved = _take_out(site, station, lambda: check_command(*command))
+    command = ("stations", "retire", remaining[0].directory, station.id)
+    moved = _take_out(site, station, lambda: _command(*command))
     if station.wait_end(PATIENCE_S):
         raise ChildFailed(f"{station.id} failed to retire:\n{station.output()[-3000:]}")
     wait(lambda: all(map(is_final, remaining)), f"the removal of {station.id} to become final")

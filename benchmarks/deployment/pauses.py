@@ -52,6 +52,13 @@ def metered_main(arguments: list[str]) -> int:
         return main(arguments)
 
 
+def take_longest_pause(directory: Path) -> float:
+    """Return the seconds of a station's longest pause so far, and empty its record."""
+    seconds = max((pause.seconds for pause in read_pauses(directory, 0)), default=0)
+    _file(directory).write_text("")
+    return seconds
+
+
 def read_pauses(directory: Path, since: float) -> list[Pause]:
     """Return the pauses of the station in `directory` that have ended after the monotonic time `since`."""
     lines = _file(directory).read_text().split("\n")[:-1] if _file(directory).exists() else []

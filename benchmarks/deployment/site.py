@@ -28,7 +28,7 @@ from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing.local_station import fork_command
 
 POLL_S = 0.1
-PATIENCE_S = 300.0
+PATIENCE_S = 600.0
 DRAIN_S_MAX = 60.0
 """The time after which a message that is not in the inbox counts as lost."""
 

@@ -51,7 +51,7 @@ def _operations(results: Json) -> str:
         f"Of {results['messages']:,} messages: {listed(results['faults'])}",
         f"Sessions lost at running stations: {sum(phase['abandoned'] for phase in phases(results))}",
         f"Times that a station found itself isolated: {results['isolations']}",
-        f"Longest pause in seconds: {listed(longest_pauses(results))}",
+        f"Longest pause after the start or join, in seconds: {listed(longest_pauses(results))}",
         f"Most MiB after a phase: {listed(dict(sorted(i for phase in phases(results) for i in phase['mib'].items())))}",
     ]
     title = f"Operations at {results['rates'][0]['rate']:,} messages per second"
