@@ -119,7 +119,8 @@ class Hosts:
 
     def expired(self) -> tuple[str, ...]:
         """Return the sorted names of the hosts for which no messages are kept until they attach again."""
-        numbers = read_expired(self._path)
+        if not (numbers := read_expired(self._path)):
+            return ()
         return tuple(sorted(host.name for host in self.list() if host.number in numbers and not host.revoked))
 
     def waiting(self) -> tuple[Waiting, ...]:
