@@ -31,7 +31,8 @@ from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.confirmations import Confirmations
 from roamcast.mss_station.config.inquiries import Inquiries
-from roamcast.mss_station.config.registry import Change, ConfigRegistry
+from roamcast.mss_station.config.registry import Change, ConfigRegistry, StationsChanged
+from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.signing import Signer, verify
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
@@ -227,6 +228,15 @@ class ConfigReplicator:
                 case Reject():
                     self._metrics.reject(effect)
         self._notify(changes, rolled_back=False)
+        for change in changes:
+            if isinstance(change, StationsChanged):
+                self._send_settings(change)
+
+    def _send_settings(self, change: StationsChanged) -> None:
+        """Queue the settings for new peers, which would otherwise use defaults for much of a large first transfer."""
+        keys = [key for key in map(schema.setting_key, SETTINGS) if key in self.entries]
+        for peer in sorted({info.id for info in change.after} - {info.id for info in change.before}):
+            self._node.resend(peer, keys)
 
     def flush(self) -> tuple[list[LanWrite], tuple[Logged, ...]]:
         """Return the tick's writes. Configuration changes have no delivery log events."""

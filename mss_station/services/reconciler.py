@@ -149,7 +149,7 @@ class Reconciler:
 
     def report_faults(self) -> None:
         """Log new faults of topics and clusters. This runs on a timer, because entries arrive in any order."""
-        if not self._faults_changed:
+        if not self._faults_changed or self._engine.clock.now() < self._registry.incomplete_until:
             return
         self._faults_changed = False
         before, self._reported_faults = self._reported_faults, frozenset(self._registry.early_faults())

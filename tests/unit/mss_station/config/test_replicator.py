@@ -276,3 +276,14 @@ def test_a_long_reload_does_not_end_the_wait_for_a_first_transfer(pair: Pair) ->
     assert complete.directory.incomplete_until < complete.now and new.directory.incomplete_until > new.now
     new.tick()
     assert new.directory.incomplete_until == new.now + 3 * SECOND
+
+
+def test_a_new_station_gets_the_settings_before_it_compares_anything(pair: Pair) -> None:
+    one = pair.one
+    one.tick(lambda port: port.put(schema.FAILOVER_KEY, schema.setting_value("on")))
+    pair.settle()
+    new = StationRecord("s3", 3, 3, "tcp://s3:1", "tcp://s3:2", (generate().public,), ("ab" * 32,))
+    one.tick(lambda port: port.put(schema.station_key("s3"), schema.station_value(new)))
+    (first,) = [packet for packet in one.taken() if packet.sums]
+    one.receive(3, LanAck(first.number))
+    assert [entry.key for packet in one.taken() for entry in packet.entries] == [schema.FAILOVER_KEY]

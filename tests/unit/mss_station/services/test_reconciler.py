@@ -38,6 +38,7 @@ class Bench:
         self.directory = ConfigRegistry(OWN, {})
         self.metrics = Metrics()
         engine = Mock()
+        engine.clock.now.return_value = 1
         engine.core = SimpleNamespace(set_topics=self.topics.append, set_layout=self.layouts.append)
         self.reconciler = Reconciler(
             own=OWN,
@@ -121,3 +122,13 @@ def test_a_list_that_arrives_before_its_hosts_is_not_reported_at_once(bench: Ben
     bench.tick(entry(permission_key("u", "send"), topic_schema.names_value(["bob"])))
     bench.reconciler.report_faults()
     assert bench.faults() == 2
+
+
+def test_a_new_station_looks_for_faults_only_when_it_has_the_whole_configuration(bench: Bench) -> None:
+    bench.directory.incomplete_until = 2
+    bench.tick(entry(topic_schema.member_key("users", "ada"), topic_schema.member_value()))
+    bench.reconciler.report_faults()
+    assert bench.faults() == 0
+    bench.directory.incomplete_until = 1
+    bench.reconciler.report_faults()
+    assert bench.faults() == 1
