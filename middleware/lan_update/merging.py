@@ -112,9 +112,11 @@ class Merging:
         """Return whether this version is a tombstone that this node has purged.
 
         It is not accepted again. Nodes purge at different times, and would otherwise return it to each other forever.
+        The exception is a member that has joined since: nodes that still had the tombstone now keep it, and the new
+        member would fetch it from one node and drop it for another without end.
         """
         line = self._replica.image.history.get(key, {}).get(version)
-        was_held = line is not None and line.entry.value is None
+        was_held = line is not None and self._replica.is_settled(line.entry)
         return was_held and self._freshness.has_authority
 
     def _relay(self, session: PeerSession, entry: Entry, received_holders: frozenset[str]) -> None:
@@ -185,6 +187,8 @@ class Merging:
         trusted = not session.reports_stale and not freshness.has_authority
         if peer in entry.holders and replica.is_settled(entry):
             if trusted:
+                if replica.image.alive:  # record the holders for `_was_purged`; a new member has purged nothing
+                    replica.settled_since(entry)
                 replica.drop(entry.key)
         elif not freshness.stale or replica.role(entry.key, entry.value) is not None:
             self._sessions.enqueue(session, entry.key)

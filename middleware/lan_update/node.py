@@ -21,6 +21,7 @@ must be durable before a later effect leaves the process. See docs/internals/lan
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -31,7 +32,7 @@ from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.freshness import Freshness
 from roamcast.middleware.lan_update.merging import Merging, Verify, is_well_formed
-from roamcast.middleware.lan_update.purging import purge
+from roamcast.middleware.lan_update.purging import STEP_INTERVAL, purge
 from roamcast.middleware.lan_update.replica import Replica, Role
 from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.config_records import Entry, LanImage, LanPacket, Version
@@ -78,6 +79,9 @@ class LanNode:
         self._freshness = Freshness(self._replica, self._sessions, settings)
         self._clock = ClockGuard(self._replica, self._sessions, settings)
         self._merging = Merging(self._replica, self._sessions, self._freshness, settings, verify)
+        self._sweep: deque[str] = deque()
+        """The keys of the tombstones that `purge` has yet to examine."""
+        self._sweep_at: int | None = None
         self._repeat_at: int | None = None
 
     @property
@@ -277,6 +281,11 @@ class LanNode:
             self._repeat_at = replica.now + self._settings.exchange_interval
             self._repeat()
             replica.commit()
+        if self._sweep_at is not None and self._sweep_at <= replica.now:
+            if replica.removed or self._clock.is_off() or self._freshness.reports_stale():
+                self._sweep.clear()
+            self._continue_sweep()
+            replica.commit()
 
     def _repeat(self) -> None:
         """Retry failed exchanges. At a fresh node with a correct clock, also purge tombstones.
@@ -294,11 +303,16 @@ class LanNode:
             self._sessions.ask_clocks()
         elif not freshness.reports_stale():
             replica.note_alive()
-            purge(replica, self._settings.purge_after)
+            self._sweep = self._sweep or deque(replica.tombstones)
+            self._continue_sweep()
+
+    def _continue_sweep(self) -> None:
+        purge(self._replica, self._sweep, self._settings.purge_after)
+        self._sweep_at = self._replica.now + STEP_INTERVAL if self._sweep else None
 
     def next_deadline(self) -> int | None:
         """Return when `expire` must be called next; None before `start`."""
-        candidates = (self._repeat_at, self._sessions.next_deadline())
+        candidates = (self._repeat_at, self._sweep_at, self._sessions.next_deadline())
         return min((due for due in candidates if due is not None), default=None)
 
     # ---- status ----

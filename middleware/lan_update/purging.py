@@ -6,20 +6,25 @@ delay covers restored backups: a more recent backup contains the tombstone, and 
 
 from __future__ import annotations
 
-from itertools import islice
+from collections import deque
 
 from roamcast.middleware.lan_update.replica import Replica
+from roamcast.middleware.model.settings import MS
 
-TOMBSTONES_PER_CALL = 1_000
-"""The tombstones that one call examines. If there are more, they take turns; a later purge is always safe."""
+TOMBSTONES_PER_STEP = 1_000
+STEP_INTERVAL = 100 * MS
+"""The time between two steps of a sweep. Sweeps must be short, because digests differ until all nodes have purged."""
 
 
-def purge(replica: Replica, purge_after: int) -> None:
-    """Drop the tombstones that all members have had for `purge_after` microseconds. Only a fresh node may call this."""
-    for key in list(islice(replica.tombstones, TOMBSTONES_PER_CALL)):
-        replica.tombstones[key] = replica.tombstones.pop(key)
-        entry = replica.entries[key]
-        if not replica.is_settled(entry):
+def purge(replica: Replica, sweep: deque[str], purge_after: int) -> None:
+    """Take some keys from `sweep`, and drop the tombstones that all members have had for `purge_after` microseconds.
+
+    Only a fresh node may call this.
+    """
+    for _ in range(min(len(sweep), TOMBSTONES_PER_STEP)):
+        key = sweep.popleft()
+        entry = replica.entries.get(key)
+        if entry is None or entry.value is not None or not replica.is_settled(entry):
             continue
         since = replica.settled_since(entry)
         if replica.wall - since > purge_after:

@@ -45,7 +45,7 @@ class Replica:
         self.entries = image.entries
         self.digest = Digest()
         self.tombstones: dict[str, None] = {}
-        """The keys whose entry is a tombstone, in the order in which `purge` examines them."""
+        """The keys whose entry is a tombstone."""
         self.members: dict[str, Member] = {}
         """All current and removed members, by id."""
         self.peers: tuple[str, ...] = ()
@@ -150,6 +150,8 @@ class Replica:
 
     def _write_history(self, entry: Entry, lost_to: Version | None) -> None:
         line = self.image.lines(entry.key).get(entry.version)
+        if line is not None and lost_to is None and self.is_settled(entry) and not self.is_settled(line.entry):
+            line = None  # a purged tombstone has returned with a new member, so `settled_since` starts again
         self._write(PutHistory(entry, self.wall if line is None else line.wall, lost_to))
 
     def _write(self, write: LanWrite) -> None:

@@ -12,6 +12,8 @@ Change = tuple[int, int]
 class ChangeOrder:
     """A sorted list that serves many parts of a snapshot. It is only a cache, and is sorted again at its end.
 
+    An item that has been yielded is sure to be yielded again only if a later log entry changes it.
+
     Args:
         numbers: Returns the numbers of all items.
         position: Returns the position of an item's last change, or None if it is gone. A change never lowers it.

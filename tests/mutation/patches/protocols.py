@@ -320,7 +320,7 @@ MUTANTS = (
         Edit(
             "middleware/lan_update/merging.py",
             "Merging._was_purged",
-            "line is not None and line.entry.value is None",
+            "line is not None and self._replica.is_settled(line.entry)",
             "False",
         ),
         Edit(

@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.middleware.lan_update import purging
 from roamcast.middleware.lan_update.effects import Dropped
+from roamcast.middleware.model.config_records import LanImage
 from roamcast.middleware.simulator.nodes.lan import membership
 
 ALL = frozenset("abc")
@@ -44,18 +45,36 @@ def test_a_tombstone_is_purged_everywhere_once_all_have_held_it_long_enough(lan)
     assert lan.is_equal()
 
 
-def test_many_tombstones_are_examined_in_turns_and_all_purged(lan, monkeypatch):
-    monkeypatch.setattr(purging, "TOMBSTONES_PER_CALL", 2)
+@pytest.fixture
+def sweeping(lan, monkeypatch):
+    """Return a network with ten old tombstones, of which a has just purged the first two."""
+    monkeypatch.setattr(purging, "TOMBSTONES_PER_STEP", 2)
     for number in range(10):
         lan.put("a", f"k{number}", None)
+    lan.run(3 * lan.settings.exchange_interval // 2)
+    lan.now += lan.settings.purge_after
+    lan.act("a", lambda node: None)
+    assert len(lan.of("a", Dropped)) == 2
+    return lan
+
+
+def test_a_sweep_continues_in_short_steps_and_spares_a_key_that_has_returned(sweeping):
+    sweeping.put("a", "k9", b"back")
+    sweeping.run(4 * purging.STEP_INTERVAL)
+    assert len(sweeping.of("a", Dropped)) == 9
+    assert sweeping.is_equal() and sweeping.all_get("k9") == [b"back"] * 3
+
+
+def test_all_converge_if_a_member_joins_while_only_some_have_purged(sweeping):
+    lan = sweeping
+    lan.put("a", "m/d", membership("d"))
     lan.deliver()
+    lan.images["d"] = LanImage({key: entry for key, entry in lan.images["a"].entries.items() if key.startswith("m/")})
+    lan.start("d")
     lan.run(5 * lan.settings.exchange_interval)
-    lan.leap(lan.settings.purge_after)
-    before = len(lan.of("a", Dropped))
-    lan.run(lan.settings.exchange_interval)
-    assert len(lan.of("a", Dropped)) == before + 2
-    lan.run(5 * lan.settings.exchange_interval)
-    assert len(lan.of("a", Dropped)) == 10 and lan.is_equal()
+    assert lan.is_equal() and lan.images["d"].alive and holders(lan, "a", "k0") == frozenset("abcd")
+    lan.purge()
+    assert lan.is_equal() and not any(lan.status(name)["tombstones"] for name in "abcd")
 
 
 def test_a_tombstone_stays_while_one_member_lacks_it(deleted):
