@@ -28,7 +28,7 @@ from roamcast.middleware.model.host_state import Stage
 from roamcast.middleware.model.rows import HostId, SpoolItem
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart, Kept
-from roamcast.middleware.model.writes import DropHeld, PutHeld, PutRecord, RecordKey
+from roamcast.middleware.model.writes import DropHeld, PutHeld, PutRecord, RecordImage, RecordKey
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
@@ -37,6 +37,8 @@ PARTS_AT_ONCE = 8
 """The number of spool parts that accompany one ADOPT."""
 RECORDS_AT_ONCE = 64
 """The number of records that are offered in one round, and that a successor assembles at a time."""
+DETACHED_AT_ONCE = 200
+"""The number of records that one tick prepares for the handover."""
 BYTES_AT_ONCE = 64 * MIB
 """The spool bytes that are offered in one round."""
 
@@ -63,6 +65,9 @@ class Drain:
         self._driver_obstacles: tuple[str, ...] = ()
         self._announced = False
         """True once `HandedOver` has been emitted."""
+        self._to_detach: list[Record] = []
+        self._detached: dict[Record, RecordImage] = {}
+        """The records that were prepared before the handover began, as they were then."""
         self._adopted: set[RecordKey] = set()
         """The records that the successor has acknowledged."""
         self._to_offer: deque[Record] = deque()
@@ -107,6 +112,9 @@ class Drain:
         station = self.station
         if not station.view.retiring or station.now < self._due:
             return
+        if self._to_detach:
+            self._detach_some()
+            return
         self._due = station.now + RETRY
         if not station.view.handing_over:
             self._drain()
@@ -123,11 +131,34 @@ class Drain:
         for session in list(station.channels.values()):
             self.sessions.end(session.record, move, "this station is being retired")
         if not self.obstacles():
-            for record in station.all_records():
-                self._detach_from_log(record)
-            station.set_view(replace(station.view, handing_over=True, serving=False))
-            station.notice("info", "handing-over", records=len(list(station.all_records())))
+            self._begin_handover()
         self._stored_before = station.table.vector("stored")
+
+    def _begin_handover(self) -> None:
+        """Detach the records and begin the handover. If that is too much for one tick, only queue the records."""
+        station, detached = self.station, self._detached
+        records = list(station.all_records())
+        pending = [record for record in records if record not in detached or detached[record] != record.image()]
+        if len(pending) > DETACHED_AT_ONCE:
+            self._to_detach = pending
+            self._wake()
+            return
+        for record in pending:
+            self._detach_from_log(record)
+        detached.clear()
+        station.set_view(replace(station.view, handing_over=True, serving=False))
+        station.notice("info", "handing-over", records=len(records))
+
+    def _detach_some(self) -> None:
+        """Detach the next queued records. They stay in use, so one that changes afterwards is detached again."""
+        for record in self._to_detach[-DETACHED_AT_ONCE:]:
+            if record.channel is None and self._exists(record):
+                self._detach_from_log(record)
+                self._detached[record] = record.image()
+        del self._to_detach[-DETACHED_AT_ONCE:]
+
+    def _exists(self, record: Record) -> bool:
+        return self.station.get(record.host_id, record.arrival_epoch) is record
 
     def _detach_from_log(self, record: Record) -> None:
         """Save a record in a form that needs no position of this log, and that covers the host's causal past."""
@@ -189,7 +220,7 @@ class Drain:
         records: list[Record] = []
         while self._to_offer and len(records) < RECORDS_AT_ONCE:
             record = self._to_offer.popleft()
-            if record.key not in self._adopted and self.station.get(record.host_id, record.arrival_epoch) is record:
+            if record.key not in self._adopted and self._exists(record):
                 records.append(record)
         self._to_offer.extendleft(reversed(records))
         return records

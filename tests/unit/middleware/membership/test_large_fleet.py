@@ -6,8 +6,11 @@ from itertools import islice
 from random import Random
 
 from roamcast.middleware.membership.change_order import ChangeOrder
+from roamcast.middleware.model.effects import Persist
+from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Adopt, Adopted, Snapshot
+from roamcast.middleware.model.writes import PutRecord
 from tests.unit.calls import counting_lines
 
 
@@ -49,6 +52,38 @@ def test_a_later_round_of_a_handover_does_not_visit_every_record(make_net, monke
         return lines.count
 
     assert second_round(300) < second_round(10) + 100
+
+
+def saved_records(effects) -> list:
+    writes = [write for effect in effects if isinstance(effect, Persist) for write in effect.writes]
+    return [write.image for write in writes if isinstance(write, PutRecord)]
+
+
+def test_a_retiring_station_prepares_few_records_in_each_tick(make_net, monkeypatch):
+    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 4)
+    net = fleet(make_net, 10)
+    ticks = [net.tick(1, lambda core: core.retire(2)) for _ in range(5)]
+    assert [len(saved_records(effects)) for effects in ticks] == [0, 4, 4, 2, 0]
+    net.hand_over(1, 2)
+    assert len(net.disks[2].held) == 10
+
+
+def test_a_host_can_move_away_after_its_record_was_prepared(make_net, monkeypatch):
+    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
+    net = make_net(1, 2)
+    *_, bob, ada = (net.enrol(f"h{number}") for number in range(40))
+    bob.arrive(2)
+    ada.arrive(1)
+    bob.write(b"in flight", to=ada.name)
+    ada.cut()
+    bob.write(b"waiting", to=ada.name)
+    net.run(20 * SECOND)
+    net.tick(1, lambda core: core.retire(2))
+    assert [image.host_id for image in saved_records(net.tick(1))] == [ada.host_id]
+    ada.arrive(2)
+    assert not net.view(1).handing_over
+    assert [item.body for frame in ada.frames(Msg) for _, item in frame.entries] == [b"in flight", b"waiting"]
+    net.hand_over(1, 2)
 
 
 def test_readers_that_share_an_order_end_with_the_last_change_of_every_item(seed):
