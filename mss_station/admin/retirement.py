@@ -5,7 +5,7 @@ The command only changes the station's record. The protocol that follows is desc
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -15,7 +15,7 @@ from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.mss_station.admin.stranded import Contact, stranded
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, StationRecord
+from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, HostRecord, StationRecord
 from roamcast.mss_station.config.updates import Put
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.runtime.engine import Engine
@@ -112,16 +112,20 @@ class Retirement:
         for line in read_past(self._path, schema.STATIONS):
             id, time = line.entry.key.removeprefix(schema.STATIONS), line.entry.version.time
             seen[id] = min(seen.get(id, time), time)
-        names = sorted(stranded(self._contacts(), members, seen, leaving))
+        # A session only adds to what the credential lists, and looking it up costs several times as much.
+        suspects = stranded(map(self._credential, self._registry.hosts()), members, seen, leaving)
+        names = sorted(stranded(self._contacts(suspects), members, seen, leaving))
         return {"stranded": len(names), "stranded_examples": names[:EXAMPLES_MAX]}
 
-    def _contacts(self) -> Iterator[Contact]:
-        engine = self._engine
-        absences, entries, wall = engine.core.absences(), engine.replicator.entries, engine.clock.wall()
-        for host in self._registry.hosts():
+    def _credential(self, host: HostRecord) -> Contact:
+        issued = self._engine.replicator.entries[schema.host_key(host.name)].version.written_at
+        return Contact(host.name, issued, host.slot)
+
+    def _contacts(self, names: Iterable[str]) -> Iterator[Contact]:
+        absences, wall = self._engine.core.absences(), self._engine.clock.wall()
+        for host in filter(None, map(self._registry.named, names)):
             if (last := absences.last_contact(host.number, wall)) is not None:
-                issued = entries[schema.host_key(host.name)].version.written_at
-                yield Contact(host.name, max(last[0], issued), max(last[1], host.slot))
+                yield Contact(host.name, max(last[0], self._credential(host).at), max(last[1], host.slot))
 
     def _is_last_gateway(self, slot: int) -> bool:
         """Return whether removing the station in `slot` leaves two clusters without a gateway."""
