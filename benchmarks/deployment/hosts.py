@@ -46,6 +46,10 @@ class Hosts:
         """Return the number of hosts at the station with this id."""
         return self._total("places")[station]
 
+    def ends(self) -> Counter[str]:
+        """Return the number of sessions that have ended since the last call, by station and cause."""
+        return self._total("ends")
+
     def sent(self) -> Counter[str]:
         """Return the number of messages that each host has sent."""
         return self._total("sent")

@@ -37,7 +37,7 @@ class Workload:
     """The time for which traffic continues after an operation, so that its late effects count."""
 
 
-FULL = Workload(100_000, 3_000, (300, 600, 1_000, 1_500, 2_000, 3_000, 4_000, 6_000), 10.0, 3.0)
+FULL = Workload(100_000, 3_000, (100, 300, 600, 1_000, 1_500, 2_000, 3_000, 4_000, 6_000), 10.0, 3.0)
 QUICK = Workload(2_000, 60, (50, 200), 2.0, 0.5)
 
 

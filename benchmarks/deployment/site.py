@@ -131,6 +131,7 @@ class Site:
             **self.hosts.waits(),
             "drain_s": drain_s,
             "abandoned": drained["sessions_lost"] - before["sessions_lost"] - results.get("hosts_moved", 0),
+            "sessions_ended": self.hosts.ends(),
             "pause_s": {id: max(pause.seconds for pause in found) for id, found in pauses.items()},
             "pause_cpu_s": {id: max(pause.cpu_s for pause in found) for id, found in pauses.items()},
             "cores": cores,

@@ -17,7 +17,7 @@ from contextlib import closing
 from pathlib import Path
 
 from benchmarks.peers.bodies import numbered
-from benchmarks.rig.agent_fleet import AgentFleet, now
+from benchmarks.rig.agent_fleet import AgentFleet, Host, now
 from benchmarks.rig.child import Handler, Json, answer
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -39,6 +39,9 @@ class RoamingFleet(AgentFleet):
     def __init__(self, places: list[Json]) -> None:
         super().__init__(places)
         self.names: list[str] = [place["name"] for place in places]
+        self.stations: dict[Host, str] = {}
+        """The station of each attached host."""
+        self.ends: Counter[str] = Counter()
         stations = sorted({(f"s{one['slot']}", one["slot"], one["endpoint"], one["key"].encode()) for one in places})
         for index, (host, place) in enumerate(zip(self.hosts, places, strict=True)):
             host.core = AgentCore(
@@ -53,6 +56,13 @@ class RoamingFleet(AgentFleet):
             host.due = now() + index * START_INTERVAL
             self._timers[index] = host.due, index
         gc.freeze()
+
+    def _step(self, host: Host) -> None:
+        super()._step(host)
+        if host.is_open and host not in self.stations:
+            self.stations[host] = host.core.status()["station"]
+        elif not host.is_open and host in self.stations:
+            self.ends[f"{self.stations.pop(host)}: {host.core.status()['problem'] or 'closed'}"] += 1
 
 
 class Traffic:
@@ -93,7 +103,12 @@ class Traffic:
 
     def places(self) -> Json:
         """Return the number of attached hosts by station id."""
-        return dict(Counter(host.core.status()["station"] for host in self._fleet.hosts if host.is_open))
+        return dict(Counter(self._fleet.stations.values()))
+
+    def ends(self) -> Json:
+        """Return the number of sessions that have ended since the last call, by station and cause."""
+        ends, self._fleet.ends = self._fleet.ends, Counter()
+        return dict(ends)
 
     def sent(self) -> Json:
         """Return the number of messages that each host has sent."""
@@ -119,7 +134,7 @@ def main(file: Path) -> None:
     with closing(RoamingFleet(json.loads(file.read_text()))) as fleet:
         traffic = Traffic(fleet)
         handlers: dict[str, Handler] = {
-            name: getattr(traffic, name) for name in ("offer", "counts", "places", "sent", "waits")
+            name: getattr(traffic, name) for name in ("offer", "counts", "places", "ends", "sent", "waits")
         }
         while reader.is_alive():
             if not lines.empty():
