@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 BUDGETS: dict[str, dict[str, float]] = {
     "station: a lone message": {"calls": 1162, "statements": 6, "syncs": 1},
-    "sender: a lone message": {"calls": 510, "syncs": 1},
+    "sender: a lone message": {"calls": 504, "syncs": 1},
     "receiver: a lone message": {"calls": 569, "syncs": 1},
     "station: a batch of 20": {"calls": 4392, "statements": 25, "syncs": 1},
     "sender: a batch of 20": {"calls": 1815, "syncs": 1},

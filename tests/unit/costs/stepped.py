@@ -85,7 +85,9 @@ class SteppedAgent:
     def attach(self, station: SteppedStation) -> None:
         """Step both sides until the session is open and no frame is under way."""
         end = time.monotonic() + PATIENCE_S
-        while not self._driver.core.drained:
+        session = self._driver.core.session
+        pongs = session.pongs
+        while session.pongs == pongs or not self._driver.core.drained:
             assert time.monotonic() < end, self.agent.status
             self._driver.tick(lambda core: core.probe())
             station.engine.hosts.socket.poll(1)
