@@ -108,7 +108,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--clusters": "load per station in a flat group and in composite clusters",
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
         "--kotlin": "CPU per message and shrunk size of the Kotlin agent, against Paho's Java client",
-        "--restart": "the return of 3,000 hosts to a restarted station that gets a tenth of a core",
+        "--restart": "the return of 3,000 hosts to a restarted station that gets little CPU time",
         "--sleeping": "memory and start-up CPU of a station with 20,000 absent, revoked or erased hosts",
         "--erasure": "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure",
         "--relay": "memory and CPU of `mss-station relay` with 5,000 attached hosts",

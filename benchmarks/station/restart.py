@@ -99,7 +99,8 @@ def _run_until(fleets: Sequence[Child], attached: int) -> Counter[str]:
 
 def measure(workdir: Path, hosts: int, cases: Mapping[str, Throttle] = CASES) -> Json:
     """Return the results of each case, by its name."""
-    return {name: _measure_case(workdir / f"restart{i}", hosts, cases[name]) for i, name in enumerate(cases)}
+    results = {name: _measure_case(workdir / f"restart{i}", hosts, cases[name]) for i, name in enumerate(cases)}
+    return {"cases": results}
 
 
 def _measure_case(directory: Path, hosts: int, throttle: Throttle) -> Json:
@@ -151,7 +152,7 @@ def report(results: Json) -> str:
         "station CPU per host: {cpu_ms_per_host:.1f} ms; {first_cpu_ms_per_host:.1f} ms for the first attachment\n"
         "sessions lost again: {sessions_lost}; samples in which the peer was not linked: {samples_unlinked}"
     )
-    return "\n\n".join(text.format(name=name, **case) for name, case in results.items())
+    return "\n\n".join(text.format(name=name, **case) for name, case in results["cases"].items())
 
 
 def passed(results: Json) -> bool:
@@ -160,5 +161,5 @@ def passed(results: Json) -> bool:
         case["back"] == case["hosts"]
         and case["handshakes_per_host"] <= HANDSHAKES_PER_HOST_MAX
         and not case["samples_unlinked"]
-        for case in results.values()
+        for case in results["cases"].values()
     )

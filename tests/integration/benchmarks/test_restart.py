@@ -17,8 +17,9 @@ pytestmark = pytest.mark.long
 def test_a_small_fleet_returns(tmp_path):
     find_tool("ps")
     cases = {"share": partial(restart.by_share, 0.5), "slices": partial(restart.by_slices, 0.025)}
-    results = restart.measure(tmp_path, 20, cases)
+    results = restart.measure(tmp_path, 20, cases) | {"machine": {}}  # the command adds keys of its own
     for name in cases:
-        assert results[name]["back"] == 20 and results[name]["handshakes_per_host"] >= 1
+        case = results["cases"][name]
+        assert case["back"] == 20 and case["handshakes_per_host"] >= 1
     assert "20 of 20 hosts back" in restart.report(results)
-    assert not restart.passed(results | {"slices": results["slices"] | {"back": 19}})
+    assert not restart.passed(results | {"cases": {"slices": case | {"back": 19}}})
