@@ -187,8 +187,7 @@ class Merging:
         trusted = not session.reports_stale and not freshness.has_authority
         if peer in entry.holders and replica.is_settled(entry):
             if trusted:
-                if replica.image.alive:  # record the holders for `_was_purged`; a new member has purged nothing
-                    replica.settled_since(entry)
+                replica.settled_since(entry)  # records the holders for `_was_purged`
                 replica.drop(entry.key)
         elif not freshness.stale or replica.role(entry.key, entry.value) is not None:
             self._sessions.enqueue(session, entry.key)

@@ -139,8 +139,9 @@ class Drain:
         station, detached = self.station, self._detached
         records = list(station.all_records())
         pending = [record for record in records if record not in detached or detached[record] != record.image()]
-        if len(pending) > DETACHED_AT_ONCE:
-            self._to_detach = pending
+        early = list(filter(self._may_detach_early, pending))
+        if len(early) > DETACHED_AT_ONCE:
+            self._to_detach = early
             self._wake()
             return
         for record in pending:
@@ -152,10 +153,14 @@ class Drain:
     def _detach_some(self) -> None:
         """Detach the next queued records. They stay in use, so one that changes afterwards is detached again."""
         for record in self._to_detach[-DETACHED_AT_ONCE:]:
-            if record.channel is None and self._exists(record):
+            if self._may_detach_early(record):
                 self._detach_from_log(record)
                 self._detached[record] = record.image()
         del self._to_detach[-DETACHED_AT_ONCE:]
+
+    def _may_detach_early(self, record: Record) -> bool:
+        """Return whether a record may change before the handover. A repeated HANDOFF_REQ must get the same answer."""
+        return record.channel is None and record.moved_to is None and self._exists(record)
 
     def _exists(self, record: Record) -> bool:
         return self.station.get(record.host_id, record.arrival_epoch) is record

@@ -9,7 +9,7 @@ from roamcast.middleware.membership.change_order import ChangeOrder
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import Adopt, Adopted, Snapshot
+from roamcast.middleware.model.station_frames import Adopt, Adopted, Snapshot, SpoolPart
 from roamcast.middleware.model.writes import PutRecord
 from tests.unit.calls import counting_lines
 
@@ -105,3 +105,35 @@ def test_readers_that_share_an_order_end_with_the_last_change_of_every_item(seed
         else:
             readers.append((part[-1] if rng.random() < 0.9 else cursor, seen))
     assert completed > 10
+
+
+def test_a_retirement_during_the_transfer_of_a_spool_doubles_nothing(make_net, monkeypatch):
+    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
+    net = make_net(1, 2, 3)
+    for number in range(30):
+        net.enrol(f"h{number}")
+    bob, ada = net.enrol("bob", home=2), net.enrol("ada", home=3)
+    bob.arrive(2)
+    ada.arrive(3)
+    net.run(12 * SECOND)
+    bob.write(b"spooled", to="ada")
+    ada.cut()
+    net.hand_over(3, 2)
+    net.end(3, 2)
+    net.groups.clear()
+    ada.attach(1)
+    bob.write(b"in flight", to="ada")
+    ada.cut()
+    net.run(12 * SECOND)
+
+    net.lose = lambda source, target, frame: isinstance(frame, SpoolPart)
+    ada.hello(2)
+    net.deliver()
+    net.run(2 * SECOND)
+    net.tick(1, lambda core: core.retire(2))
+    net.tick(1)
+    net.lose = lambda source, target, frame: False
+    net.tick(2, lambda core: core.admission.ask_again(1))
+    net.run(10 * SECOND)
+    net.end(1, 2)
+    assert [item.body for frame in ada.frames(Msg) for _, item in frame.entries] == [b"spooled", b"in flight"]
