@@ -1,7 +1,7 @@
 """The command line of the benchmarks: `python3 dev.py bench`, or `python -m benchmarks`.
 
-Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each, or with `--peers` and
-`--kotlin` the median. Other load on the machine distorts absolute figures much more than the ratios between them.
+Each mode measures Roamcast and a baseline in alternating rounds and keeps the best round of each, or the median.
+Other load on the machine distorts absolute figures much more than the ratios between them.
 """
 
 from __future__ import annotations
