@@ -6,15 +6,12 @@ from collections.abc import Sequence
 from itertools import takewhile
 
 from benchmarks.rig.child import Json
-from roamcast.middleware.model.settings import SECOND, Settings
 
 P99_LIMITS_MS = (100, 1_000)
 OFFERED_SHARE_MIN = 0.95
 DRAIN_S_MAX = 1.0
 PAUSE_S_MAX = 3.0
-"""The silence after which agents leave a station."""
-JOINING_PAUSE_S_MAX = Settings().down_after / SECOND
-"""The silence after which peers count a station as down. Only they wait for a station that is still joining."""
+"""With failover: the silence after which agents leave a station, and its peers count it as down."""
 
 
 def is_sustained(step: Json, p99_ms: float = max(P99_LIMITS_MS)) -> bool:
@@ -45,5 +42,5 @@ def passed(results: Json) -> bool:
         or results["isolations"]
         or any(phase["abandoned"] for phase in phases(results))
         or any(seconds >= PAUSE_S_MAX for seconds in longest_pauses(results).values())
-        or results["operations"]["join"]["results"]["pause_until_ready_s"] >= JOINING_PAUSE_S_MAX
+        or results["operations"]["join"]["results"]["pause_until_ready_s"] >= PAUSE_S_MAX
     )

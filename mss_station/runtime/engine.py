@@ -40,7 +40,7 @@ from roamcast.mss_station.runtime.participant import Participant
 from roamcast.mss_station.runtime.spacing import TickSpacing
 from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.loop import Callback, EventLoop
-from roamcast.mss_station.system.memory import CollectionPacer, collect_frozen
+from roamcast.mss_station.system.memory import CollectionPacer, collect_frozen, long_lived
 
 INPUTS_MAX: Final = 512
 """The number of inputs at which a tick is full."""
@@ -505,12 +505,13 @@ class Engine:
                 self.hosts.send(cast(bytes, channel), NoSession())
         self._move = Move(self.core.advertised_stations or self._move.stations)
         self._discard(rolled_back=rolled_back)
-        image = self._store.load()
+        image = self._store.load(with_lan=rolled_back)  # otherwise the replicator keeps its state
         for participant in self._participants:  # first, because the new core reads the registry
             participant.reload(image, rolled_back=rolled_back)
         for callback in self._on_reload:
             callback(image)
-        self._current.reload(image)
+        with long_lived():
+            self._current.reload(image)
         self._begin_log()
         self._budget = ItemBudget()
         self._primed = False
@@ -526,7 +527,7 @@ class Engine:
         self._current.reload(DurableState())
         if rolled_back:
             self.replicator.discard()
-        collect_frozen()
+            collect_frozen()  # after a join, this would visit the whole configuration to free a small core
 
     def _begin_log(self) -> None:
         if self._log.is_new and not self.core.is_joining:

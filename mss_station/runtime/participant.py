@@ -47,7 +47,8 @@ class Participant(Protocol):
     def reload(self, image: DurableState, *, rolled_back: bool) -> None:
         """Follow a reload of the main core from `image`, the contents of the store.
 
-        If `rolled_back`, the last tick failed, and all state that it changed must be discarded.
+        If `rolled_back`, the last tick failed, and all state that it changed must be discarded. Otherwise `image`
+        lacks the configuration.
         """
 
     def next_deadline(self) -> int | None:

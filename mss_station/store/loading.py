@@ -18,7 +18,7 @@ SELECT_ROWS: Final = f"SELECT {columns.HEADER_COLUMNS} FROM message WHERE id BET
 ROW_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM message WHERE id = ?"
 
 
-def load_state(connection: sqlite3.Connection, backlog: Backlog) -> DurableState:
+def load_state(connection: sqlite3.Connection, backlog: Backlog, *, with_lan: bool = True) -> DurableState:
     """Load everything except the backlog and payloads: entries have their size, and `item` is None.
 
     Empty payloads are loaded, and so are those of undelivered control entries, which the core decodes at delivery.
@@ -67,5 +67,6 @@ def load_state(connection: sqlite3.Connection, backlog: Backlog) -> DurableState
     state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)
-    state.lan = load_lan(connection)
+    if with_lan:
+        state.lan = load_lan(connection)
     return state

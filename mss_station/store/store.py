@@ -142,16 +142,17 @@ class Store:
         """Set the durability of later commits. Raises StoreUnwritable, StoreBusy."""
         translate_errors(self._path, lambda: opening.set_durability(self._connection, durability))
 
-    def load(self) -> DurableState:
+    def load(self, *, with_lan: bool = True) -> DurableState:
         """Return the committed state, with `item` set to None for non-empty payloads (see `load_item`).
 
         The state's `backlog` is not a copy: it reads the committed backlog until the store is closed.
+        Unless `with_lan`, the state lacks the replicated configuration.
 
         Raises:
             StoreDamaged: The content is corrupt.
         """
         with long_lived():
-            return translate_errors(self._path, lambda: load_state(self._connection, self._backlog))
+            return translate_errors(self._path, lambda: load_state(self._connection, self._backlog, with_lan=with_lan))
 
     def load_tail(self) -> list[PutTail]:
         """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""

@@ -35,14 +35,14 @@ def test_every_kind_of_fault_in_the_inbox_is_counted():
 
 
 def test_a_fault_or_a_station_that_seems_dead_fails_the_run():
-    phase = {"abandoned": 0, "pause_s": {"s1": 2.9}, "results": {"pause_until_ready_s": 14}}
+    phase = {"abandoned": 0, "pause_s": {"s1": 2.9}, "results": {"pause_until_ready_s": 2.9}}
     good = {"faults": {"lost": 0}, "isolations": 0, "rates": [phase], "operations": {"join": phase}}
     assert verdicts.passed(good)
     assert not verdicts.passed(good | {"faults": {"lost": 1}})
     assert not verdicts.passed(good | {"isolations": 1})
     assert not verdicts.passed(good | {"operations": {"join": phase | {"abandoned": 1}}})
     assert not verdicts.passed(good | {"rates": [phase | {"pause_s": {"s1": 3.0}}]})
-    assert not verdicts.passed(good | {"operations": {"join": phase | {"results": {"pause_until_ready_s": 15}}}})
+    assert not verdicts.passed(good | {"operations": {"join": phase | {"results": {"pause_until_ready_s": 3}}}})
 
 
 @pytest.mark.parametrize("miss", [{"p99_ms": 100}, {"offered": 180}, {"drain_s": 2}])
