@@ -23,6 +23,7 @@ import zmq
 from benchmarks.agent import startup
 from benchmarks.clusters import load as cluster_load
 from benchmarks.clusters import tables as cluster_tables
+from benchmarks.deployment.prepare import FLEET_FILE
 from benchmarks.failover import run as failover
 from benchmarks.kotlin import run as kotlin
 from benchmarks.kotlin import tables as kotlin_tables
@@ -149,6 +150,8 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     args = parser.parse_args(arguments)
     if args.prepared and not args.deployment:
         parser.error("--prepared needs --deployment")
+    if args.prepared and args.prepared.exists() and not (args.prepared / FLEET_FILE).is_file():
+        parser.error(f"--prepared: {args.prepared} exists, but no run has prepared it; name a new directory")
     peer_options.check_arguments(parser, args)
     try:
         args.hosts = tuple(int(number) for number in args.hosts.split(","))

@@ -41,7 +41,8 @@ class Admin:
 
     A change is durable at this station when the call returns. If the group keeps two copies, the call also waits up
     to 5 seconds for a second station to store it; otherwise its result has `single_copy` set, and a warning. `sync`
-    waits for all stations. A change waits up to 15 seconds for a station that is restarting.
+    waits for all stations. A change waits up to 15 seconds for a station that is restarting. Each 2 MiB of its store
+    add a second, up to two minutes in all.
 
     An `Admin` holds no connection and no cache, so it need not be closed and threads may share it. The process needs
     the permissions of the station's user.

@@ -490,7 +490,7 @@ SETTINGS: Final = {
             "spacing-us",
             Kind.COUNT,
             "Microseconds between ticks for each host that a tick delivers to, while deliveries follow each other "
-            "closely. Larger values batch more work; 0 gives the lowest latency.",
+            "closely. Larger values batch more work, up to 20 ms per tick; 0 gives the lowest latency.",
             20,
             0,
             SECOND,
