@@ -236,7 +236,7 @@ KILLS = (
     Kill("no_repeat", "lan", 1, "not converged", {"story": "partition"}),
     Kill("stale_relays", "lan", 1, "stale entry sent", {"story": "night"}),
     # An entry is durable before it is acknowledged, and so is the time at which the node was last up to date.
-    Kill("late:PutEntry", "lan", 1, "holders shrank", {"story": "plain"}),
+    Kill("late:PutEntry", "lan", 16, "holders shrank", {"story": "plain"}),
     Kill("disk:PutAlive", "lan", 20, "update late", {"story": "plain", "purges": True}),
     Kill("disk:PutEntry", "lan", 1, "not converged", {"story": "plain"}),
     # The LOP reference protocol.
