@@ -16,7 +16,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StationRetired
-from roamcast.mss_station.store import STORE_NAME
+from roamcast.mss_station.store import STORE_NAME, loading
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
 from roamcast.transport.segment.reader import read_segment
@@ -70,6 +70,18 @@ def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: Make
     kinds = [(slot, kind) for order in orders for slot, kind in zip(order["slot"], order["kind"], strict=True)]
     origins = [slot for slot, kind in kinds if kind == Kind.BROADCAST]
     assert origins == [1, 2], "its log begins with the contents of the snapshot"
+
+
+def test_a_new_station_loads_the_configuration_only_at_its_start(make_group, until, monkeypatch) -> None:
+    """With a large fleet, loading it again after the snapshot would be a long pause."""
+    group = make_group(1)
+    group.start("s1")
+    JoiningStation(group, "s2").join(invite(group)).done()
+    loads, load_lan = [], loading.load_lan
+    monkeypatch.setattr(loading, "load_lan", lambda connection: loads.append(connection) or load_lan(connection))
+    second = group.start("s2")
+    until(lambda: serving(second))
+    assert len(loads) == 1
 
 
 def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group: MakeGroup, until: Until) -> None:
