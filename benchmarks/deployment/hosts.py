@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from benchmarks.rig.child import Child, Json, percentile
+from benchmarks.rig.child import Child, Json, ask_all, latency_figures
 
 HOSTS_PER_PROCESS = 1_500
 """A host that dials all three stations takes twelve file descriptors."""
@@ -26,13 +26,8 @@ class Hosts:
             file.write_text(json.dumps(places[part::parts]))
             self.processes.append(stack.enter_context(closing(Child(file.stem, workdir, "deployment.traffic", file))))
 
-    def _ask(self, command: str, **fields: object) -> list[Json]:
-        for process in self.processes:
-            process.send(command, **fields)
-        return [process.answer() for process in self.processes]
-
     def _total(self, command: str, **fields: object) -> Counter[str]:
-        return sum(map(Counter, self._ask(command, **fields)), Counter[str]())
+        return sum(map(Counter, ask_all(self.processes, command, **fields)), Counter[str]())
 
     def offer(self, rate: float) -> Counter[str]:
         """Send `rate` messages per second from now on, and return the `counts`."""
@@ -56,6 +51,5 @@ class Hosts:
 
     def waits(self) -> Json:
         """Return percentiles of the time until a confirmation, since the last call."""
-        waits_ms = [1_000 * seconds for answer in self._ask("waits") for seconds in answer["seconds"]]
-        shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0}
-        return {name: percentile(waits_ms, share) for name, share in shares.items()}
+        waits_ms = [1_000 * seconds for answer in ask_all(self.processes, "waits") for seconds in answer["seconds"]]
+        return latency_figures(waits_ms)

@@ -1,4 +1,4 @@
-"""What an operator does to a running group. Each function returns its figures, with times from its own beginning."""
+"""The operations on a running group. Each function returns its figures, with times from its own beginning."""
 
 from __future__ import annotations
 

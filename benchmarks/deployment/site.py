@@ -26,26 +26,16 @@ from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.system.control import ControlError, ask
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing.local_station import fork_command
+from roamcast.mss_station.testing.waiting import poll
 
-POLL_S = 0.1
 PATIENCE_S = 600.0
 DRAIN_S_MAX = 60.0
 """The time after which a message that is not in the inbox counts as lost."""
 
 
-def happens(condition: Callable[[], object], within_s: float) -> bool:
-    """Return whether `condition` becomes true in time. It is tested rarely, so that this costs the stations little."""
-    end = time.monotonic() + within_s
-    while not condition():
-        if time.monotonic() > end:
-            return False
-        time.sleep(POLL_S)
-    return True
-
-
 def wait(condition: Callable[[], object], what: str) -> None:
     """Wait until `condition` is true. Raises ChildFailed."""
-    if not happens(condition, PATIENCE_S):
+    if not poll(condition, PATIENCE_S):
         raise ChildFailed(f"waited {PATIENCE_S:g} s in vain for {what}")
 
 
@@ -121,7 +111,7 @@ class Site:
         after, ended = self.hosts.offer(0), time.monotonic()
         seconds, pids = ended - began, self._pids()
         cores = {name: (process_cpu_s(pid) - cpu_before.get(pid, 0)) / seconds for name, pid in pids.items()}
-        happens(partial(self._has_drained, after["sent"]), DRAIN_S_MAX)
+        poll(partial(self._has_drained, after["sent"]), DRAIN_S_MAX)
         drain_s, drained = time.monotonic() - ended, self.hosts.counts()
         pauses = {each.id: found for each in self.stations if (found := read_pauses(each.directory, began))}
         return {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import takewhile
 
+from benchmarks.peers.targets import OFFERED_SHARE_MIN
 from benchmarks.rig.child import Json
 
 P99_LIMITS_MS = (100, 1_000)
-OFFERED_SHARE_MIN = 0.95
 DRAIN_S_MAX = 1.0
 PAUSE_S_MAX = 3.0
 """With failover: the silence after which agents leave a station, and its peers count it as down."""

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import closing
 
 from benchmarks.peers.bodies import numbered, total
-from benchmarks.rig.child import Json, percentile, serve
+from benchmarks.rig.child import Json, latency_figures, serve
 
 HOSTS_PER_PROCESS = 2_500
 """A Roamcast host takes four file descriptors."""
@@ -47,8 +47,7 @@ def main(fleet: Fleet) -> None:
     def report(to: str, start: int, stop: int, step: int, rate: float) -> Json:
         began = time.monotonic()
         waits_ms = [1_000 * seconds for seconds in fleet.report(to, bodies[start:stop:step], rate)]
-        shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0}
-        waits = {name: percentile(waits_ms, share) for name, share in shares.items()}
+        waits = latency_figures(waits_ms)
         return {"began": began, "ended": time.monotonic(), "waits": waits}
 
     with closing(fleet):

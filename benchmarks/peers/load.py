@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from benchmarks.clients import Client
 from benchmarks.peers.bodies import faults, numbered, total
-from benchmarks.rig.child import Json, percentile, serve
+from benchmarks.rig.child import Json, latency_figures, serve
 
 TOPIC = "news"
 WINDOW = 500
@@ -155,8 +155,7 @@ class Commands:
             replies = self._load.ping(to, self._bodies)
         self._received = [body for body, _ in replies]
         trips_ms = [1_000 * seconds for _, seconds in replies]
-        shares = {"p50_ms": 0.5, "p99_ms": 0.99, "max_ms": 1.0}
-        return {**result, "trips": {name: percentile(trips_ms, share) for name, share in shares.items()}}
+        return {**result, "trips": latency_figures(trips_ms)}
 
     def suspend(self) -> Json:
         """See `Load.suspend`."""

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from benchmarks.peers.bodies import total
 from benchmarks.peers.cases import Case
 from benchmarks.peers.load import TOPIC
 from benchmarks.peers.servers import Deployment
-from benchmarks.rig.child import Child, Json, difference
+from benchmarks.rig.child import Json, ask_all, difference
 from benchmarks.rig.cpu import resident_kib
 
 
 def prepare(deployment: Deployment, case: Case, first: int, count: int) -> None:
     """Build a round's `count` messages per sender, with numbers from `first` on. A backlog is sent at once."""
-    _ask_all(deployment.senders + deployment.receivers, "prepare", first=first, count=count)
+    ask_all(deployment.senders + deployment.receivers, "prepare", first=first, count=count)
     if case.kind == "drain":
         (sender,), (receiver,) = deployment.senders, deployment.receivers
         receiver.ask("suspend")
@@ -25,7 +25,7 @@ def run(deployment: Deployment, case: Case, count: int) -> tuple[Json, dict[str,
     """Run the round that is prepared. Return the figures and the faults."""
     clients = deployment.senders + deployment.receivers
     figures = _KINDS[case.kind](deployment, case, count)
-    faults = total(_ask_all(clients, "check"))
+    faults = total(ask_all(clients, "check"))
     if case.kind == "live":
         figures["delivered"] = 1 - faults["lost"] / count
         faults["lost"] = 0
@@ -103,12 +103,6 @@ def _station_figures(deployment: Deployment) -> Json:
         return {}
     ticks, answers = (deployment.stations[0].ask(meter) for meter in ("ticks", "answers"))
     return {"pause_ms": ticks["pause_ms"], "station_p99_ms": answers["p99_ms"], "busy": answers["busy"]}
-
-
-def _ask_all(clients: Sequence[Child], command: str, **fields: object) -> list[Json]:
-    for client in clients:
-        client.send(command, **fields)
-    return [client.answer() for client in clients]
 
 
 def _seconds(timed: Json) -> float:

@@ -20,6 +20,11 @@ P99_MS_MAX = 100
 """A rate is within a server's capacity if the 99th percentile of its confirmations stays below this."""
 
 
+def with_medians(figures: dict[str, list[float]]) -> Json:
+    """Return each figure's values by round, with their median."""
+    return {name: {"median": median(values), "rounds": values} for name, values in figures.items()}
+
+
 class Series:
     """A warm-up, timed rounds, and a closing message. All of them are checked for faults."""
 
@@ -59,8 +64,7 @@ class Series:
     def finish(self) -> Json:
         """Send one more message, which reveals a late duplicate of the last round. Return the faults and figures."""
         self._run(1)
-        figures = {name: {"median": median(values), "rounds": values} for name, values in self._values.items()}
-        return {"faults": self._faults, "figures": figures}
+        return {"faults": self._faults, "figures": with_medians(self._values)}
 
     def _prepare(self, count: int) -> None:
         if not self._is_prepared and not self._faults["lost"]:

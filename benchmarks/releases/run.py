@@ -7,12 +7,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from statistics import median
 
 from benchmarks.peers.cases import CASES, SYSTEMS, Case
-from benchmarks.peers.series import Series
+from benchmarks.peers.series import Series, with_medians
 from benchmarks.releases.versions import CURRENT, RELEASES, Version
-from benchmarks.rig.child import Json
+from benchmarks.rig.child import Json, ask_all
 from benchmarks.rig.plan import Plan
 
 ROUNDS = 9
@@ -65,10 +64,7 @@ class Restart:
         with ExitStack() as stack:
             groups = {each.name: each.start_station(stack, workdir / each.name) for each in versions}
             if self.hosts:
-                for group in groups.values():
-                    group.send("enrol", count=self.hosts)
-                for group in groups.values():
-                    group.answer()
+                ask_all(list(groups.values()), "enrol", count=self.hosts)
             starts: dict[str, list[Json]] = {name: [] for name in groups}
             for names in _turns(versions, rounds):
                 for name in names:
@@ -115,4 +111,4 @@ def _turns(versions: Sequence[Version], rounds: int) -> Iterator[list[str]]:
 
 def _figures(rounds: Sequence[Json]) -> Json:
     columns = {name: [each[name] for each in rounds] for name in rounds[0]}
-    return {name: {"median": median(values), "rounds": values} for name, values in columns.items()}
+    return with_medians(columns)

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -112,6 +112,13 @@ class Child:
             self._process.wait()
 
 
+def ask_all(children: Sequence[Child], command: str, **fields: object) -> list[Json]:
+    """Let all children run a command at the same time, and return their answers."""
+    for child in children:
+        child.send(command, **fields)
+    return [child.answer() for child in children]
+
+
 def serve(handlers: Mapping[str, Handler]) -> None:
     """Answer commands in the calling thread until stdin ends."""
     for line in sys.stdin:
@@ -186,3 +193,8 @@ def percentile(values: list[float], share: float) -> float:
         return 0.0
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(share * len(ordered)))]
+
+
+def latency_figures(times_ms: list[float]) -> Json:
+    """Return the median, the 99th percentile and the maximum."""
+    return {name: percentile(times_ms, share) for name, share in (("p50_ms", 0.5), ("p99_ms", 0.99), ("max_ms", 1.0))}

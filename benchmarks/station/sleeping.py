@@ -1,4 +1,4 @@
-"""What hosts that are not attached cost a station: memory, and CPU time at its start. Linux only.
+"""The cost to a station of hosts that are not attached: memory, and CPU time at its start. Linux only.
 
 One station takes a fleet through all cases, and its directory is copied after each. Every round then starts
 `mss-station run` on each copy, in a new interpreter.
