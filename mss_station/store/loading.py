@@ -11,18 +11,21 @@ from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.group import load_group
 from roamcast.mss_station.store.lan_loading import load_lan
-from roamcast.mss_station.store.replicated import load_duplicates, load_host_states
+from roamcast.mss_station.store.loaded_hosts import LoadedHosts
+from roamcast.mss_station.store.replicated import load_duplicates
 from roamcast.mss_station.store.retained import load_values
 
 SELECT_ROWS: Final = f"SELECT {columns.HEADER_COLUMNS} FROM message WHERE id BETWEEN ? AND ? ORDER BY id"
 ROW_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM message WHERE id = ?"
 
 
-def load_state(connection: sqlite3.Connection, backlog: Backlog, *, with_lan: bool = True) -> DurableState:
+def load_state(
+    connection: sqlite3.Connection, backlog: Backlog, *, with_lan: bool = True, hosts: LoadedHosts | None = None
+) -> DurableState:
     """Load everything except the backlog and payloads: entries have their size, and `item` is None.
 
     Empty payloads are loaded, and so are those of undelivered control entries, which the core decodes at delivery.
-    An empty spool has no key in `spools`.
+    An empty spool has no key in `spools`. With `hosts`, only the hosts that have changed are read.
 
     Raises:
         sqlite3.Error, ValueError, struct.error: The store is corrupt.
@@ -40,11 +43,9 @@ def load_state(connection: sqlite3.Connection, backlog: Backlog, *, with_lan: bo
             if row.position is None and row.kind in CONTROL_KINDS:
                 row.item = columns.item(slot, row.n, *connection.execute(ROW_ITEM, values[:1]).fetchone())
             state.rows[row.id] = row
-    state.host_states = load_host_states(connection)
-    known = (
-        value for host in state.host_states.values() for value in (host.number, host.floor, host.cursor, host.since)
-    )
-    shared = columns.Shared((value, value) for value in known)
+    hosts = hosts or LoadedHosts(connection)
+    hosts.refresh()
+    state.host_states, state.hosts, shared = dict(hosts.states), dict(hosts.entries), hosts.shared
     for values in connection.execute(f"SELECT {columns.RECORD_COLUMNS} FROM record ORDER BY host, incarnation, arr"):
         image = columns.record_image(values, shared)
         state.records[image.key] = image
@@ -61,9 +62,6 @@ def load_state(connection: sqlite3.Connection, backlog: Backlog, *, with_lan: bo
     for key, size, checksum in connection.execute("SELECT id, length(item), checksum FROM spool_item ORDER BY id"):
         slot, n = columns.message_id(key)
         state.items[slot, n] = SpoolItem(slot, n, columns.item_unread(slot, n, size, checksum), size)
-    for values in connection.execute(f"SELECT {columns.HOST_COLUMNS} FROM host ORDER BY number"):
-        entry = columns.host_entry(values, shared)
-        state.hosts[entry.number] = entry
     state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)

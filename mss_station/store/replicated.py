@@ -23,10 +23,15 @@ def write_host_states(connection: sqlite3.Connection, states: Iterable[HostState
     connection.executemany(PUT_STATE, [(state.number, *item_columns(pack_state(state))) for state in states])
 
 
-def load_host_states(connection: sqlite3.Connection) -> dict[int, HostState]:
-    """Return the host states by host number. Raises sqlite3.Error, or ValueError if the table is corrupt."""
+def load_host_states(connection: sqlite3.Connection, condition: str = "", *parameters: int) -> dict[int, HostState]:
+    """Return the host states by host number: all, or those that the WHERE clause `condition` selects.
+
+    Raises:
+        sqlite3.Error, ValueError: The table cannot be read, or is corrupt.
+    """
     states = {}
-    for number, checksum, content in connection.execute("SELECT number, checksum, content FROM host_state ORDER BY 1"):
+    query = f"SELECT number, checksum, content FROM host_state {condition} ORDER BY 1"
+    for number, checksum, content in connection.execute(query, parameters):
         if zlib.crc32(content) != checksum or (state := unpack_state(content)).number != number:
             raise corrupt("host_state", number)
         states[state.number] = state

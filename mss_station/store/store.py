@@ -43,6 +43,7 @@ from roamcast.mss_station.store.lan import (
     load_past,
 )
 from roamcast.mss_station.store.lan_loading import load_lan
+from roamcast.mss_station.store.loaded_hosts import LoadedHosts
 from roamcast.mss_station.store.loading import load_state
 from roamcast.mss_station.store.locks import OpenFiles
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
@@ -92,6 +93,8 @@ class Store:
         self._space = Space(connection, self._path, self._reserve)
         self._scrubber = Scrubber(connection, self._space)
         self._backlog = StoredBacklog(connection, self._path)
+        self._snapshot_hosts: LoadedHosts | None = None
+        """The hosts that have been read ahead of the next `load`, if the last one found the station joining."""
         self._unusable: StoreUnusable | None = None
         try:
             self._files = OpenFiles(self._path)
@@ -152,7 +155,13 @@ class Store:
             StoreDamaged: The content is corrupt.
         """
         with long_lived():
-            return translate_errors(self._path, lambda: load_state(self._connection, self._backlog, with_lan=with_lan))
+            return translate_errors(self._path, lambda: self._load(with_lan))
+
+    def _load(self, with_lan: bool) -> DurableState:
+        hosts = self._snapshot_hosts or LoadedHosts(self._connection)
+        state = load_state(self._connection, self._backlog, with_lan=with_lan, hosts=hosts)
+        self._snapshot_hosts = hosts if state.view is not None and state.view.sponsor else None
+        return state
 
     def load_tail(self) -> list[PutTail]:
         """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""
@@ -206,6 +215,8 @@ class Store:
             StoreUnusable: The file is corrupt, or was deleted or replaced. The process must end.
             InvariantError: The writes contradict the stored state, which is a bug. The transaction was rolled back.
         """
+        if self._snapshot_hosts is not None:
+            self._snapshot_hosts.invalidate(writes)
         if writes:
             self._commit(steps(writes))
 
@@ -227,7 +238,8 @@ class Store:
     def housekeep(self, now: int) -> int:
         """Take one short step of deleting garbage-collected rows, of scrubbing, or of shrinking the file.
 
-        Call this between ticks. A step that cannot be committed is left for a later call.
+        Call this between ticks. A step that cannot be committed is left for a later call. A joining station also
+        reads the hosts that it has stored since the last call.
 
         Args:
             now: A monotonic time in microseconds.
@@ -243,6 +255,8 @@ class Store:
             busy = self.remove_dropped() or translate_errors(
                 self._path, lambda: self._scrubber.step(now) or self._space.shrink_gradually(now)
             )
+            if self._snapshot_hosts is not None:
+                busy |= translate_errors(self._path, self._snapshot_hosts.refresh)
         except StoreNotCommitted:
             busy = False
         return now + (STEP_INTERVAL if busy else SAMPLE_INTERVAL)
