@@ -23,9 +23,9 @@ from nats.aio.msg import Msg
 from benchmarks.failover import outage_load
 from benchmarks.rig.child import Json
 from benchmarks.servers import nats_api
-from benchmarks.servers.nats_server import Node
+from benchmarks.servers.nats_server import Node, start_with_retries
 from examples.support.commands import CommandFailed
-from roamcast.mss_station.testing import wait_for
+from roamcast.mss_station.testing.waiting import poll, wait_for
 
 FAULTS = ("kill", "freeze")
 STREAM = "bench"
@@ -116,13 +116,8 @@ def _is_stored(answer: Msg) -> bool:
 
 def measure(workdir: Path, fault: str) -> Json:
     """Run one of `FAULTS` and its repair in a new cluster. Return the result of `outage_load.verdict`."""
-    workdir.mkdir()
-    nodes = [Node(workdir, f"n{number}") for number in (1, 2, 3)]
     with ExitStack() as stack:
-        for node in nodes:
-            stack.callback(node.kill)
-            node.start(nodes)
-        _create(nodes)
+        nodes = start_with_retries(stack, workdir, partial(_start, workdir))
         ports = [node.port for node in nodes]
         clients = [stack.enter_context(closing(JetStreamClient(index, ports))) for index in range(len(nodes))]
         return outage_load.run(clients, _steps(nodes, fault))
@@ -144,15 +139,20 @@ def _request(port: int, api: str, body: Json | None = None) -> Json | None:
         return None
 
 
-def _create(nodes: Sequence[Node]) -> None:
-    """Create the stream and the consumers, as soon as the cluster accepts that."""
+def _start(workdir: Path, stack: ExitStack) -> list[Node]:
+    """Start a cluster with the stream and the consumers. Raises TimeoutError if the cluster does not form."""
+    nodes = [Node(workdir, f"n{number}") for number in (1, 2, 3)]
+    for node in nodes:
+        stack.callback(node.kill)
+        node.start(nodes)
     calls: dict[str, Json] = {f"STREAM.CREATE.{STREAM}": {"name": STREAM, "storage": "file", "num_replicas": 3}}
     for index in range(len(nodes)):
         config = {"durable_name": f"client{index}", "ack_policy": "explicit", "ack_wait": ACK_WAIT_S * NANOSECONDS}
         calls[f"CONSUMER.DURABLE.CREATE.{STREAM}.client{index}"] = {"stream_name": STREAM, "config": config}
-    for api, body in calls.items():
-        wait_for(partial(_request, nodes[0].port, api, body), f"JetStream to accept {api}")
-    wait_for(partial(_leader, nodes), "the stream's replicas to catch up")
+    is_created = all(poll(partial(_request, nodes[0].port, api, body)) for api, body in calls.items())
+    if not (is_created and poll(partial(_leader, nodes))):
+        raise TimeoutError
+    return nodes
 
 
 def _leader(nodes: Sequence[Node]) -> Node | None:

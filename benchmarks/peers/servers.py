@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -19,10 +18,9 @@ from benchmarks.rig.cpu import process_cpu_s, resident_kib
 from benchmarks.rig.group import Placement, StationGroup, place_hosts
 from benchmarks.servers import mosquitto
 from benchmarks.servers.certificates import write_certificates
-from benchmarks.servers.nats_server import Node
+from benchmarks.servers.nats_server import Node, start_with_retries
 from examples.support.commands import CommandFailed
 
-NATS_ATTEMPTS = 3
 STARTING_MAX = 4
 """Load processes that start at the same time."""
 
@@ -79,7 +77,9 @@ def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_p
     if entrant.system in ROAMCAST:
         servers = _start_stations(stack, workdir, case, entrant, roles)
     elif entrant.system in NATS:
-        servers = _start_nats(stack, workdir, case, entrant, roles, nats_program)
+        servers = start_with_retries(
+            stack, workdir, lambda attempt: _start_nats(attempt, workdir, case, entrant, roles, nats_program)
+        )
     else:
         workdir.mkdir()
         broker = stack.enter_context(mosquitto.running(workdir))
@@ -140,20 +140,6 @@ def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entran
 def _start_nats(
     stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role], program: str | None
 ) -> Servers:
-    """Start the servers. A cluster is started again if it does not form, which happens when its routes collide."""
-    for _ in range(NATS_ATTEMPTS):
-        shutil.rmtree(workdir, ignore_errors=True)
-        with suppress(TimeoutError), ExitStack() as attempt:
-            servers = _try_nats(attempt, workdir, case, entrant, roles, program)
-            stack.push(attempt.pop_all())
-            return servers
-    raise CommandFailed("JetStream did not create its streams in time; try a less busy machine")
-
-
-def _try_nats(
-    stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role], program: str | None
-) -> Servers:
-    workdir.mkdir()
     write_certificates(workdir)
     synced = entrant.system == "jetstream"
     nodes = [Node(workdir, f"n{index}", program, tls=True, synced=synced) for index in range(entrant.servers)]

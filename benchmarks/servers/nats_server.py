@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import TypeVar
 
 from benchmarks.rig.child import Json
 from benchmarks.servers.debian_packages import NATS_SERVER, find_server, nats_version
@@ -13,6 +16,9 @@ from benchmarks.servers.loopback import HOST, wait_listening
 from examples.support.commands import CommandFailed
 from examples.support.ports import free_port
 
+T = TypeVar("T")
+
+START_ATTEMPTS = 3
 MISSING = (
     "nats-server was not found, so JetStream was not measured. Install it "
     "(Debian and Ubuntu: apt install nats-server; macOS: brew install nats-server) and put it on PATH."
@@ -36,6 +42,21 @@ def _program() -> str:
     if (program := find()) is None:
         raise CommandFailed(MISSING)
     return program
+
+
+def start_with_retries(stack: ExitStack, workdir: Path, start: Callable[[ExitStack], T]) -> T:
+    """Create `workdir` and call `start`, whose servers then end with `stack`. Begin again if it raises TimeoutError.
+
+    A new cluster sometimes does not form, because its routes collide.
+    """
+    for _ in range(START_ATTEMPTS):
+        shutil.rmtree(workdir, ignore_errors=True)
+        workdir.mkdir()
+        with suppress(TimeoutError), ExitStack() as attempt:
+            started = start(attempt)
+            stack.push(attempt.pop_all())
+            return started
+    raise CommandFailed("JetStream did not create its streams in time; try a less busy machine")
 
 
 class Node:

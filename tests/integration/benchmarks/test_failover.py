@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -81,3 +82,19 @@ def test_a_missing_nats_server_is_explained(monkeypatch: pytest.MonkeyPatch) -> 
     with pytest.raises(CommandFailed, match="apt install nats-server"):
         nats_server.version()
     assert "JetStream was not measured" in failover.report({**RESULTS, "outages": []})
+
+
+def test_a_cluster_that_does_not_form_is_stopped_and_started_in_an_empty_directory(tmp_path):
+    workdir, stopped = tmp_path / "nats", []
+
+    def start(attempt):
+        (workdir / "store").mkdir()
+        attempt.callback(stopped.append, len(stopped))
+        if not stopped:
+            raise TimeoutError
+        return "nodes"
+
+    with ExitStack() as stack:
+        assert nats_server.start_with_retries(stack, workdir, start) == "nodes"
+        assert stopped == [0]
+    assert stopped == [0, 1]
