@@ -44,7 +44,7 @@ x-station: &station
   healthcheck:
     test: [CMD, mss-station, health, /data/station]
     interval: 30s
-    start_period: 2m
+    start_period: 10m
 
 x-api: &api
   <<: *image

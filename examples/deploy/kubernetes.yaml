@@ -64,7 +64,7 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: 9464}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: 9464}, periodSeconds: 2, timeoutSeconds: 5}
           lifecycle: {preStop: {exec: {command: [sleep, "20"]}}} # outlasts the last requests of its API
-          resources: {requests: {cpu: "1", memory: 512Mi}, limits: {memory: 2Gi}}
+          resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
