@@ -386,6 +386,7 @@ class Batch:
         self._lists.setdefault(write_mail, []).append(write)
 
 
+# A write that changes the table `host` or `host_state` also needs a case in `LoadedHosts.invalidate`.
 GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutRow: Batch._put_row,
     PutBody: Batch._put_body,
