@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Self, cast
 
 from benchmarks.rig.subscribed import subscribe
+from roamcast.middleware.custody.admission import STEPS_PER_TICK
 from roamcast.middleware.model.effects import Broadcast, CloseChannel, Deliver, Effect, Persist, SendHost, SendPeer
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
@@ -283,6 +284,8 @@ class CoreWorld:
         """Attach the i-th host at station `at(i)`. Raise RuntimeError if a session does not open."""
         for i, host in enumerate(hosts):
             host.attach(at(i))
+        for _ in range(len(hosts) // STEPS_PER_TICK):
+            self.turn()
         self.settle()
         if missing := [host.name for host in hosts if not host.open]:
             raise RuntimeError(f"not welcomed: {missing[:5]}")

@@ -6,6 +6,7 @@ effects are prepared before timing starts.
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter
 from contextlib import ExitStack
@@ -18,9 +19,11 @@ from benchmarks.rig.child import Json
 from benchmarks.rig.group import StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.tables import table
+from roamcast.middleware.custody.progress import HOSTS_PER_ENTRY
 from roamcast.middleware.model.delivery_log import ACK, EVENTS, ORDER, Logged
 from roamcast.middleware.model.effects import Effect, Persist
 from roamcast.middleware.model.rows import Item, Kind, Row
+from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.writes import PutRow, Write
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.log.files import segment_path, segments
@@ -45,6 +48,9 @@ SENT = 200
 
 SETTLE_S = 1.5
 """Time for logged events to reach the segment file."""
+
+PROGRESS = "progress"
+"""The key that counts the order events of PROGRESS entries. Each garbage collection writes some."""
 
 
 class LogGrowsWithHosts(Exception):
@@ -171,13 +177,16 @@ def logged(workdir: Path, hosts: int, plan: Plan) -> Json:
         fleet = group.fleet()
         stack.callback(fleet.close)
         fleet.ask("attach")
+        began = time.monotonic()
         time.sleep(SETTLE_S)
         before = _in_log(group.directory)
         result = fleet.ask("round", seconds=60.0, body_bytes=len(BODY), rate=0.0, in_flight=40, count=SENT)
         time.sleep(SETTLE_S)
         results = _in_log(group.directory) - before
-    rest = sum(count for event, count in results.items() if event not in (ORDER, ACK))
-    if results[ORDER] != result["messages"] or rest or results[ACK] > result["acks"]:
+        collections = math.ceil((time.monotonic() - began) * SECOND / Settings().collect_interval)
+    limits = Counter({ORDER: result["messages"], ACK: result["acks"]})
+    limits[PROGRESS] = collections * math.ceil(hosts / HOSTS_PER_ENTRY)
+    if results[ORDER] != result["messages"] or results - limits:
         raise LogGrowsWithHosts(
             f"{result['messages']} messages to {hosts} hosts, {result['acks']} acknowledgements: {dict(results)}"
         )
@@ -186,6 +195,7 @@ def logged(workdir: Path, hosts: int, plan: Plan) -> Json:
         "messages": result["messages"],
         "deliveries": result["deliveries"],
         "order": results[ORDER],
+        "progress": results[PROGRESS],
         "ack": results[ACK],
         "acks": result["acks"],
         "per_delivery": results.total() / result["deliveries"],
@@ -198,6 +208,8 @@ def _in_log(directory: Path) -> Counter[str]:
     for seq in segments(directory):
         segment = read_segment(segment_path(directory, seq).read_bytes())
         results.update({event: len(segment.columns(event).get("seq", ())) for event in EVENTS})
+        progress = sum(kind == Kind.PROGRESS for kind in segment.columns(ORDER).get("kind", ()))
+        results.update({ORDER: -progress, PROGRESS: progress})
     return results
 
 
@@ -237,11 +249,21 @@ def _hosts(results: list[Json]) -> str:
             f"{entry['messages']}",
             f"{entry['deliveries']:,}",
             f"{entry['order']}",
+            f"{entry['progress']}",
             f"{entry['ack']:,}",
             f"{entry['acks']:,}",
             f"{entry['per_delivery']:.3f}",
         ]
         for entry in results
     ]
-    head = ["", "messages", "deliveries", "order events", "ack events", "acknowledgements", "events/delivery"]
+    head = [
+        "",
+        "messages",
+        "deliveries",
+        "order events",
+        "PROGRESS",
+        "ack events",
+        "acknowledgements",
+        "events/delivery",
+    ]
     return table("Logged events by host count", head, rows)

@@ -20,5 +20,7 @@ def test_the_same_ticks_with_and_without_the_log(tmp_path: Path, monkeypatch: py
     monkeypatch.setattr(log_cost, "MESSAGES", {10: 120})
     results = log_cost.cost(tmp_path, 10, quick_plan((2,)))
     assert results["events"] == 50 and results["bytes_per_event"] > 5
-    result = {"hosts": 10, "messages": 1, "deliveries": 10, "order": 1, "ack": 0, "acks": 0, "per_delivery": 0.1}
+    monkeypatch.setattr(log_cost, "SETTLE_S", 6)  # long enough for a garbage collection
+    result = log_cost.logged(tmp_path, 10, quick_plan((2,)))
+    assert result["order"] == log_cost.SENT and result["deliveries"] >= 9 * log_cost.SENT
     assert "10 hosts" in log_cost.report({"log": {"cost": [results], "hosts": [result]}})

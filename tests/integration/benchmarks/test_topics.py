@@ -47,6 +47,13 @@ def test_a_subscription_is_one_log_entry_with_or_without_a_retained_message(tmp_
     assert "3 existing, retained message" in topic_tables.subscribing(costs)
 
 
+def test_a_fleet_attaches_that_takes_many_ticks_to_admit(tmp_path):
+    with CoreWorld(tmp_path / "world", 1) as world:
+        hosts = world.enrol([f"host{index}" for index in range(1_000)], 1)
+        world.attach(hosts, lambda index: 1)
+        assert len(world.stations[1].core.attached_channels) == 1_000
+
+
 def test_prepared_subscriptions_hold_at_every_core(tmp_path: Path) -> None:
     (topic,) = topic_costs.topics_of(1)
     with CoreWorld(tmp_path / "world", 2) as world:
