@@ -321,9 +321,9 @@ class Station:
         opened = stack.enter_context(open_store(self._path, config))
         store, image, registry = opened.store, opened.image, opened.registry
         check_membership(own, registry.own_record(), image.view)
-        _report_faults(registry, metrics)
         starts = record_start(opened, own.slot)
         replicator = ConfigReplicator(own=own, image=image.lan, signer=signer, registry=registry, metrics=metrics)
+        _report_faults(registry, metrics)
         uploader = None if config.log_upload is None else Uploader(self._path, config.log_upload, self._clock, metrics)
         log = DeliveryLog(
             directory=self._path,
@@ -569,9 +569,11 @@ class Station:
 
 def _report_faults(registry: ConfigRegistry, metrics: Metrics) -> None:
     """Log the faults of the stored configuration. Faults that later entries may resolve are only warnings."""
-    transient = frozenset(registry.early_faults())
-    for text in registry.faults:
-        metrics.notice(Notice("warning" if text in transient else "alarm", "configuration_fault", {"text": text}))
+    for text in registry.lasting_faults():
+        metrics.notice(Notice("alarm", "configuration_fault", {"text": text}))
+    if not registry.incomplete_until:  # otherwise the reconciler logs those that remain after the transfer
+        for text in sorted(registry.early_faults()):
+            metrics.notice(Notice("warning", "configuration_fault", {"text": text}))
 
 
 def _log_entries(own: str, registry: ConfigRegistry, replicator: ConfigReplicator) -> dict[str, Entry]:

@@ -580,9 +580,11 @@ class ConfigRegistry:
     @property
     def faults(self) -> list[str]:
         """One message for each current problem of the configuration."""
-        return sorted(
-            [*self._faults.values(), *self._shadowed.values(), *self._hosts.shadowed.values(), *self.early_faults()]
-        )
+        return sorted([*self.lasting_faults(), *self.early_faults()])
+
+    def lasting_faults(self) -> list[str]:
+        """Return the faults that no missing entry can explain."""
+        return sorted([*self._faults.values(), *self._shadowed.values(), *self._hosts.shadowed.values()])
 
     def _shared_addresses(self) -> list[str]:
         users: dict[str, list[str]] = {}

@@ -41,7 +41,7 @@ from roamcast.transport.wire.peer import encode_peer
 TRANSFER_PAUSE: Final = 3 * SECOND
 """The time without a full packet after which a new station's configuration counts as complete."""
 UNTIL_NEXT_TICK: Final = 1 << 63
-"""The value of `incomplete_until` during a reload."""
+"""The value of `incomplete_until` during a start or a reload."""
 
 Subscriber = Callable[[list[Change], bool], None]
 """A consumer of configuration changes. The flag is true if they undo a rolled-back tick."""
@@ -73,6 +73,12 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
     return LanNode(own.id, image, secrets.randbits(64), LanSettings(), schema.role, signer.sign, is_signed)
 
 
+def _has_partial_transfer(own: StationInfo, image: LanImage) -> bool:
+    """Return whether a station has stored a full packet of others' entries, but has never been up to date."""
+    received = (entry.version.node != own.id for entry in image.entries.values())
+    return not image.alive and sum(received) >= LanSettings().entries_max
+
+
 class ConfigReplicator:
     """The `Participant` (see `mss_station/runtime/participant.py`) that runs a `LanNode` and updates the registry.
 
@@ -91,6 +97,8 @@ class ConfigReplicator:
         self._registry = registry
         self._metrics = metrics
         self._subscribers: list[Subscriber] = []
+        if _has_partial_transfer(own, image):
+            registry.incomplete_until = UNTIL_NEXT_TICK
         self._node = make_node(own, image, signer)
         self._started = False
         self._now = 0
@@ -152,7 +160,9 @@ class ConfigReplicator:
 
     def status(self) -> dict[str, Any]:
         """Return the `configuration` section of the station status."""
-        return {**self._node.status(), "faults": self._registry.faults}
+        registry = self._registry
+        faults = registry.lasting_faults() if self._now < registry.incomplete_until else registry.faults
+        return {**self._node.status(), "faults": faults}
 
     # ---- Participant ----
 

@@ -60,8 +60,8 @@ class Reconciler:
         self._own_record = own_record
         self._metrics = metrics
         self._sets_log_level = sets_log_level
-        self._reported_faults = frozenset(registry.early_faults())
-        self._faults_changed = False
+        self._reported_faults = frozenset(() if registry.incomplete_until else registry.early_faults())
+        self._faults_changed = bool(registry.incomplete_until)
         self._apply_log_level()
         engine.replicator.subscribe(self.apply)
         engine.every_second(self._resume_replication)

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.middleware.model.config_records import Entry, LanAck, LanImage, LanPacket, LanWrite, Version
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.writes import DurableState
-from roamcast.mss_station.config import schema
+from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.hosts import HostKnown
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, SettingsChanged
 from roamcast.mss_station.config.replicator import ConfigReplicator
@@ -39,9 +39,9 @@ def record(id: str) -> Entry:
 class Station:
     """One station's replicator, with an image as its disk. Sent frames collect in `sent`."""
 
-    def __init__(self, id: str) -> None:
+    def __init__(self, id: str, entries=(), alive=0) -> None:
         self.slot = SLOTS[id]
-        self.disk = LanImage({each.key: each for each in map(record, SLOTS)})
+        self.disk = LanImage({each.key: each for each in (*map(record, SLOTS), *entries)}, alive)
         signing = SECRETS[id].public_key().public_bytes_raw().hex()
         card = StationInfo(id, self.slot, "g", self.slot, f"tcp://{id}:1", f"tcp://{id}:2", CURVE[id], signing)
         self.directory = ConfigRegistry(card, self.disk.entries)
@@ -276,6 +276,24 @@ def test_a_long_reload_does_not_end_the_wait_for_a_first_transfer(pair: Pair) ->
     assert complete.directory.incomplete_until < complete.now and new.directory.incomplete_until > new.now
     new.tick()
     assert new.directory.incomplete_until == new.now + 3 * SECOND
+
+
+@pytest.mark.parametrize(
+    ("author", "count", "alive", "waits"),
+    [("s1", 200, 0, True), ("s1", 5, 0, False), ("s2", 200, 0, False), ("s1", 200, WALL, False)],
+    ids=["interrupted", "small", "own entries", "complete"],
+)
+def test_a_restart_during_a_first_transfer_keeps_hosts_waiting_and_shows_no_missing_names(author, count, alive, waits):
+    keys = (topic_schema.member_key("phones", f"phone-{number}") for number in range(count))
+    members = [Entry(key, Version(WALL, 0, author, 1), topic_schema.member_value()) for key in keys]
+    station = Station("s2", members, alive)
+    for _ in range(2):  # before and after the first tick
+        assert (station.directory.incomplete_until > station.now) == waits
+        assert (station.port.status()["faults"] == []) == waits
+        station.tick()
+    station.now += 3 * SECOND
+    station.tick()
+    assert "no such host" in station.port.status()["faults"][0]
 
 
 def test_a_new_station_gets_the_settings_before_it_compares_anything(pair: Pair) -> None:
