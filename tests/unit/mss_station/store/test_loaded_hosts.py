@@ -10,7 +10,7 @@ from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DropSnapshot, DurableState, HostEntry, PutHost, PutHostState, PutView
 from roamcast.mss_station.errors import StoreDamaged, StoreNotCommitted
-from roamcast.mss_station.store import STORE_NAME, Store, batch, columns, replicated
+from roamcast.mss_station.store import STORE_NAME, Store, columns, replicated
 
 JOINING = PutView(View((1, 2), serving=False, sponsor=2))
 JOINED = PutView(View((1, 2), serving=False))
@@ -67,11 +67,11 @@ def test_changes_and_new_sponsors_leave_no_outdated_host(store, known_seed):
             assert hosts(store.load()) == hosts(model)
 
 
-def test_a_part_that_is_rolled_back_leaves_nothing(store, monkeypatch):
+def test_a_part_that_is_rolled_back_leaves_nothing(store):
     before = hosts(store.load())
-    monkeypatch.setattr(batch, "host_columns", fail)
+    store._connection.execute("PRAGMA max_page_count = 1")  # the file cannot grow
     with pytest.raises(StoreNotCommitted):
-        store.commit([DropSnapshot(), *part([2, 3], version=2)])
+        store.commit([DropSnapshot(), *part(range(2, 2_000), version=2)])
     store.housekeep(0)
     assert hosts(store.load()) == before
 
