@@ -48,7 +48,7 @@ class NotNow(Error):
 
 
 class StationStarting(NotNow):
-    """The station has just started, and waits for a peer to answer."""
+    """The station waits for a peer to answer, or is catching up with the configuration of one."""
 
 
 class NotReplicated(Error):

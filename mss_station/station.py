@@ -45,7 +45,9 @@ from roamcast.mss_station.runtime.commit import Committer
 from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.services.catching_up import CatchingUp
 from roamcast.mss_station.services.clusters import ClusterMonitor
+from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.eraser import Eraser
 from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
@@ -53,6 +55,7 @@ from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.reconciler import Reconciler
 from roamcast.mss_station.services.restater import Restater
 from roamcast.mss_station.services.sponsor import Sponsor
+from roamcast.mss_station.services.superseded import SupersededEnrolments
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.store import STORE_NAME, Store
@@ -478,6 +481,9 @@ class Station:
         clusters = ClusterMonitor(registry=registry, engine=engine, metrics=metrics)
         sponsor = Sponsor(local=local, registry=registry, engine=engine, invitations=state.invitations)
         mail_requests = MailRequestHandler(mail=mail, engine=engine, mailbox=self._mailbox)
+        catching_up = CatchingUp(registry=registry, engine=engine, metrics=metrics)
+        handover = ConfigHandover(registry=registry, engine=engine)
+        SupersededEnrolments(registry=registry, engine=engine)
         Reconciler(
             own=own,
             registry=registry,
@@ -516,6 +522,7 @@ class Station:
             listeners=listeners,
             mail=mail,
             clusters=clusters,
+            catching_up=catching_up,
             log=log,
             uploader=uploader,
             wakeups=wakeups,
@@ -533,6 +540,7 @@ class Station:
             metrics=metrics,
             group=membership.status,
             sections={
+                "catch_up": catching_up.status,
                 "clusters": clusters.status,
                 "invitations": state.invitations.status,
                 "newcomers": sponsor.status,
@@ -553,6 +561,8 @@ class Station:
             mail=mail_requests,
             status=status,
             waiting=waiting,
+            catching_up=catching_up,
+            handover=handover,
         )
 
     def _start_wakeups(self, stack: ExitStack, engine: Engine, waiting: WaitingHosts) -> Wakeups | None:
@@ -568,12 +578,9 @@ class Station:
 
 
 def _report_faults(registry: ConfigRegistry, metrics: Metrics) -> None:
-    """Log the faults of the stored configuration. Faults that later entries may resolve are only warnings."""
+    """Log the faults of the stored configuration. The reconciler logs those that later entries may resolve."""
     for text in registry.lasting_faults():
         metrics.notice(Notice("alarm", "configuration_fault", {"text": text}))
-    if not registry.incomplete_until:  # otherwise the reconciler logs those that remain after the transfer
-        for text in sorted(registry.early_faults()):
-            metrics.notice(Notice("warning", "configuration_fault", {"text": text}))
 
 
 def _log_entries(own: str, registry: ConfigRegistry, replicator: ConfigReplicator) -> dict[str, Entry]:

@@ -176,6 +176,9 @@ class LanWorld:
         elif isinstance(frame, LanPacket) and node.take(name, frame):
             self._carry(target, source, LanAck(frame.number))
 
+    def ticked(self, node: KeysNode) -> None:
+        """Do nothing: only packets and commits are measured."""
+
     def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
         """Track which nodes have committed the newest version of each key."""
         for write in writes:

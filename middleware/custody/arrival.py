@@ -201,6 +201,8 @@ class Arrival:
         # subscriptions are ended one by one, because that is reported to the host wherever it is.
         subscriptions = self.sessions.subscriptions
         ends_rest = hello.token is not None and state.all_ended_in == hello.epoch
+        if station.catch_up.has_peers and not ends_rest:
+            return update  # a denial needs a check, so the session opens with its stream paused
         ends = subscriptions.ends(state.number) if ends_rest else subscriptions.denied(state.number)
         return update._replace(ended=tuple(ends.values()))
 

@@ -127,6 +127,8 @@ class Expiry:
 
     def _limit_exceeded(self, record: Record) -> str | None:
         station = self.station
+        if not station.catch_up.is_settled:  # a higher limit may be on its way
+            return None
         if self._away_too_long(record) and (record.ephemeral or self._has_waited_too_long(record)):
             return "it has been away too long"
         limit = station.settings.spool_bytes_max
@@ -178,6 +180,17 @@ class Expiry:
         if messages or even_if_empty:
             name, level = station.name_of(record.host_id[0]), "warning" if messages else "info"
             station.notice(level, "backlog-discarded", host=name, messages=messages, bytes=size, cause=cause)
+
+    def may_have_backlog(self, host: int) -> bool:
+        """Return whether messages wait for a host, or may have been discarded with its expiry."""
+        station = self.station
+        state, entry = station.registry.states.get(host), station.hosts.get(host)
+        if (state is not None and state.has_expired) or any(row.addressee == host for row in station.table.waiting()):
+            return True
+        records = station.records_of(host) or [Record((host, 0 if entry is None else entry.incarnation), 0)]
+        record = max(records, key=lambda record: record.session_epoch)
+        pending = pending_entries(station, from_acknowledged(station, record), record.stream.acked_cursor)
+        return bool(record.spool) or next(pending, None) is not None
 
     # ---- membership ----
 

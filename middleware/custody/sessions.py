@@ -120,6 +120,7 @@ class Sessions:
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.hold(session)
         self.downlink.add(session)
+        self.subscriptions.pause_if_denied(record)
 
     def _renew(self, record: Record, opening: Opening) -> None:
         """Enter the terms of the new session in the record, which needs them also after the connection has ended."""
@@ -132,7 +133,7 @@ class Sessions:
         record.tokens = hello.token is not None or (wants_token and not (replaces and record.spool))
         record.ephemeral = hello.ephemeral
         record.gap, record.former = opening.gap, opening.former
-        record.lossy = station.view.lossy if station.is_upgraded else ()
+        record.lossy = self._losses(record.host_id[0])
         record.legacy = None
 
     def _attach(self, record: Record, channel: Channel, hello: Hello) -> HostSession:
@@ -156,6 +157,20 @@ class Sessions:
         self.evidence.served(record.host_id[0])
         return session
 
+    def _losses(self, host: int) -> tuple[int, ...]:
+        """Return the losses that a host must be told of: the slots of stations, and superseded numbers of its name."""
+        station = self.station
+        superseded = station.superseded.get(station.name_of(host), ()) if station.superseded else ()
+        return station.view.lossy + (() if host in superseded else superseded) if station.is_upgraded else ()
+
+    def announce_superseded(self, name: str, number: int) -> None:
+        """Report a gap to the host `name`, because the messages for its other number `number` were discarded."""
+        station = self.station
+        station.superseded[name] = tuple(sorted({*station.superseded.get(name, ()), number}))
+        for session in list(self.downlink.sessions_of(station.numbers.get(name, 0))):
+            if session.record.lossy != self._losses(session.host_id[0]):
+                self.end(session.record, NoSession(), "another enrolment of the host had messages")
+
     def _lacks_loss_notice(self, record: Record) -> bool:
         """Return whether the session's WELCOME must report a gap for a lost station. The host keeps its backlog."""
         return self._is_loss_unpublished(record) and record.lossy != record.lossy_confirmed
@@ -174,7 +189,7 @@ class Sessions:
         if lossy != self._announced and station.is_upgraded:
             self._announced = lossy
             for session in list(station.channels.values()):
-                if session.record.lossy != lossy:
+                if session.record.lossy != self._losses(session.host_id[0]):
                     self.end(session.record, NoSession(), "a station was lost with messages")
 
     def _ended(self, record: Record, hello: Hello) -> tuple[tuple[int, int, str], ...]:
@@ -183,7 +198,8 @@ class Sessions:
         ends = self.subscriptions.unreported(record, 0)
         if hello.last_epoch and record.join:
             had_none = hello.token is not None and hello.first_unacked == 1  # others were lost with the binding entry
-            all_ended = not had_none and (bool(station.topics) or station.topics.presence)
+            has_topics = bool(station.topics) or station.topics.presence or not station.catch_up.is_settled
+            all_ended = not had_none and has_topics
         else:
             all_ended = not record.join and hello.last_epoch < station.registry.state(record.host_id[0]).all_ended_in
         if all_ended:

@@ -80,6 +80,10 @@ FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
 NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
 UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
+UNCERTAIN_PERMISSION = (
+    b"this station has only a part of the latest changes of permissions; try again later, or an operator can check "
+    b"with `mss-station status`"
+)
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 
 
@@ -318,7 +322,7 @@ class Uplink:
     def _data(self, session: HostSession, frame: Data | TopicData) -> None:
         """Turn the host's next message into a log entry. `delivered` acknowledges it."""
         station, channel = self.station, session.channel
-        if self.backpressure.blocked_reason() is not None:
+        if self.backpressure.blocked_reason() is not None or session.wait_sent_at:
             self.backpressure.hold(session)
             return
         if frame.number != station.registry.accepted(session.host_id) + 1:
@@ -329,6 +333,10 @@ class Uplink:
         if not JOINED_AT <= frame.cursor <= self.places.sent_to(session):
             station.refuse(channel, "bad-number", f"DATA names position {frame.cursor}, which was never sent")
             return
+        catch_up = station.catch_up
+        if catch_up.is_behind and self._awaits_configuration(session, frame):
+            self.backpressure.hold(session)
+            return
         if (size := counted_size(frame.body)) > (limit := station.settings.message_bytes_max):
             reason = f"message body is too large: {size} bytes; settings/message-bytes-max is {limit}"
             kind, addressee, body = Kind.REFUSED, session.host_id[0], reason.encode()
@@ -338,6 +346,9 @@ class Uplink:
             kind, addressee, body = self._on_topic(session, frame)
         else:
             kind, addressee, body = self._addressed(session, frame)
+        if catch_up.is_incomplete and self._is_provisional(kind, session.host_id[0], addressee):
+            kind, addressee = (Kind.NOSUB, addressee) if kind is Kind.SUB else (Kind.REFUSED, session.host_id[0])
+            body = UNCERTAIN_PERMISSION
         timestamp = self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0
         expires = self._expiry(session, frame) if frame.lifetime else 0
         if 0 < expires <= station.wall and not timestamp and kind in (Kind.RETAINED, Kind.CLEAR):
@@ -362,6 +373,28 @@ class Uplink:
         if session.features.early_rejection and kind in (Kind.REFUSED, Kind.NOSUB):
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(channel, Rejected(session.epoch, frame.number, *row.id, body.decode()))
+
+    def _awaits_configuration(self, session: HostSession, frame: Data | TopicData) -> bool:
+        """Return whether entries that have yet to arrive could reverse the decision about a message."""
+        station, host = self.station, session.host_id[0]
+        is_too_large = counted_size(frame.body) > station.settings.message_bytes_max
+        if is_too_large or (frame.lifetime and not station.is_upgraded):
+            return True
+        if isinstance(frame, TopicData):
+            kind, addressee, _ = self._on_topic(session, frame)
+            return kind in (Kind.REFUSED, Kind.NOSUB) or self._is_provisional(kind, host, addressee)
+        senders = station.topics.senders
+        if frame.to is None:
+            return not senders.may_broadcast(host) or self._is_provisional(Kind.BROADCAST, host, 0)
+        if frame.to == EXPIRED:
+            return False
+        addressee = station.numbers.get(frame.to, 0)
+        is_permitted = addressee and senders.may_send(host, addressee)
+        return not is_permitted or self._is_provisional(Kind.MAIL, host, addressee)
+
+    def _is_provisional(self, kind: Kind, host: int, addressee: int) -> bool:
+        is_provisional = self.station.catch_up.is_provisional
+        return is_provisional is not None and is_provisional(kind, host, addressee)
 
     def _expiry(self, session: HostSession, frame: Data | TopicData) -> int:
         """Return the UTC time at which a message with a lifetime expires."""
@@ -431,7 +464,7 @@ class Uplink:
 
     def _leave(self, session: HostSession) -> None:
         """End the host's membership: delete its record atomically with the LEAVE entry, then send LEFT."""
-        if self.backpressure.blocked_reason() is not None:
+        if self.backpressure.blocked_reason() is not None or session.wait_sent_at:
             self.backpressure.send_wait(session.channel)
             return
         self.expiry.leave(session.record)

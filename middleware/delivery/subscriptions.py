@@ -6,12 +6,14 @@ costs work only for its recipients.
 Once a station knows that a permission is revoked, it delivers nothing more on that topic to the host, not even its
 backlog. The host's station ends the subscription with a PROGRESS entry. The host's stream waits for that entry, so that
 no station that the host moves to can continue the subscription. The end is reported until the host confirms it.
+A station with peers first makes sure that the permission is not merely missing (`delivery.denials`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from roamcast.middleware.delivery.denials import Denials, Subs
 from roamcast.middleware.delivery.places import Places
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Unsubscribed
@@ -46,6 +48,7 @@ class Subscriptions:
         self._by_channel: dict[Channel, set[int]] = {}
         self._to_end: dict[HostId, dict[int, EndedSub]] = {}
         """The ends that have yet to be published, by host and topic."""
+        self.denials = Denials()
 
     # ---- the index of attached hosts ----
 
@@ -130,7 +133,7 @@ class Subscriptions:
             record.confirmed_subs &= {(end.slot, end.n) for end in state.ended.values()}
             if (session := station.session_of(record)) is None:
                 continue
-            session.ending = host_id in self._to_end
+            session.ending = host_id in self._to_end or host_id[0] in self.denials
             self.attach(session)
             self._places.serve(session.channel)
             if fresh:
@@ -164,8 +167,13 @@ class Subscriptions:
         for host in sorted(denied):
             self.revoke_denied(host, denied[host])
         for session in station.channels.values():
-            if session.record.spool and (writes := self.drop_revoked(session.record)):
-                station.persist(*writes)
+            if session.record.spool:
+                self.pause_if_denied(session.record)
+                if writes := self.drop_revoked(session.record):
+                    station.persist(*writes)
+            if session.ending and session.host_id[0] in self.denials and not self._denied_subs(session.record):
+                self.denials.withdraw(session.host_id[0])
+                self._update_pause(session.record)
 
     def _newly_denied(self, changed: set[int] | None, departed: Collection[int] | None) -> dict[int, list[int]]:
         """Return the denied topics by host, among the `changed` topics and the `departed` hosts. None means all."""
@@ -204,16 +212,54 @@ class Subscriptions:
 
     def revoke_denied(self, host: int, among: Collection[int] | None = None) -> None:
         """If the host's last session was here, stop its stream and schedule the end of its denied subscriptions."""
-        station = self.station
-        records = [r for r in station.records_of(host) if r.moved_to is None and station.is_current(r.host_id)]
+        records = self._current_records(host)
         if not records or not (ends := self.denied(host, among)):
             return
-        self._to_end.setdefault(records[0].host_id, {}).update(ends)
+        if self.station.catch_up.has_peers:
+            self.denials.add(host, {(topic, (end.slot, end.n)) for topic, end in ends.items()})
+        else:
+            self._to_end.setdefault(records[0].host_id, {}).update(ends)
         for record in records:
-            if (session := station.session_of(record)) is not None:
-                session.ending = True
+            self._update_pause(record)
+
+    def pause_if_denied(self, record: Record) -> None:
+        """At a station with peers, stop the stream of a host that has denied subscriptions or spooled messages."""
+        if self.station.catch_up.has_peers and (subs := self._denied_subs(record)):
+            self.denials.add(record.host_id[0], subs)
+            self._update_pause(record)
+
+    def end_check(self) -> None:
+        """End the subscriptions that are still denied after a check, and resume the other streams."""
+        for host, subs in self.denials.end_check().items():
+            ends = {topic: end for topic, end in self.denied(host).items() if (topic, (end.slot, end.n)) in subs}
+            for record in self._current_records(host):
+                if ends:
+                    self._to_end.setdefault(record.host_id, {}).update(ends)
+                if record.channel is not None and (writes := self.drop_revoked(record, subs)):
+                    self.station.persist(*writes)
+            for record in self.station.records_of(host):
+                self._update_pause(record)
+
+    def _current_records(self, host: int) -> list[Record]:
+        station = self.station
+        return [r for r in station.records_of(host) if r.moved_to is None and station.is_current(r.host_id)]
+
+    def _denied_subs(self, record: Record) -> Subs:
+        host = record.host_id[0]
+        subs = {(topic, (end.slot, end.n)) for topic, end in self.denied(host).items()}
+        return subs | {(one.item.topic, one.item.sub) for one in record.spool if self._is_denied(one.item, host)}
+
+    def _is_denied(self, item: SpoolItem, host: int) -> bool:
+        station = self.station
+        is_on_subscription = bool(item.topic) and item.sub != ALL_SUBS
+        return is_on_subscription and station.configured and not station.topics.may_receive(item.topic, host)
+
+    def _update_pause(self, record: Record) -> None:
+        if (session := self.station.session_of(record)) is not None:
+            session.ending = record.host_id in self._to_end or record.host_id[0] in self.denials
+            if session.ending:
                 self.revoked_channels.add(session.channel)
-                self._places.serve(session.channel)
+            self._places.serve(session.channel)
 
     @property
     def has_ends(self) -> bool:
@@ -239,8 +285,11 @@ class Subscriptions:
         for end in ends:
             self.station.notice("info", "unsubscribed", host=self.station.name_of(host), topic=end.name)
 
-    def drop_revoked(self, record: Record) -> list[Write]:
-        """Remove the messages of denied and ended subscriptions from the record's spool, and return the writes."""
+    def drop_revoked(self, record: Record, checked: Subs | None = None) -> list[Write]:
+        """Remove the messages of denied and ended subscriptions from the record's spool, and return the writes.
+
+        At a station with peers, only the denials in `checked` count.
+        """
         station = self.station
         host = record.host_id[0]
         state = station.registry.state(host)
@@ -249,7 +298,8 @@ class Subscriptions:
         def is_revoked(item: SpoolItem) -> bool:
             if not item.topic or item.sub == ALL_SUBS:
                 return False
-            is_denied = station.configured and not station.topics.may_receive(item.topic, host)
+            is_certain = not station.catch_up.has_peers or (item.topic, item.sub) in (checked or ())
+            is_denied = is_certain and self._is_denied(item, host)
             return is_denied or (item.topic in state.ended and item.sub not in in_force)
 
         return station.spools.drop(record, is_revoked)

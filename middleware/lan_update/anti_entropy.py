@@ -6,7 +6,7 @@ versions. A peer that is not a known member is answered, and its session is then
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any
@@ -19,6 +19,10 @@ from roamcast.middleware.model.config_records import Entry, LanPacket, Version
 VERSION_BYTES = 32
 """The approximate encoded size of a version, without its node id."""
 SIGNATURE_BYTES = 68
+ABOVE_ALL = Version(1 << 64, 0, "", 0)
+"""A version that no entry reaches, so that a request for it is always sent."""
+INQUIRY_KEYS_MAX = 1_000
+"""The most requested keys of a packet that are answered ahead of the queue."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -32,6 +36,7 @@ class Flight:
     """True if the packet carries the digest."""
     keys: tuple[str, ...]
     """The keys of its entries."""
+    has_requests: bool = False
 
 
 @dataclass(slots=True)
@@ -64,6 +69,26 @@ class PeerSession:
     """The peer's UTC clock minus the local monotonic clock."""
     flight: Flight | None = None
     """The packet in flight."""
+    urgent: dict[str, None] = field(default_factory=dict)
+    """The keys of inquiries, whose entries are sent before those of `dirty`."""
+
+    # ---- read by `catch_up` ----
+    has_report: bool = False
+    """True if a packet is to be sent for its report alone."""
+    requests: int = 0
+    """The number of newer versions that the peer has listed."""
+    lost_requests: int = 0
+    """The number of times that requests were left out of their queue, or were in a failed packet."""
+    drops: int = 0
+    """The number of times that entries for the peer were left out of their queue."""
+    failures: int = 0
+    """The number of failed packets."""
+    has_withheld: bool = False
+    """True if entries of this node's first transfer were not relayed. They count as a drop once it is over."""
+    has_refused: bool = False
+    """True if an entry from the peer was rejected since the last membership entry was stored."""
+    may_verify_more: bool = False
+    """True if a membership entry has arrived since then, which may have the key that verifies that entry."""
 
     def cancel(self, key: str) -> None:
         """Cancel the sending of `key`, because the peer has this version or a newer one."""
@@ -76,7 +101,8 @@ class PeerSession:
 
     def is_idle(self) -> bool:
         """Return whether there is nothing to send."""
-        return not (self.sync or self.describe or self.want or self.dirty or self.overflowed)
+        has_content = self.sync or self.describe or self.want or self.dirty or self.urgent
+        return not (has_content or self.overflowed or self.has_report)
 
 
 def make_packet(
@@ -93,11 +119,11 @@ def make_packet(
         session.sync = True
         session.overflowed = False
     sums = tuple(replica.digest.sums) if session.sync else ()
-    session.sync = False
+    has_report, session.has_report, session.sync = session.has_report, False, False
     described, versions, room = _describe(session, replica, settings)
     want = _wanted(session, replica, room)
     entries = _entries(session, replica, settings)
-    if not (sums or described or want or entries):
+    if not (sums or described or want or entries or has_report):
         return None
     return LanPacket(
         number=number,
@@ -156,6 +182,7 @@ def _wanted(session: PeerSession, replica: Replica, room: int) -> tuple[str, ...
 def _entries(session: PeerSession, replica: Replica, settings: LanSettings) -> tuple[Entry, ...]:
     """Dequeue the entries that fit. Membership entries come first, since they authenticate the others."""
     first = {member.key: None for member in replica.members.values() if member.key in session.dirty}
+    first |= session.urgent
     room = settings.entries_bytes_max
     entries: list[Entry] = []
     dequeued = []
@@ -168,8 +195,15 @@ def _entries(session: PeerSession, replica: Replica, settings: LanSettings) -> t
             entries.append(entry)
         dequeued.append(key)
     for key in dequeued:
-        del session.dirty[key]
+        session.dirty.pop(key, None)
+        session.urgent.pop(key, None)
     return tuple(entries)
+
+
+def is_full(packet: LanPacket, settings: LanSettings) -> bool:
+    """Return whether the sender of `packet` may have had more entries queued than fitted."""
+    room = settings.entries_bytes_max - sum(map(entry_bytes, packet.entries))
+    return len(packet.entries) >= settings.entries_max or room < 2 * settings.value_bytes_max
 
 
 def entry_bytes(entry: Entry) -> int:
@@ -209,11 +243,15 @@ class Sessions:
         """Queue the entry of `key` for the peer."""
         if self._has_room(session, key, session.dirty):
             session.dirty[key] = None
+        else:
+            session.drops += 1
 
     def ask(self, session: PeerSession, key: str, version: Version) -> None:
         """Queue a request for `key`, of which the peer has the newer `version`."""
         if self._has_room(session, key, session.want):
             session.want[key] = version
+        else:
+            session.lost_requests += 1
 
     def _has_room(self, session: PeerSession, key: str, keys: Mapping[str, Any]) -> bool:
         """Return whether `key` fits in the queue `keys`; if not, a digest will find it. Membership keys always fit."""
@@ -236,6 +274,8 @@ class Sessions:
         """Send the digest to all members after at most `packet_timeout`, once their queues are empty."""
         if self._compare_at is None:
             self._compare_at = self._replica.now + self._settings.packet_timeout
+        for session in self.members():
+            session.has_withheld = True
 
     def follow_members(self) -> None:
         """Update the sessions after a membership entry was stored.
@@ -255,7 +295,8 @@ class Sessions:
         self._members = replica.peers
         for session in self.members():
             session.sync = session.sync or session.has_unverified
-            session.has_unverified = False
+            session.may_verify_more = session.may_verify_more or session.has_refused
+            session.has_unverified = session.has_refused = False
 
     def repeat(self, everybody: bool) -> None:
         """Queue the digest for lapsed peers and those with unverified entries, or for `everybody`."""
@@ -301,7 +342,7 @@ class Sessions:
 
     # ---- packets in flight ----
 
-    def pump(self, stale: bool) -> None:
+    def pump(self, stale: bool, with_report: Callable[[str, LanPacket], LanPacket]) -> None:
         """Send a packet to every peer that has queued content and no packet in flight."""
         replica = self._replica
         for peer, session in list(self.sessions.items()):
@@ -312,8 +353,8 @@ class Sessions:
                 self._number += 1
                 keys = tuple(entry.key for entry in packet.entries)
                 due = replica.now + self._settings.packet_timeout
-                session.flight = Flight(packet.number, due, bool(packet.sums), keys)
-                replica.out.append(SendLan(peer, packet))
+                session.flight = Flight(packet.number, due, bool(packet.sums), keys, bool(packet.want))
+                replica.out.append(SendLan(peer, with_report(peer, packet)))
             elif peer not in replica.peers:
                 del self.sessions[peer]
 
@@ -336,6 +377,8 @@ class Sessions:
             del self.sessions[peer]
             return
         session.lapsed = True
+        session.failures += 1
+        session.lost_requests += flight.has_requests
         session.retry_at = self._replica.now + self._settings.packet_timeout
         for key in flight.keys:
             if self._has_room(session, key, session.failed_keys):

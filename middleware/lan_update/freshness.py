@@ -106,5 +106,6 @@ class Freshness:
             self._proven = {}
             for session in self._sessions.members():
                 session.equal = False
+                session.drops += 1  # a stale node relays nothing
             self._sessions.sync_all()
             self._replica.notice("info", "lan-fresh", former=former)

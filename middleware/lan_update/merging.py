@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions
+from roamcast.middleware.lan_update.anti_entropy import INQUIRY_KEYS_MAX, PeerSession, Sessions
 from roamcast.middleware.lan_update.digest import bucket_of
 from roamcast.middleware.lan_update.freshness import Freshness
 from roamcast.middleware.lan_update.replica import Replica
@@ -61,6 +61,7 @@ class Merging:
         for code, keys in refused.items():
             self._refuse(peer, code, keys)
         session.has_unverified = session.has_unverified or "unknown-author" in refused
+        session.has_refused = session.has_refused or bool(refused)
 
     def _knows_author(self, entry: Entry) -> bool:
         author = entry.version.node
@@ -132,7 +133,8 @@ class Merging:
         """Return whether the entry is part of a new node's large first transfer, which the others have already."""
         replica = self._replica
         is_large = len(replica.entries) - len(replica.members) > self._settings.kept_max
-        return not replica.image.alive and is_large and replica.role(entry.key, None) is None
+        is_first = not replica.image.alive and bool(replica.image.incomplete)
+        return is_first and is_large and replica.role(entry.key, None) is None
 
     def _merge_same_version(self, session: PeerSession, held: Entry, holders: frozenset[str]) -> None:
         """Handle a version that both nodes have. For a tombstone, merge the holders."""
@@ -160,6 +162,7 @@ class Merging:
             if session.overflowed and len(session.dirty) >= self._settings.kept_max:
                 # Only membership entries still fit. The digest that follows an overflow finds the others.
                 keys = [member.key for member in replica.members.values() if bucket_of(member.key) == bucket]
+                session.drops += 1
             else:
                 keys = list(replica.digest.keys[bucket])
             for key in keys:
@@ -171,9 +174,11 @@ class Merging:
         held = replica.entries.get(key)
         if held is None:
             if not self._was_purged(key, version):
+                session.requests += 1
                 self._sessions.ask(session, key, version)
         elif version > held.version:
             session.cancel(key)
+            session.requests += 1
             self._sessions.ask(session, key, version)
         elif version < held.version:
             self._sessions.enqueue(session, key)
@@ -197,12 +202,19 @@ class Merging:
 
     # ---- requests and digests ----
 
-    def answer_requests(self, session: PeerSession, want: tuple[str, ...]) -> None:
-        """Queue the requested entries. A stale node does not answer, since its keys may have been deleted."""
+    def answer_requests(self, peer: str, session: PeerSession, want: tuple[str, ...]) -> None:
+        """Queue the requested entries. A stale node does not answer, since its keys may have been deleted.
+
+        A peer that requests its own membership entry is making an inquiry, which does not wait behind a transfer.
+        """
+        member = self._replica.members.get(peer)
+        is_inquiry = member is not None and len(want) <= INQUIRY_KEYS_MAX and member.key in want
         if not self._freshness.stale:
             for key in want:
                 if key in self._replica.entries:
                     self._sessions.enqueue(session, key)
+                    if is_inquiry:
+                        session.urgent[key] = None
 
     def compare_digest(self, session: PeerSession, sums: tuple[int, ...]) -> bool:
         """Queue version lists for the buckets that differ, and for no others. Return whether the digests are equal.

@@ -13,7 +13,8 @@ begins at every start and after failed packets. Each step answers the one before
 4. The peer sends the requested *entries*.
 
 A deletion is a tombstone that is purged after all members have stored it (`purging`). A node that was down for too long
-must first catch up (`freshness`), and a node with a wrong clock must not write (`clock_guard`).
+must first catch up (`freshness`), and a node with a wrong clock must not write (`clock_guard`). Each packet also has a
+report, from which its receiver learns whether it has everything that the sender had (`catch_up`).
 
 The core performs no I/O. The driver works in ticks: `begin`, any inputs, `expire`, then `flush`. Every `LanPersist`
 must be durable before a later effect leaves the process. See docs/internals/lan-update.md.
@@ -22,11 +23,12 @@ must be durable before a later effect leaves the process. See docs/internals/lan
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions, entry_bytes
+from roamcast.middleware.lan_update.anti_entropy import ABOVE_ALL, PeerSession, Sessions
+from roamcast.middleware.lan_update.catch_up import CatchUp
 from roamcast.middleware.lan_update.clock_guard import ClockGuard
 from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
@@ -42,9 +44,6 @@ from roamcast.middleware.model.settings import SECOND
 Sign = Callable[[Entry], bytes]
 """Returns this node's signature over an entry's key, version, value and `after`."""
 
-ABOVE_ALL = Version(1 << 64, 0, "", 0)
-"""A version that no entry reaches, so that a request for it is always sent."""
-
 
 class LanNode:
     """The replica of one process. Call every method but the queries between `begin` and `flush`.
@@ -58,6 +57,7 @@ class LanNode:
         role: recognises and decodes membership entries.
         sign: signs this node's entries.
         verify: checks the signatures of received entries.
+        stands_alone: recognises the keys whose entries mean the same whatever other entries are missing.
     """
 
     def __init__(
@@ -69,6 +69,7 @@ class LanNode:
         role: Role,
         sign: Sign,
         verify: Verify,
+        stands_alone: Callable[[str], bool] = lambda key: False,
     ) -> None:
         self._own = own
         self._boot = boot
@@ -79,6 +80,7 @@ class LanNode:
         self._freshness = Freshness(self._replica, self._sessions, settings)
         self._clock = ClockGuard(self._replica, self._sessions, settings)
         self._merging = Merging(self._replica, self._sessions, self._freshness, settings, verify)
+        self.catch_up = CatchUp(self._replica, self._sessions, self._freshness, settings, boot, stands_alone)
         self._sweep: deque[str] = deque()
         """The keys of the tombstones that `purge` has yet to examine."""
         self._sweep_at: int | None = None
@@ -113,7 +115,9 @@ class LanNode:
 
     def flush(self) -> list[LanEffect]:
         """End the tick, and return its effects in order."""
-        self._sessions.pump(self._freshness.reports_stale())
+        self.catch_up.prepare()
+        self._replica.commit()
+        self._sessions.pump(self._freshness.reports_stale(), self.catch_up.with_report)
         out, self._replica.out = self._replica.out, []
         return out
 
@@ -198,9 +202,15 @@ class LanNode:
             if self._sessions.answer_with_membership(peer, self._own if replica.removed else peer, packet):
                 replica.out.append(Acknowledge(peer, packet.number))
         else:
+            new = [entry for entry in packet.entries if not self._has(entry)]
             self._merge(peer, self._sessions.of(peer), packet)
+            self.catch_up.receive(peer, packet, [entry.key for entry in new if self._has(entry)])
             replica.commit()
             replica.out.append(Acknowledge(peer, packet.number))
+
+    def _has(self, entry: Entry) -> bool:
+        held = self._replica.entries.get(entry.key)
+        return held is not None and held.version == entry.version
 
     def _merge(self, peer: str, session: PeerSession, packet: LanPacket) -> None:
         replica = self._replica
@@ -217,7 +227,7 @@ class LanNode:
         if replica.is_removed(peer):
             return
         merging.compare_versions(peer, session, packet)
-        merging.answer_requests(session, packet.want)
+        merging.answer_requests(peer, session, packet.want)
         if packet.sums and merging.compare_digest(session, packet.sums):
             session.sync = session.sync or (packet.stale and not freshness.reports_stale())
             freshness.on_equal_digest(session)
@@ -234,6 +244,7 @@ class LanNode:
     def acked(self, peer: str, number: int) -> None:
         """Process the `LanAck` for the packet `number` from `peer`."""
         self._sessions.acked(peer, number)
+        self.catch_up.acked(peer, number)
 
     def failed(self, peer: str, number: int) -> None:
         """Record that the packet `number` could not be sent. Timeouts need no call, as `expire` detects them."""
@@ -245,8 +256,19 @@ class LanNode:
             for key in keys:
                 self._sessions.enqueue(self._sessions.of(peer), key)
 
+    def inquire(self, peer: str, keys: Collection[str]) -> None:
+        """Send a member this node's entries of `keys` ahead of the queue, and request its own.
+
+        This node's membership entry is requested too, so that the peer always answers.
+        """
+        replica = self._replica
+        if peer in replica.peers and self._own in replica.members and not replica.removed:
+            session = self._sessions.of(peer)
+            session.urgent |= dict.fromkeys(() if self._freshness.stale else keys)
+            self.request(peer, keys)
+
     def request(self, peer: str, keys: Iterable[str]) -> None:
-        """Ask a member for its entries of `keys`, and for this node's membership entry, so that it always answers."""
+        """Repeat the requests of `inquire`."""
         replica = self._replica
         if peer in replica.peers and self._own in replica.members and not replica.removed:
             for key in (*keys, replica.members[self._own].key):
@@ -297,6 +319,7 @@ class LanNode:
         self._sessions.repeat(everybody=freshness.reports_stale())
         if replica.removed:
             return
+        self.catch_up.repeat()
         freshness.advance()
         self._clock.watch()
         if self._clock.is_off():
@@ -312,7 +335,7 @@ class LanNode:
 
     def next_deadline(self) -> int | None:
         """Return when `expire` must be called next; None before `start`."""
-        candidates = (self._repeat_at, self._sweep_at, self._sessions.next_deadline())
+        candidates = (self._repeat_at, self._sweep_at, self._sessions.next_deadline(), self.catch_up.next_deadline())
         return min((due for due in candidates if due is not None), default=None)
 
     # ---- status ----
@@ -322,15 +345,10 @@ class LanNode:
         """Whether this node refuses local updates until it has synchronised with a fresh peer."""
         return self._freshness.stale
 
-    def is_full(self, packet: LanPacket) -> bool:
-        """Return whether the sender of `packet` may have had more entries queued than fitted."""
-        settings = self._settings
-        room = settings.entries_bytes_max - sum(map(entry_bytes, packet.entries))
-        return len(packet.entries) >= settings.entries_max or room < 2 * settings.value_bytes_max
-
-    def is_first_transfer(self, packet: LanPacket) -> bool:
-        """Return whether this node has never been up to date, and `packet` is so full that more entries may follow."""
-        return not self._replica.image.alive and len(packet.entries) >= self._settings.entries_max
+    def has_urgent(self, peer: str) -> bool:
+        """Return whether entries of an inquiry are still queued for `peer`."""
+        session = self._sessions.sessions.get(peer)
+        return session is not None and bool(session.urgent)
 
     def status(self) -> dict[str, Any]:
         """Return the state for `mss-station status`.

@@ -20,6 +20,7 @@ from roamcast.middleware.model.config_records import (
     PutEntry,
     PutFound,
     PutHistory,
+    PutIncomplete,
     Version,
     has_seen,
 )
@@ -133,6 +134,10 @@ class Replica:
     def note_alive(self) -> None:
         """Store the current time as the last at which this node was fresh."""
         self._write(PutAlive(self.wall))
+
+    def note_incomplete(self, sources: frozenset[str]) -> None:
+        """Store the sources of this node's partial transfers."""
+        self._write(PutIncomplete(sources))
 
     def notice(self, level: str, event: str, **fields: object) -> None:
         """Emit a `Notice` for the operator."""

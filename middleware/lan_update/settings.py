@@ -19,6 +19,8 @@ class LanSettings:
     """The time after which an unacknowledged packet has failed (Tw in Saitoh et al.)."""
     exchange_interval: int = 30 * SECOND
     """The interval at which lapsed peers get the digest, `alive` is stored, and tombstones are purged."""
+    silent_after: int = 15 * SECOND
+    """The time without progress after which this node stops waiting for a peer's end mark."""
     entries_max: int = 100
     """The most entries in one packet."""
     entries_bytes_max: int = 512 << 10

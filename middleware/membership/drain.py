@@ -63,6 +63,7 @@ class Drain:
         """The vector of stored entries one round ago. It is frozen when the handover begins."""
         self._due = 0
         self._driver_obstacles: tuple[str, ...] = ()
+        self._configuration_obstacles: tuple[str, ...] = ()
         self._announced = False
         """True once `HandedOver` has been emitted."""
         self._to_detach: list[Record] = []
@@ -102,6 +103,12 @@ class Drain:
         if self._driver_obstacles and not obstacles:
             self._due = self.station.now
         self._driver_obstacles = obstacles
+
+    def set_configuration_obstacles(self, obstacles: tuple[str, ...]) -> None:
+        """Set the reasons why the configuration is not safe without this station. They delay every step."""
+        if self._configuration_obstacles and not obstacles:
+            self._wake()
+        self._configuration_obstacles = obstacles
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` must run, or None."""
@@ -180,7 +187,7 @@ class Drain:
         station = self.station
         if not station.view.handing_over:
             return self._drain_obstacles()
-        obstacles = []
+        obstacles = list(self._configuration_obstacles)
         if records := len(self._records_to_hand_over()):
             obstacles.append(f"hosts not handed over yet: {records}")
         obstacles += self._replication_obstacles()
@@ -206,7 +213,7 @@ class Drain:
                 left.append(f"station {peer} has not reported its view, or has not joined completely")
         for retiring_slot in dict.fromkeys(slot for slot, _ in station.held.values()):
             left.append(f"this station is the successor of station {retiring_slot}, whose retirement is not final")
-        return [*left, *self._driver_obstacles, *self._replication_obstacles()]
+        return [*self._configuration_obstacles, *left, *self._driver_obstacles, *self._replication_obstacles()]
 
     def _replication_obstacles(self) -> list[str]:
         """Return an obstacle if a peer lacks entries stored here, since a station that does not serve is no replica."""
@@ -243,7 +250,7 @@ class Drain:
                 room -= self._offer(record)
         if self._bodies.offer(self._stored_before):
             self._wake()
-        if records or self._announced:
+        if records or self._announced or self._configuration_obstacles:
             return
         if not self._replication_obstacles() and self._bodies.is_complete(self._stored_before):
             self._announced = True
@@ -293,6 +300,8 @@ class Drain:
             return
         if station.view.retiring:
             return  # a retiring station cannot be a successor; the peer will choose another
+        if station.catch_up.is_new:
+            return  # a peer of release 0.4 or older would leave with the only complete configuration
         image = frame.image
         if max(len(v) for v in (image.base, image.past)) > station.table.width:
             station.out.append(Reject(peer, "bad-adopt", "ADOPT has more slots than the configuration"))

@@ -49,6 +49,36 @@ def has_seen(entry: Entry, version: Version) -> bool:
 
 
 @dataclass(slots=True, frozen=True)
+class LanProgress:
+    """The report from which the receiver of a packet learns whether it has caught up (`lan_update.end_marks`)."""
+
+    sequence: int
+    """One more than in the previous packet to this receiver, unless the sender has left an update out since."""
+    ask: int = 0
+    """The number of an end mark that the sender asks for, or 0."""
+    compares: bool = False
+    """True if that mark is to follow the versions that this packet's digest calls for; otherwise the queued entries."""
+    answering: int = 0
+    """The receiver's last `ask`."""
+    since: int = 0
+    """The `sequence` with which the answer to that ask began."""
+    is_end: bool = False
+    """The end mark: true once that answer is complete."""
+    queued: int = 0
+    """The number of entries that the sender has yet to send to the receiver."""
+    has_urgent: bool = False
+    """True if entries of an inquiry did not fit into this packet."""
+    declines: bool = False
+    """True if the sender is stale, and so answers neither requests nor asks."""
+    entries: int = 0
+    """The number of the sender's entries."""
+    incomplete: frozenset[str] = frozenset()
+    """The sender's `LanImage.incomplete`."""
+    has_provisional: bool = False
+    """True if an entry of this packet belongs to one of those partial transfers."""
+
+
+@dataclass(slots=True, frozen=True)
 class LanPacket:
     """One step of an anti-entropy session. Any part can be empty. At most one packet is in flight to each peer."""
 
@@ -69,6 +99,8 @@ class LanPacket:
     """The keys whose entries the sender requests."""
     entries: tuple[Entry, ...] = ()
     """Entries for the receiver to merge."""
+    progress: LanProgress | None = None
+    """The sender's report. Only members with station link 2.3 exchange one."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -106,6 +138,13 @@ class PutAlive:
 
 
 @dataclass(slots=True, frozen=True)
+class PutIncomplete:
+    """Store the nodes from which this node has only a part of a transfer (`lan_update.completeness`)."""
+
+    sources: frozenset[str]
+
+
+@dataclass(slots=True, frozen=True)
 class PutFound:
     """Add an entry to lost+found: a fresh peer lacks its key, which may have been deleted while this node was down."""
 
@@ -125,7 +164,7 @@ class PutHistory:
     """The newer, concurrent version that overwrote this one without having seen it; otherwise None."""
 
 
-LanWrite = PutEntry | DropEntry | PutAlive | PutFound | PutHistory
+LanWrite = PutEntry | DropEntry | PutAlive | PutIncomplete | PutFound | PutHistory
 
 HISTORY_MAX = 50
 """The history lines kept per key. The oldest versions are deleted first."""
@@ -147,6 +186,8 @@ class LanImage:
     """The history lines, by key and version, except those in `learned`."""
     learned: dict[str, int] = field(default_factory=dict)
     """The `wall` of each key whose only line repeats its entry. `forget` reduces that usual history to this."""
+    incomplete: frozenset[str] = frozenset()
+    """The nodes stored by `PutIncomplete`. A node that has never caught up lists itself."""
 
     def lines(self, key: str) -> dict[Version, PutHistory]:
         """Return the history lines of `key`, by version."""
@@ -171,6 +212,8 @@ class LanImage:
                 self.entries.pop(key, None)
             case PutAlive(wall):
                 self.alive = wall
+            case PutIncomplete(sources):
+                self.incomplete = sources
             case PutFound():
                 self.found = [*self.found, write][-FOUND_MAX:]
             case PutHistory(entry):

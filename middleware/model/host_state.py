@@ -123,7 +123,8 @@ class HostState:
     rekeys: int = 0
     """The number of times that the host had been given a new key when its newest incarnation was bound."""
     lossy: tuple[int, ...] = ()
-    """The stations of `View.lossy` for which the host has been notified of a gap, or which predate its enrolment."""
+    """The stations of `View.lossy` for which the host has been notified of a gap, or which predate its enrolment.
+    The superseded numbers of its name, which are larger than any slot, are listed likewise."""
     joined_at: Vector = ()
     """The entries that the newest incarnation's station had delivered at the join; empty if that is not known.
     The acknowledgements of earlier incarnations count only up to here."""

@@ -66,8 +66,10 @@ class LiveCast:
     body: bytes
 
 
-LINK_VERSION = (2, 2)
+LINK_VERSION = (2, 3)
 """Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
+END_MARKS_VERSION = (2, 3)
+"""The first version whose configuration packets have a `LanProgress`."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -238,6 +238,10 @@ class Links:
         """Return whether the outgoing connection to `slot` has completed its handshake."""
         return slot in self._peers and self._peers[slot].answered
 
+    def version_of(self, slot: int) -> tuple[int, int]:
+        """Return the `LINK_VERSION` of a linked peer."""
+        return self._peers[slot].version
+
     def may_number(self, now: int) -> bool:
         """Return whether the rollback check allows this station to number new log entries and station mail."""
         if self._alone or not self._peers:

@@ -2,7 +2,8 @@
 
 Hosts are blocked while the station joins or retires, while the log is full, and when the driver requests it (for
 example because the disk is full). They are also blocked after a start until a peer has answered: a store that has
-rolled back must not assign a sequence number twice.
+rolled back must not assign a sequence number twice. A single host is held while its next message depends on
+configuration that is still arriving.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
+
+CATCHING_UP = "this station is catching up with the configuration of the group"
 
 
 class Backpressure:
@@ -34,7 +37,8 @@ class Backpressure:
 
     def send_wait(self, channel: Channel) -> None:
         """Send WAIT with the reason to the host on `channel`."""
-        self.station.send_to_host(channel, Wait(self.blocked_reason() or "", self.blocking_slot, 0))
+        reason = self.blocked_reason() or (CATCHING_UP if self.station.catch_up.is_behind else "")
+        self.station.send_to_host(channel, Wait(reason, self.blocking_slot, 0))
 
     def hold(self, session: HostSession) -> None:
         """Make a host wait until `release`. It is sent WAIT, at most once per `wait_interval`."""

@@ -109,7 +109,7 @@ class HostSession:
 
     # ---- changed by `delivery.subscriptions` ----
     ending: bool = False
-    """True from the revocation of a permission until the end of the subscription is delivered. The stream waits."""
+    """True from the denial of a subscription until its end is delivered or it is permitted again. The stream waits."""
 
     # ---- changed by `state.backpressure` ----
     wait_sent_at: int = 0

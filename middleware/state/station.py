@@ -17,6 +17,7 @@ from roamcast.middleware.causal_broadcast import CausalDelivery
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.fifo_broadcast.core import FifoEntity
 from roamcast.middleware.fifo_broadcast.layout import Layout
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, CloseChannel, Effect, Notice, Persist, Reject, SendHost, SendPeer
 from roamcast.middleware.model.host_frames import DownFrame, Refused
@@ -149,6 +150,9 @@ class StationState:
         self.topics = Topics()
         self.configured = False
         """True once the topics have been configured. Until then no subscription counts as denied."""
+        self.catch_up = CatchUpState()
+        self.superseded: dict[str, tuple[int, ...]] = {}
+        """By host name, the numbers that have lost it to another enrolment while messages waited for them."""
         self.spools = Spools()
         for key in sorted(image.records):
             self.add(Record.of(image.records.pop(key)))  # the next record can reuse the image's memory

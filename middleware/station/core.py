@@ -37,6 +37,7 @@ from roamcast.middleware.membership.group import Group
 from roamcast.middleware.membership.reservation import Reservation
 from roamcast.middleware.membership.snapshot import JoiningStation, Sponsor
 from roamcast.middleware.model import station_frames as sf
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, Effect, Halt
@@ -380,6 +381,27 @@ class StationCore:
             self.presence.configured()
             self._delivery.run_own()
 
+    def set_catch_up(self, state: CatchUpState) -> None:
+        """Set how far the configuration that the core has been given can be relied on. Call it before `set_topics`."""
+        was_behind, self.station.catch_up = self.station.catch_up.is_behind, state
+        if was_behind and not state.is_behind:
+            self._release()
+
+    def begin_denial_check(self) -> bool:
+        """Return True if the driver must now fetch all that the peers have, and then call `end_denial_check`."""
+        denials = self.subscriptions.denials
+        if is_needed := denials.needs_check:
+            denials.begin_check()
+        return is_needed
+
+    def end_denial_check(self) -> None:
+        """End the subscriptions that were denied when the last check began, and still are."""
+        self.subscriptions.end_check()
+
+    def note_superseded(self, name: str, number: int) -> None:
+        """Report a gap to the host `name`, whose other enrolment as `number` has lost with waiting messages."""
+        self.sessions.announce_superseded(name, number)
+
     def configure(self, settings: Settings) -> None:
         """Replace the settings."""
         if settings.failover and not self.station.settings.failover:
@@ -433,6 +455,10 @@ class StationCore:
     def set_external_obstacles(self, obstacles: tuple[str, ...]) -> None:
         """Set the driver's own reasons to delay a retirement. The handover starts only when there are none."""
         self.drain.set_driver_obstacles(obstacles)
+
+    def set_configuration_obstacles(self, obstacles: tuple[str, ...]) -> None:
+        """Set the reasons why the remaining stations may lack configuration. A handover also ends only without any."""
+        self.drain.set_configuration_obstacles(obstacles)
 
     def close_station(self, slot: int, heir: int) -> None:
         """End the membership of `slot`. `heir` is its successor's slot, or 0 if the station is lost."""
@@ -552,6 +578,8 @@ class StationCore:
             return self.joining_station.next_deadline()
         if station.next_tick or self.places.has_work or self.subscriptions.has_ends or not station.queues.has_counted:
             return station.now
+        if self.subscriptions.denials.needs_check:
+            return station.now
         candidates = [
             self.reservation.next_deadline(),
             self.live.next_deadline(),
@@ -644,6 +672,15 @@ class StationCore:
     def has_left(self, number: int) -> bool:
         """Return whether the host is known to have left or to have been revoked."""
         return self.station.has_left(number)
+
+    def may_have_backlog(self, number: int) -> bool:
+        """Return whether messages wait for the host, or may have been discarded with its expiry."""
+        return self.joining_station is None and self.expiry.may_have_backlog(number)
+
+    @property
+    def hosts_with_denials(self) -> int:
+        """The number of hosts whose streams are paused until a denied subscription has been checked."""
+        return len(self.subscriptions.denials.hosts())
 
     def backpressure_reason(self) -> str | None:
         """Return why messages from hosts are not accepted, or None if they are."""

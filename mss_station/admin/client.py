@@ -9,9 +9,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.errors import (
     DirectoryInUse,
+    NotFound,
     OutcomeUnknown,
     StationStarting,
 )
@@ -69,7 +71,7 @@ class AdminSession:
     def request(self, request: Json, offline: Callable[[], Json] | None = None) -> Json:
         """Make one change and return the answer. If that is a refusal, raise it; nothing has changed then.
 
-        A station that is starting or stopping, or that another command has locked, is awaited; see `START_WAIT_S`.
+        A station that is starting, catching up, stopping or locked by another command is awaited; see `START_WAIT_S`.
 
         Args:
             request: The control request.
@@ -118,6 +120,32 @@ class AdminSession:
                 if answer is not None and not answer["may_answer"]:
                     break
             self.warnings = (SINGLE_COPY.format(cause="no other station has confirmed it", path=self._path),)
+
+
+def look_up(path: Path, read: Callable[[], T]) -> T:
+    """Return the result of `read`. If that raises NotFound, try again once the station in `path` has caught up.
+
+    Raises:
+        StationStarting: It is still catching up after `START_WAIT_S`.
+    """
+    with suppress(NotFound):
+        return read()
+    _await_catch_up(path)
+    return read()
+
+
+def _await_catch_up(path: Path) -> None:
+    pauses = _start_pauses(path)
+    while True:
+        try:
+            _ask(path, {"command": "caught up"}, COPY_WAIT_S)
+        except StationStarting:
+            if next(pauses, False):
+                continue
+            raise
+        except Error:  # it is stopped, stuck or of an older release, so its store is the only evidence
+            pass
+        return
 
 
 def confirmations(path: Path, question: Json, seconds: float) -> Iterator[Json | None]:

@@ -2,7 +2,7 @@
 
 The station asks its peers for the names before it writes, so that it does not enrol a host that exists. It asks again
 afterwards. A peer that has answered either has written its own record, which has then arrived, or will never write one.
-So all stations that answer each other report the same record. No quorum is needed: a silent peer is left out.
+So all stations that answer each other report the same record. No quorum is needed: a peer that is down is left out.
 """
 
 from __future__ import annotations
@@ -10,8 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import asdict
 from functools import partial
+from typing import Final, NamedTuple
 
 from roamcast.middleware.errors import Error
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import was_revoked
 from roamcast.mss_station.config.inquiries import Inquiry
@@ -24,6 +26,16 @@ from roamcast.mss_station.system.control_server import Client
 from roamcast.transport.identity.toml_files import NAME
 
 Step = Callable[[], None]
+
+REPLY_WITHIN: Final = 10 * SECOND
+"""The longest time that a client waits for one inquiry. If a peer has not answered by then, nothing is enrolled."""
+
+
+class _Waiting(NamedTuple):
+    client: Client
+    until: int
+    then: Callable[[list[str]], None]
+    """The next step, which gets the ids of the reachable peers that have not answered."""
 
 
 class EnrolmentRaces:
@@ -49,9 +61,9 @@ class EnrolmentRaces:
         self._enrol = enrol
         self._attempt = attempt
         self._inquiries = engine.replicator.inquiries
-        self._waiting: dict[Inquiry, tuple[Client, Step]] = {}
+        self._waiting: dict[Inquiry, _Waiting] = {}
         engine.loop.before_poll(self._continue)
-        engine.loop.add_deadline(lambda: min((inquiry.ends_at for inquiry in self._waiting), default=None))
+        engine.loop.add_deadline(lambda: min((each.until for each in self._waiting.values()), default=None))
 
     def handle(self, client: Client, request: Json) -> None:
         """Enrol the request's hosts, and answer with the records that have won."""
@@ -60,9 +72,15 @@ class EnrolmentRaces:
         unknown = [name for name in names if NAME.fullmatch(name) and self._registry.named(name) is None]
         self._inquire(client, unknown, partial(self._write, client, request))
 
-    def _write(self, client: Client, request: Json) -> None:
+    def _write(self, client: Client, request: Json, unanswered: list[str]) -> None:
         if self._engine.loop.is_stopping:
             raise StationStarting("no host can be enrolled now: the station is stopping")
+        self._check()
+        if unanswered:
+            raise StationStarting(
+                f"no host can be enrolled now: this station is still catching up with {', '.join(unanswered)}, which "
+                "may know the name already; try again, and check that link with `mss-station status`"
+            )
         answer = self._enrol(request)
         stored: list[bool] = []
         self._engine.after_commit(stored.append)
@@ -80,7 +98,7 @@ class EnrolmentRaces:
             else:  # a third station may still have the losing record, and would store messages for its number
                 self._compare(client, answer | {"hosts": hosts}, stored)
 
-        def when_durable() -> None:
+        def when_durable(unanswered: list[str]) -> None:
             self._engine.after_commit(after_tick)
 
         def after_tick(committed: bool) -> None:
@@ -105,24 +123,33 @@ class EnrolmentRaces:
             )
         return host | {"host": asdict(record)}
 
-    def _inquire(self, client: Client, names: list[str], then: Step) -> None:
-        engine = self._engine
-        reachable = {peer.id: engine.is_reachable(peer.slot) for peer in self._registry.stations()}
-        if names and reachable:
-            inquiry = self._inquiries.begin(map(schema.host_key, names), reachable, engine.clock.now())
-            self._waiting[inquiry] = client, then
+    def _inquire(self, client: Client, names: list[str], then: Callable[[list[str]], None]) -> None:
+        if names and (reachable := self._reachable()):
+            inquiry = self._inquiries.begin(map(schema.host_key, names), reachable)
+            self._waiting[inquiry] = _Waiting(client, self._engine.clock.now() + REPLY_WITHIN, then)
         else:
-            then()
+            then([])
+
+    def _reachable(self) -> dict[str, bool]:
+        """Return, by peer id, whether an answer can be expected. A stale peer gives none."""
+        reachable = {}
+        for peer in self._registry.stations():
+            report = self._engine.replicator.catch_up.report_of(peer.id)
+            reachable[peer.id] = self._engine.is_reachable(peer.slot) and not (report and report.declines)
+        return reachable
 
     def _continue(self) -> None:
         """Run the steps whose inquiries are over, and open a tick for new questions."""
+        if self._waiting:
+            self._inquiries.set_reachable(self._reachable())
         while self._waiting and (inquiry := next(filter(self._is_over, self._waiting), None)) is not None:
             self._inquiries.end(inquiry)
-            self._attempt(*self._waiting.pop(inquiry))
+            client, _, then = self._waiting.pop(inquiry)
+            self._attempt(client, partial(then, sorted(inquiry.questions)))
         if self._waiting and self._inquiries.next_deadline() == 0:
             self._engine.open_tick()
 
     def _is_over(self, inquiry: Inquiry) -> bool:
         engine = self._engine
         cannot_ask = engine.loop.is_stopping or engine.committer.state == CLOSED
-        return not inquiry.questions or cannot_ask or engine.clock.now() >= inquiry.ends_at
+        return not inquiry.questions or cannot_ask or engine.clock.now() >= self._waiting[inquiry].until

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from roamcast.mss_station.admin.client import batches, session
+from roamcast.mss_station.admin.client import batches, look_up, session
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, read_write
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.group_updates import no_group
@@ -53,6 +53,9 @@ class Groups:
 
     def get(self, name: str) -> Group:
         """Return a host group. Raises `NotFound`."""
+        return look_up(self._path, lambda: self._get(name))
+
+    def _get(self, name: str) -> Group:
         name = _bare(name)
         groups = _read(self._path, name)
         if name not in groups:

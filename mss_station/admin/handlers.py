@@ -20,10 +20,12 @@ from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
-from roamcast.mss_station.errors import NotNow, StationStarting, StoreNotCommitted
+from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreNotCommitted
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
+from roamcast.mss_station.services.catching_up import CatchingUp
+from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.waiting import WaitingHosts
@@ -56,7 +58,11 @@ class CommandHandlers:
         mail: MailRequestHandler,
         status: StatusReport,
         waiting: WaitingHosts,
+        catching_up: CatchingUp,
+        handover: ConfigHandover,
     ) -> None:
+        self._catching_up = catching_up
+        self._handover = handover
         self._registry = registry
         self._engine = engine
         self._sponsor = sponsor
@@ -71,6 +77,8 @@ class CommandHandlers:
         races = EnrolmentRaces(registry, engine, self._core_for_enrolment, enrol, self._attempt)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
+            "caught up": self._report_caught_up,
+            "hosts revoke": partial(self._revoke, changes.pop("hosts revoke")),
             "config confirmed": self._replication.report,
             "hosts enrol-many": races.handle,
             "declare-fresh": self._declare_fresh,
@@ -108,8 +116,24 @@ class CommandHandlers:
     def _report_topics(self, client: Client, request: Json) -> None:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
+    def _report_caught_up(self, client: Client, request: Json) -> None:
+        self._catching_up.check_caught_up()
+        client.answer({"ok": True})
+
     def _change(self, handler: Handler, client: Client, request: Json) -> None:
+        """Make a change. It waits for the catch-up, because most changes rewrite a list or look for a name."""
+        check_writable(self._engine)
+        self._handover.check_open()
+        self._catching_up.check_caught_up()
         answer_when_durable(self._engine, client, self._marked(handler, request))
+
+    def _revoke(self, handler: Handler, client: Client, request: Json) -> None:
+        """Revoke known hosts at once: no entry that is missing here could make that wrong."""
+        try:
+            answer_when_durable(self._engine, client, self._marked(handler, request))
+        except NotFound:
+            self._catching_up.check_caught_up()
+            raise
 
     def _marked(self, handler: Handler, request: Json) -> Json:
         writes = self._replication.writes
@@ -124,6 +148,7 @@ class CommandHandlers:
         if reason is not None:
             is_starting = not self._engine.is_linked and self._engine.clock.now() < self._started_at + STARTING
             raise (StationStarting if is_starting else NotNow)(f"no host can be enrolled now: {reason}")
+        self._catching_up.check_caught_up()
         return core
 
     def _has_left(self, number: int) -> bool:

@@ -10,7 +10,7 @@ from pathlib import Path
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost
-from roamcast.mss_station.admin.client import BATCH, AdminSession, batches, session
+from roamcast.mss_station.admin.client import BATCH, AdminSession, batches, look_up, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
@@ -90,6 +90,9 @@ class Hosts:
 
     def get(self, name: str) -> Host:
         """Return an enrolled or revoked host. Raises `NotFound`."""
+        return look_up(self._path, lambda: self._get(name))
+
+    def _get(self, name: str) -> Host:
         registry = self._read([name])
         if (record := registry.named(name) or registry.revoked_host(name)) is None:
             raise no_host(name)
@@ -288,15 +291,18 @@ class Hosts:
 
     def _end(self, wanted: Sequence[str], command: str, outcome: str) -> Change:
         if len(wanted) > BATCH:  # the station checks only one request at a time
-            registry = self._read(wanted)
-            for name in wanted:
-                if registry.named(name) is None and not registry.is_revoked(name):
-                    raise no_host(name)
+            look_up(self._path, lambda: self._check_known(wanted))
         subject = f"host {wanted[0]}" if len(wanted) == 1 else "the hosts"
         with session(self._path, f"{subject} may or may not be {outcome}; run the same command again") as station:
             for batch in batches(wanted):
                 station.request({"command": command, "names": batch})
         return Change(warnings=station.warnings, single_copy=station.single_copy)
+
+    def _check_known(self, names: Sequence[str]) -> None:
+        registry = self._read(names)
+        for name in names:
+            if registry.named(name) is None and not registry.is_revoked(name):
+                raise no_host(name)
 
     def refresh(self, file: PathLike) -> Refreshed:
         """Write the current stations into a credential file. The host keeps its key.

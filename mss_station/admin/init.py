@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory, Version
+from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory, PutIncomplete, Version
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import PutView, Write
 from roamcast.mss_station.config import schema
@@ -72,7 +72,7 @@ def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry,
     with suppress(StoreExists):  # opening it below checks that it has this station's generation
         Store.create(path, _identity(info))
     view = View(members=tuple(sorted((sponsor_slot, info.slot))), serving=False, sponsor=sponsor_slot)
-    _put(path, info, [*entry_writes(entries, wall), PutView(view)])
+    _put(path, info, [*entry_writes(entries, wall), PutView(view), PutIncomplete(frozenset({info.id}))])
 
 
 def _identity(info: StationInfo) -> StationIdentity:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.lan_update.effects import Changed, LanPersist
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import PutAlive, Version
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.settings import AUTO_COPIES
@@ -45,6 +46,7 @@ class StoppedStation:
         self._node = make_node(config.info, opened.image.lan, signer)
         self._node.begin(self._clock.now(), self._clock.wall())
         self._node.start()
+        opened.registry.catch_up = CatchUpState(has_peers=bool(self._node.peers()))  # so no subscription ends
         self._core: StationCore | None = None
         updates = Updates(opened.registry, lambda: self._node.entries, self._put, lambda: past_topics(path))
         self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core, self._has_left)

@@ -73,8 +73,8 @@ class Retirement:
     def declare_lost(self, id: str, release: bool, force: bool) -> Json:
         """Declare station `id` lost, and return the command's answer. Raises UsageError.
 
-        `release` expires its hosts that have not attached elsewhere. `force` skips the check that the station is
-        unreachable.
+        `release` expires its hosts that have not attached elsewhere. `force` skips the checks that the station is
+        unreachable, and that this one has had a complete configuration.
         """
         record = self._record(id)
         if record.slot == self._slot:
@@ -90,6 +90,12 @@ class Retirement:
             raise UsageError(
                 f"{id} is still running and linked: retire it without --lost, which loses nothing. If it has only just "
                 "failed, try again in some seconds"
+            )
+        if self._registry.catch_up.is_new and record.state != LOST and not force:
+            raise UsageError(
+                f"this station has not caught up since it joined, so {id} may have the only complete configuration. "
+                f"Start {id} or restore its backup, or run this command at another station. --force gives up the "
+                "missing hosts, and makes keys valid again whose revocation has not arrived"
             )
         effects = self._copies(record) | self._stranded(id)
         self._write(replace(record, state=LOST, heir=None, released=release or None))

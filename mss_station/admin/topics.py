@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 from roamcast.middleware.model.topics import WILDCARD
 from roamcast.mss_station.admin.answers import check_answer
-from roamcast.mss_station.admin.client import session
+from roamcast.mss_station.admin.client import look_up, session
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, read_write
 from roamcast.mss_station.admin.groups import unknown_names
 from roamcast.mss_station.config.schema import setting_key
@@ -67,6 +67,9 @@ class Topics:
 
     def get(self, name: str) -> Topic:
         """Return a topic. Raises `NotFound`."""
+        return look_up(self._path, lambda: self._get(name))
+
+    def _get(self, name: str) -> Topic:
         check_topic(name)
         topics = read_part(self._path, [topic_key(name), permission_key(name, ""), DEFAULT_KEY]).topic_registry
         if topics.record(name) is None:

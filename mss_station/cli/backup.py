@@ -13,6 +13,7 @@ from roamcast.mss_station.admin.backup import write_backup
 from roamcast.mss_station.admin.recovery import Recovery, recover
 from roamcast.mss_station.admin.restore import unpack
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
+from roamcast.mss_station.cli.changes import warn_if_incomplete
 from roamcast.mss_station.errors import DirectoryInUse, UsageError
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.markers import rollback_reason
@@ -97,6 +98,7 @@ def _add_choices(parser: argparse.ArgumentParser) -> None:
 def backup(options: argparse.Namespace) -> str:
     """Write a backup file."""
     check_station_directory(options.dir)
+    warn_if_incomplete(options.dir)
     info = write_backup(options.dir, options.file, Clock().wall())
     size = options.file.stat().st_size
     if options.json:
@@ -109,6 +111,7 @@ def restore(options: argparse.Namespace) -> str:
     choices = _choices(options)
     info = unpack(options.file, options.dir, Clock().wall())
     _progress(f"unpacked the backup of {info.station} from {info.time}")
+    warn_if_incomplete(options.dir)
     return _recover(options, choices)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.entries import ConfigEntry, Write
+from roamcast.mss_station.config.stored import read_incomplete_warning
 from roamcast.mss_station.errors import OutcomeUnknown, UsageError
 from roamcast.transport.plain_text import printable
 
@@ -42,6 +43,12 @@ def warn(warnings: Iterable[str]) -> None:
     """Print warnings on standard error."""
     for text in warnings:
         print(f"warning: {printable(text)}", file=sys.stderr)
+
+
+def warn_if_incomplete(path: Path) -> None:
+    """Warn that a command is about to read a configuration that has only partly arrived."""
+    if (text := read_incomplete_warning(path)) is not None:
+        warn([text])
 
 
 def remarks(write: Write) -> list[str]:

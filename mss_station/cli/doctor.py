@@ -14,6 +14,7 @@ from pathlib import Path
 from roamcast.mss_station.admin.tokens import read_tokens
 from roamcast.mss_station.cli.arguments import HELP_WIDTH, Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.bridge import VARIABLE
+from roamcast.mss_station.cli.changes import warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, Result, counted
 from roamcast.mss_station.doctor.availability import check_availability, check_open_files, file_limit
 from roamcast.mss_station.doctor.containment import check_containment
@@ -71,6 +72,7 @@ def _accepted_names(text: str) -> list[str]:
 def doctor(options: argparse.Namespace) -> Result:
     """Return the findings, with exit code 1 unless all are accepted."""
     check_station_directory(options.dir)
+    warn_if_incomplete(options.dir)
     found, unchecked = _examine(options)
     accepted = [each for each in found if each.check in options.accept or each.name in options.accept]
     findings = [each for each in found if each not in accepted]

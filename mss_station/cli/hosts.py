@@ -17,7 +17,7 @@ from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.admin.hosts import Enrolment
 from roamcast.mss_station.cli.arguments import KEY_OPTION, Commands, add_command, add_group
-from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn
+from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import counted, format_table
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import UsageError
@@ -264,6 +264,7 @@ def refresh(options: argparse.Namespace) -> str:
 def list_hosts(options: argparse.Namespace) -> str:
     """Return a list of all hosts, ordered by host number."""
     admin = Admin(options.dir)
+    warn_if_incomplete(options.dir)
     hosts = admin.hosts.list()
     if options.json:
         listed = [

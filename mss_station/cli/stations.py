@@ -97,7 +97,9 @@ def add_parsers(commands: Commands) -> None:
         "used later, in a second call.",
     )
     parser.add_argument(
-        "--force", action="store_true", help="With --lost: proceed even if the station is still linked."
+        "--force",
+        action="store_true",
+        help="With --lost: proceed even if the station is still linked, or this one has not caught up since it joined.",
     )
 
 

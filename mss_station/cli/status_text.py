@@ -29,6 +29,7 @@ def format_status(status: Json, *, all_hosts: bool) -> str:
         *_delivery_log_lines(status["log"]),
         *_wakeup_lines(status.get("wakeup")),
         *_configuration_lines(status["configuration"]),
+        *_catch_up_lines(status.get("catch_up")),
         _topics_line(status["topics"]),
         *_live_lines(status),
         *_mail_lines(status["mail"]),
@@ -135,6 +136,18 @@ def _configuration_lines(config: Json) -> Iterator[str]:
     parts += [f"{count} refused ({code})" for code, count in config["dropped"].items()]
     yield "; ".join(parts)
     yield from (f"fault: {text}" for text in config["faults"][:ROWS_SHOWN])
+
+
+def _catch_up_lines(catch_up: Json | None) -> Iterator[str]:
+    if catch_up is None:  # the running station has not been upgraded yet
+        return
+    if catch_up["text"]:
+        yield catch_up["text"]
+    if paused := catch_up["paused_hosts"]:
+        yield (
+            f"delivery to {counted(paused, 'host')} is paused until the configuration is complete, because a "
+            "subscription lacks its permission"
+        )
 
 
 def _topics_line(topics: Json) -> str:

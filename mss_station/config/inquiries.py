@@ -2,7 +2,8 @@
 
 An inquiry uses only the packets of the replication, so a peer of any release answers it. The question is a packet that
 requests the keys and this station's own record. The peer queues those entries before it acknowledges that packet. Its
-answer starts with the record, and ends with a packet that has room to spare.
+answer starts with the record, and ends with a packet that has left nothing behind. Inquiries go ahead of a transfer in
+both directions. A peer of release 0.4 or older answers behind its queue, up to a packet that has room to spare.
 
 A packet that the peer made while its link was down can follow the acknowledgement, and is no answer. It lacks the
 record, unless this station's start or an earlier question requested that. The first packet on a link therefore never
@@ -19,8 +20,6 @@ from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.config_records import LanPacket
 from roamcast.middleware.model.settings import SECOND
 
-PATIENCE: Final = 2 * SECOND
-"""The longest time that an inquiry takes."""
 REPEAT_AFTER: Final = SECOND // 2
 """The time after which a question is asked again, because a new link or a comparison of digests can swallow it."""
 
@@ -38,10 +37,9 @@ class _Question:
 
 @dataclass(slots=True, eq=False)
 class Inquiry:
-    """One inquiry, which is over when no question is open or the monotonic time `ends_at` has come."""
+    """One inquiry, which is over when no question is open."""
 
     keys: tuple[str, ...]
-    ends_at: int
     questions: dict[str, _Question]
     """The open questions, by peer id."""
 
@@ -53,29 +51,28 @@ class Inquiries:
         self._open: list[Inquiry] = []
         self._senders: set[str] = set()
         """The peers that have sent a packet since the start, their last new link and the last rollback."""
-        self._late: set[str] = set()
-        """The peers that have missed an inquiry, and sent nothing since. Later inquiries do not wait for them."""
         self._unreachable: set[str] = set()
         """The peers that were unreachable at the last inquiry, and have sent nothing since."""
 
-    def begin(self, keys: Iterable[str], reachable: dict[str, bool], now: int) -> Inquiry:
+    def begin(self, keys: Iterable[str], reachable: dict[str, bool]) -> Inquiry:
         """Start an inquiry in the open tick. `reachable` has every peer's id."""
-        self._unreachable = {id for id, is_reachable in reachable.items() if not is_reachable}
-        questions = {id: _Question() for id in reachable if not self._is_silent(id)}
-        self._open.append(Inquiry(tuple(keys), now + PATIENCE, questions))
+        self._open.append(Inquiry(tuple(keys), {id: _Question() for id in reachable}))
+        self.set_reachable(reachable)
         return self._open[-1]
+
+    def set_reachable(self, reachable: dict[str, bool]) -> None:
+        """Stop waiting for the peers that are down or have left the group."""
+        self._unreachable = {id for id, is_reachable in reachable.items() if not is_reachable}
+        for inquiry in self._open:
+            inquiry.questions = {id: question for id, question in inquiry.questions.items() if reachable.get(id)}
 
     def end(self, inquiry: Inquiry) -> None:
         """Stop waiting for the inquiry's answers."""
         self._open.remove(inquiry)
-        self._late.update(id for id, question in inquiry.questions.items() if not question.is_answered)
 
     def is_in_minority(self, peers: tuple[str, ...]) -> bool:
         """Return whether more than half of all stations are known not to answer."""
-        return 2 * sum(map(self._is_silent, peers)) > len(peers) + 1
-
-    def _is_silent(self, id: str) -> bool:
-        return id in self._late or id in self._unreachable
+        return 2 * len(self._unreachable.intersection(peers)) > len(peers) + 1
 
     # ---- the replicator's tick ----
 
@@ -84,9 +81,12 @@ class Inquiries:
         for inquiry in self._open:
             for id, question in inquiry.questions.items():
                 if question.ask_at <= now and not question.is_answered:
-                    if not question.ask_at or question.packets:
-                        node.resend(id, inquiry.keys)
-                    node.request(id, inquiry.keys)
+                    if question.is_acknowledged:  # on a slow link, repeating the keys would keep its packets full
+                        node.request(id, ())
+                    elif not question.ask_at or question.packets:
+                        node.inquire(id, inquiry.keys)
+                    else:
+                        node.request(id, inquiry.keys)
                     question.ask_at = now + REPEAT_AFTER
 
     def next_deadline(self) -> int | None:
@@ -103,7 +103,6 @@ class Inquiries:
 
     def heard(self, id: str) -> None:
         """Note that a peer responds."""
-        self._late.discard(id)
         self._unreachable.discard(id)
 
     def acknowledged(self, id: str, number: int) -> None:

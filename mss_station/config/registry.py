@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.topics import Topics
@@ -88,8 +89,17 @@ class HostErased:
     name: str
 
 
+@dataclass(frozen=True, slots=True)
+class EnrolmentSuperseded:
+    """The host number `number` has lost `name` to another enrolment, and its waiting messages were discarded."""
+
+    name: str
+    number: int
+
+
 Change = (
     HostChange
+    | EnrolmentSuperseded
     | HostErased
     | StationsChanged
     | MembersChanged
@@ -106,8 +116,8 @@ T = TypeVar("T")
 class Directory(Protocol):
     """The queries that a station makes about its group. Keys are CURVE public keys in Z85."""
 
-    incomplete_until: int
-    """The monotonic time until which a new station is still receiving the configuration."""
+    catch_up: CatchUpState
+    """How far the answers can be relied on."""
 
     def stations(self) -> list[StationInfo]:
         """Return the active peers, sorted by slot."""
@@ -135,6 +145,9 @@ class Directory(Protocol):
 
     def revoked(self) -> list[HostRecord]:
         """Return the revoked hosts, sorted by number."""
+
+    def is_withdrawn(self, key: str) -> bool:
+        """Return whether a host's public key was revoked or replaced."""
 
     def settings(self) -> Settings:
         """Return the current settings of the protocol cores."""
@@ -179,7 +192,11 @@ class ConfigRegistry:
         self._faults: dict[str, str] = {}
         self._own_by = own.id
         """Id of the station that wrote this station's record."""
-        self.incomplete_until = 0
+        self.catch_up = CatchUpState()
+        self.host_lists = host_lists({})
+        """The names in each setting that lists hosts."""
+        self.superseded: set[tuple[str, int]] = set()
+        """The name and number of each `EnrolmentSuperseded`."""
         self._load(entries)
 
     # ---- updates ----
@@ -247,6 +264,7 @@ class ConfigRegistry:
             schema.REVOKED: self._apply_revocation,
             schema.REPLACED: self._apply_revocation,
             schema.ERASED: self._apply_erasure,
+            schema.SUPERSEDED: self._apply_superseded,
             schema.SETTINGS: self._apply_setting,
             topic_schema.TOPICS: self._apply_topic,
             topic_schema.GROUPS: self._apply_group,
@@ -297,6 +315,13 @@ class ConfigRegistry:
         name = sys.intern(key.removeprefix(schema.ERASED))
         return self._with_topics(self._hosts.erase(name, value is not None)) + self._if_erased(name)
 
+    def _apply_superseded(self, key: str, value: bytes | None) -> list[Change]:
+        changes: list[Change] = []
+        if (loser := self._split(key, value, schema.split_superseded, changes)) is None:
+            return changes
+        (self.superseded.discard if value is None else self.superseded.add)(loser)
+        return changes if value is None else [*changes, EnrolmentSuperseded(*loser)]
+
     def _if_erased(self, name: str) -> list[Change]:
         return [HostErased(name)] if name in self._hosts.erased else []
 
@@ -327,6 +352,10 @@ class ConfigRegistry:
     def revoked(self) -> list[HostRecord]:
         """Return the revoked hosts, sorted by number."""
         return sorted(self._hosts.out.values(), key=lambda host: host.number)
+
+    def numbered(self, number: int) -> HostRecord | None:
+        """Return the host with this number, or None if it is unknown or revoked."""
+        return self._hosts.by_number.get(number)
 
     def host_count(self) -> int:
         """Return the number of hosts that may attach, in constant time."""
@@ -490,10 +519,11 @@ class ConfigRegistry:
             self._set_fault(f"{low} {high}", text if (low, high) in conflicts else None, changes)
         if before != self._values.get(name):
             self._settings = core_settings(self._values)
+            self.host_lists = host_lists(self._values)
             changes.append(SettingsChanged(self._settings, name))
             changes += self._topics_changed() if name == "presence" or SETTINGS[name].kind is Kind.HOSTS else ()
             if name == "topic-default":
-                self.topic_registry.put_default(host_lists(self._values)[name])
+                self.topic_registry.put_default(self.host_lists[name])
             if name == "clusters":
                 self.clusters.write(str(self._values.get(name, "")))
                 changes.append(LayoutChanged())
@@ -562,7 +592,7 @@ class ConfigRegistry:
         """Return the current topics and their permissions."""
         if self._topics_outdated:
             self._topics_outdated = False
-            lists = host_lists(self._values)
+            lists = self.host_lists
             hosts = {name: None if names == ("*",) else self.host_set(names) for name, names in lists.items()}
             self._topics = Topics(
                 self.topic_registry.topics(),
@@ -601,7 +631,7 @@ class ConfigRegistry:
     def early_faults(self) -> list[str]:
         """Return the provisional faults: those that may disappear when more entries arrive."""
         faults = [*self.topic_registry.faults(), *self.clusters.faults, *self._shared_addresses()]
-        for name, names in host_lists(self._values).items():
+        for name, names in self.host_lists.items():
             if unknown := list(filter(self.topic_registry.is_unknown, names)):
                 faults.append(f"settings/{name} names {topic_schema.some_names(unknown)}: no such host or group yet")
         return faults

@@ -11,9 +11,12 @@ import secrets
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, Protocol
 
+from roamcast.middleware.lan_update.anti_entropy import is_full
+from roamcast.middleware.lan_update.catch_up import CatchUp
 from roamcast.middleware.lan_update.effects import Acknowledge, Changed, Dropped, LanPersist, SendLan
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.lan_update.settings import LanSettings
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import (
     Entry,
     LanAck,
@@ -26,22 +29,20 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Notice, Reject
-from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.confirmations import Confirmations
 from roamcast.mss_station.config.inquiries import Inquiries
+from roamcast.mss_station.config.provisional import ProvisionalPermissions
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, StationsChanged
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.signing import Signer, verify
+from roamcast.mss_station.config.topic_schema import GROUPS, names_value
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.peer import encode_peer
 
-TRANSFER_PAUSE: Final = 3 * SECOND
-"""The time without a full packet after which a new station's configuration counts as complete."""
-UNTIL_NEXT_TICK: Final = 1 << 63
-"""The value of `incomplete_until` during a start or a reload."""
+LAN_SETTINGS: Final = LanSettings()
 
 Subscriber = Callable[[list[Change], bool], None]
 """A consumer of configuration changes. The flag is true if they undo a rolled-back tick."""
@@ -70,13 +71,8 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
             authors[author] = record, schema.author_keys(entry, entries)
         return verify(entry, own.group, authors[author][1])
 
-    return LanNode(own.id, image, secrets.randbits(64), LanSettings(), schema.role, signer.sign, is_signed)
-
-
-def _has_partial_transfer(own: StationInfo, image: LanImage) -> bool:
-    """Return whether a station has stored a full packet of others' entries, but has never been up to date."""
-    received = (entry.version.node != own.id for entry in image.entries.values())
-    return not image.alive and sum(received) >= LanSettings().entries_max
+    boot = secrets.randbits(64)
+    return LanNode(own.id, image, boot, LAN_SETTINGS, schema.role, signer.sign, is_signed, schema.is_log_head)
 
 
 class ConfigReplicator:
@@ -97,9 +93,17 @@ class ConfigReplicator:
         self._registry = registry
         self._metrics = metrics
         self._subscribers: list[Subscriber] = []
-        if _has_partial_transfer(own, image):
-            registry.incomplete_until = UNTIL_NEXT_TICK
+        self._after_changes: list[Callable[[], None]] = []
         self._node = make_node(own, image, signer)
+        self._state: tuple[tuple[bool, ...], CatchUpState] | None = None
+        """The last result of `state`, with the facts from which it was built."""
+        registry.catch_up = self.state(is_linked=False)
+        self._was_behind = False
+        """Whether the node was behind when the registry was last updated, or has been since."""
+        self._has_input = False
+        """Whether the node has been given work since it was last flushed."""
+        self._last_sent: dict[str, int] = {}
+        """By peer id: the number of the last packet that a connection has accepted."""
         self._started = False
         self._now = 0
         self._writes: list[LanWrite] = []
@@ -118,6 +122,41 @@ class ConfigReplicator:
         """Call `subscriber` with the registry's changes in each tick, before the core is flushed."""
         self._subscribers.append(subscriber)
 
+    def after_changes(self, callback: Callable[[], None]) -> None:
+        """Call `callback` in every tick, after the subscribers."""
+        self._after_changes.append(callback)
+
+    @property
+    def catch_up(self) -> CatchUp:
+        """The node's progress with its peers. A rollback replaces it."""
+        return self._node.catch_up
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether a responsive peer may have entries that the registry lacks. The node can be a tick ahead of it."""
+        return self._was_behind or bool(self.catch_up.behind())
+
+    def state(self, *, is_linked: bool) -> CatchUpState:
+        """Return the node's state, as the same object while it lasts. `is_linked` is false until a peer answers."""
+        completeness, has_peers = self._node.catch_up.completeness, bool(self._node.peers())
+        is_behind = has_peers and (not is_linked or self._was_behind)
+        facts = (has_peers, is_behind, bool(completeness.transfers), completeness.is_new)
+        if self._state is None or self._state[0] != facts:
+            provisional = ProvisionalPermissions(self._registry, completeness) if completeness.transfers else None
+            self._state = facts, CatchUpState(*facts, provisional)
+        return self._state[1]
+
+    def fetch(self) -> int:
+        """Call `CatchUp.fetch` in the open tick."""
+        self._has_input = True
+        return self.catch_up.fetch()
+
+    def peer_lost(self, id: str) -> None:
+        """Stop waiting for a peer without a connection. Its packet fails now, so that it cannot delay a new link."""
+        self.catch_up.unreachable(id)
+        if id in self._last_sent:
+            self._node.failed(id, self._last_sent.pop(id))
+
     @property
     def entries(self) -> Mapping[str, Entry]:
         """All entries by key. A tombstone has the value None."""
@@ -126,15 +165,20 @@ class ConfigReplicator:
     def put(self, key: str, value: bytes | None) -> Version:
         """Write an entry in the open tick. None deletes it.
 
-        A station that most others do not answer cannot know their hosts, so its enrolments yield to theirs. A new key
-        for such a host yields too, because it would otherwise bring back a number that has lost elsewhere.
+        A station that is incomplete, or that most others do not answer, cannot know their hosts, so its enrolments
+        yield to theirs. A new key for such a host yields too, because it would otherwise bring back a number that has
+        lost elsewhere. So does the empty list that creates a host group, which would replace the members of one.
 
         Raises:
             LanRefused: The node accepts no local updates at present. Nothing has changed.
         """
-        is_doubtful = key in self.entries or self.inquiries.is_in_minority(self._node.peers())
-        yields = key.startswith(schema.HOSTS) and is_doubtful
+        is_doubtful = self._registry.catch_up.is_incomplete or self.inquiries.is_in_minority(self._node.peers())
+        if key.startswith(schema.HOSTS):
+            yields = is_doubtful or key in self.entries
+        else:
+            yields = is_doubtful and key.startswith(GROUPS) and value == names_value(())
         version = self._node.put(key, value, yields=yields)
+        self._has_input = True
         self.confirmations.stage(key, version)
         return version
 
@@ -161,7 +205,7 @@ class ConfigReplicator:
     def status(self) -> dict[str, Any]:
         """Return the `configuration` section of the station status."""
         registry = self._registry
-        faults = registry.lasting_faults() if self._now < registry.incomplete_until else registry.faults
+        faults = registry.lasting_faults() if registry.catch_up.is_incomplete else registry.faults
         return {**self._node.status(), "faults": faults}
 
     # ---- Participant ----
@@ -169,8 +213,6 @@ class ConfigReplicator:
     def begin(self, now: int, wall: int) -> None:
         """Open a tick, and report the previous tick's failed sends to the node."""
         self._now = now
-        if self._registry.incomplete_until == UNTIL_NEXT_TICK:
-            self._registry.incomplete_until = now + TRANSFER_PAUSE
         self._node.begin(now, wall)
         if not self._started:
             self._started = True
@@ -183,12 +225,13 @@ class ConfigReplicator:
         """Handle a packet or an acknowledgement from the linked peer `slot`."""
         peer = self._id_of(slot)
         if isinstance(frame, LanPacket):
+            self._send_waiting(peer)
             self._node.receive(peer, frame)
+            self._was_behind = self.is_behind
             self.confirmations.received(peer, frame)
             has_own_record = schema.station_key(self._own.id) in (entry.key for entry in frame.entries)
-            self.inquiries.received(peer, has_own_record=has_own_record, is_full=self._node.is_full(frame))
-            if self._node.is_first_transfer(frame):
-                self._registry.incomplete_until = self._now + TRANSFER_PAUSE
+            has_more = is_full(frame, LAN_SETTINGS) if frame.progress is None else frame.progress.has_urgent
+            self.inquiries.received(peer, has_own_record=has_own_record, is_full=has_more)
         else:
             self._node.acked(peer, frame.number)
             self.confirmations.acknowledged(peer, frame.number)
@@ -201,6 +244,11 @@ class ConfigReplicator:
         if clock_offset is not None:  # only a new link has one
             self.inquiries.heard(peer)
             self.inquiries.start_over(peer)
+            self.catch_up.linked(peer)
+            self._was_behind = self.is_behind
+        self._send_waiting(peer)
+
+    def _send_waiting(self, peer: str) -> None:
         if peer in self._waiting:
             self._sends.append(SendLan(peer, self._waiting.pop(peer)))
 
@@ -220,6 +268,15 @@ class ConfigReplicator:
             self._node.in_transit(peer)
         self._node.expire()
         self.inquiries.ask(self._node, self._now)
+        self._has_input = True
+        while self._has_input:  # what the subscribers write belongs to the same commit as its cause
+            self._has_input = False
+            self._flush_node()
+            self._was_behind = bool(self._node.catch_up.behind())
+            for callback in self._after_changes:
+                callback()
+
+    def _flush_node(self) -> None:
         changes: list[Change] = []
         for effect in self._node.flush():
             match effect:
@@ -265,11 +322,13 @@ class ConfigReplicator:
             if not isinstance(effect, SendLan):
                 continue
             self.confirmations.sent(effect.peer, effect.packet)
-            self.inquiries.sent(effect.peer, effect.packet, is_full=self._node.is_full(effect.packet))
+            self.inquiries.sent(effect.peer, effect.packet, is_full=self._node.has_urgent(effect.peer))
+            self._waiting.pop(effect.peer, None)
             if sent is None and peer is not None:
                 self._waiting[effect.peer] = effect.packet
             elif sent and peer is not None:
                 self._sent_to[effect.peer] = peer.slot
+                self._last_sent[effect.peer] = effect.packet.number
             else:
                 self._failed.append((effect.peer, effect.packet.number))
 
@@ -279,12 +338,12 @@ class ConfigReplicator:
 
     def reload(self, image: DurableState, *, rolled_back: bool) -> None:
         """After a rollback, rebuild the node and the registry from the store, and notify the subscribers."""
-        if self._registry.incomplete_until > self._now:  # a reload can take longer than `TRANSFER_PAUSE`
-            self._registry.incomplete_until = UNTIL_NEXT_TICK
         if not rolled_back:
             return
         self._node = make_node(self._own, image.lan, self._signer)
         self._started = False
+        self._state = None
+        self._registry.catch_up = self.state(is_linked=False)
         self._writes.clear()
         self._failed.clear()
         self._sends.clear()

@@ -37,6 +37,7 @@ HOSTS: Final = "hosts/"
 REVOKED: Final = "revoked/"
 REPLACED: Final = "replaced/"
 ERASED: Final = "erased/"
+SUPERSEDED: Final = "superseded/"
 SETTINGS: Final = "settings/"
 FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
@@ -150,6 +151,24 @@ def revocation_key(name: str, key: str) -> str:
 def replacement_key(name: str, key: str) -> str:
     """Return the key which records that host `name` no longer has the CURVE key `key`."""
     return f"{REPLACED}{name}/{key_hash(key)}"
+
+
+def superseded_key(name: str, number: int) -> str:
+    """Return the key which says that the host number `number` has lost its name while messages waited for it."""
+    return f"{SUPERSEDED}{name}/{number}"
+
+
+def split_superseded(key: str) -> tuple[str, int]:
+    """Return the name and the number in such a key. Raises SchemaError."""
+    name, _, number = key.removeprefix(SUPERSEDED).partition("/")
+    if not (NAME.fullmatch(name) and number.isdecimal() and SLOT_MAX < int(number) <= INT64_MAX):
+        raise SchemaError(f"{key}: a host's name and number are expected")
+    return name, int(number)
+
+
+def is_log_head(key: str) -> bool:
+    """Return whether `key` holds the head of a delivery log, on which no other entry depends."""
+    return key.startswith(LOGS)
 
 
 def erasure_key(name: str) -> str:

@@ -9,7 +9,7 @@ from roamcast.middleware.model.config_records import LanImage
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_schema import TOPICS
-from roamcast.mss_station.store import read_entries, read_lan
+from roamcast.mss_station.store import read_entries, read_incomplete, read_lan
 from roamcast.mss_station.system.files import StationConfig, read_station
 
 
@@ -35,6 +35,24 @@ def read_part(path: Path, keys: Iterable[str]) -> ConfigRegistry:
 def read_group(path: Path) -> tuple[StationConfig, ConfigRegistry]:
     """Return the contents of station.toml, and a registry without hosts and host groups, which can take seconds."""
     return read_station(path), read_part(path, [schema.STATIONS, schema.SETTINGS, TOPICS])
+
+
+def read_incomplete_warning(path: Path) -> str | None:
+    """Return a warning if the stored configuration of the station in `path` has only partly arrived."""
+    if not (sources := read_incomplete(path)):
+        return None
+    if read_station(path).info.id in sources:
+        return "the configuration is incomplete: this station has not caught up since it joined; let it run and link"
+    return incomplete_warning(sources)
+
+
+def incomplete_warning(sources: Iterable[str]) -> str:
+    """Return the cause and remedy for a configuration with partial transfers from the stations `sources`."""
+    names = ", ".join(sorted(sources))
+    return (
+        f"the configuration is incomplete: only a part of the changes from {names} has arrived. Let this station link "
+        f"with {names}, or declare a station lost if it will never return"
+    )
 
 
 def host_keys(names: Iterable[str]) -> list[str]:

@@ -151,6 +151,10 @@ class TopicRegistry:
         """Return the record of a topic, even if its number conflicts."""
         return self._records.get(name)
 
+    def name_of(self, number: int) -> str:
+        """Return the name of the existing topic or family with this number."""
+        return min(self._claims[number])
+
     def permitted(self, name: str, permission: str) -> tuple[str, ...] | None:
         """Return the names that have a permission on a topic, or None if every host has it."""
         has_list = self.has_list(name, permission)

@@ -36,6 +36,7 @@ class Reason(StrEnum):
     JOINING = "joining"
     RETIRING = "retiring"
     AWAITING_PEER = "awaiting_peer"
+    CATCHING_UP = "catching_up"
     LOG_STALLED = "log_stalled"
     DISK_LOW = "disk_low"
     BACKPRESSURE = "backpressure"
@@ -48,6 +49,7 @@ class ProblemKind(StrEnum):
 
     PEER_DOWN = "peer_down"
     CONFIG_STALE = "config_stale"
+    CONFIG_INCOMPLETE = "config_incomplete"
     LOG_FAILED = "log_failed"
     UPLOAD_FAILED = "upload_failed"
     WAKEUP_FAILED = "wakeup_failed"
@@ -108,12 +110,14 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     if intake.is_joining:
         yield Reason.JOINING, "the station is still copying the group's messages from its sponsor"
     if intake.awaits_configuration:
-        yield Reason.JOINING, "the station is still receiving the group's configuration, and makes hosts wait"
+        yield Reason.JOINING, intake.catching_up or "the station is still receiving the group's configuration"
     if intake.is_retiring:
         yield Reason.RETIRING, "the station is being retired, and sends its hosts to other stations"
     if intake.awaits_peer:
         remedy = "start a peer, or wait for one; use `run --alone` only if all of them will stay down"
         yield Reason.AWAITING_PEER, f"no peer station has answered since the start; {remedy}"
+    if intake.catching_up is not None:
+        yield Reason.CATCHING_UP, intake.catching_up
     if intake.backpressure is not None:
         cause = Reason.DISK_LOW if intake.is_disk_low else Reason.BACKPRESSURE
         yield Reason.LOG_STALLED if intake.is_log_stalled else cause, intake.backpressure
@@ -131,6 +135,8 @@ def _problems(snapshot: Snapshot) -> Iterator[Problem]:
             yield Problem(ProblemKind.PEER_DOWN, f"no link to {peer.id}: {peer.problem}")
     if faults.is_config_stale:
         yield Problem(ProblemKind.CONFIG_STALE, "the configuration is stale: changes wait for an up-to-date peer")
+    if faults.config_incomplete:
+        yield Problem(ProblemKind.CONFIG_INCOMPLETE, faults.config_incomplete)
     if faults.log:
         yield Problem(ProblemKind.LOG_FAILED, f"the delivery log cannot be written: {faults.log}")
     if faults.upload:

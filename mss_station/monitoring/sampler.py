@@ -23,6 +23,7 @@ from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer
 from roamcast.mss_station.monitoring.stalls import Stalls
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.services.catching_up import CatchingUp
 from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.store import Store, StoreWrite
@@ -53,6 +54,7 @@ class Sampler:
         listeners: Listeners,
         mail: MailService,
         clusters: ClusterMonitor,
+        catching_up: CatchingUp,
         log: DeliveryLog,
         uploader: Uploader | None,
         wakeups: Wakeups | None,
@@ -67,6 +69,7 @@ class Sampler:
         self._listeners = listeners
         self._mail = mail
         self._clusters = clusters
+        self._catching_up = catching_up
         self._log = log
         self._uploader = uploader
         self._wakeups = wakeups
@@ -145,7 +148,8 @@ class Sampler:
             is_stopping=engine.is_stopping,
             store_failure=engine.committer.reason,
             is_joining=core.is_joining,
-            awaits_configuration=engine.clock.now() < self._registry.incomplete_until,
+            awaits_configuration=self._registry.catch_up.is_new,
+            catching_up=self._catching_up.obstacle(),
             is_retiring=bool(core.view.retiring),
             awaits_peer=not engine.is_linked,
             is_log_stalled=self._log.stall_reason is not None,
@@ -160,6 +164,7 @@ class Sampler:
         clusters = self._clusters.status()
         return Faults(
             is_config_stale=self._engine.replicator.is_stale,
+            config_incomplete=self._catching_up.warning(),
             log=self._log.problem,
             upload=None if self._uploader is None else self._uploader.problem,
             wakeup=None if self._wakeups is None else self._wakeups.problem,

@@ -32,7 +32,9 @@ class Intake:
     store_failure: str | None = None
     is_joining: bool = False
     awaits_configuration: bool = False
-    """Whether this new station makes hosts wait while it receives a large configuration."""
+    """Whether this station admits no host, because it has not caught up since it joined."""
+    catching_up: str | None = None
+    """The progress of the configuration, while the station catches up after its start or join."""
     is_retiring: bool = False
     awaits_peer: bool = False
     """Whether the check for a rolled-back store still needs a peer's answer."""
@@ -100,6 +102,7 @@ class Faults:
     """Faults that do not stop messages. The defaults are the healthy values."""
 
     is_config_stale: bool = False
+    config_incomplete: str | None = None
     log: str | None = None
     upload: str | None = None
     wakeup: str | None = None

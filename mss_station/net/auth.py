@@ -157,10 +157,9 @@ class Authenticator:
     def allow(self, domain: str, key: str, address: str) -> str | None:
         """Return the User-Id for `key` in the ZAP `domain`, TRY_LATER for a temporary refusal, or None if unknown.
 
-        A station whose membership has ended is admitted, so that it can be informed. Hosts must wait while a new
-        station receives a large configuration, because their revocations and permissions may not have arrived yet.
+        A station whose membership has ended is admitted, so that it can be informed.
         """
-        if domain == HOSTS and self._now() < self._registry.incomplete_until:
+        if domain == HOSTS and self._awaits_configuration(key):
             self._metrics.count("refused.configuration_incomplete")
             return TRY_LATER
         former = self._registry.former(key) if domain == STATIONS else None
@@ -180,6 +179,13 @@ class Authenticator:
         if joins:
             return f"join:{key}"
         return None if host is None else self._allow_host(host)
+
+    def _awaits_configuration(self, key: str) -> bool:
+        """Return whether a host's record may be on its way or, at a new station, its revocation."""
+        registry = self._registry
+        if registry.catch_up.is_settled or registry.is_withdrawn(key):
+            return False
+        return registry.catch_up.is_new or registry.host(key) is None
 
     def _allow_host(self, host: HostRecord) -> str:
         if self._bans.get(host.name, 0) > self._now():

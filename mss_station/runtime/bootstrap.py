@@ -129,6 +129,7 @@ def prime_core(registry: Directory, core: StationCore) -> None:
     for host in registry.revoked():
         core.revoke(host.number)
     core.set_outdated(outdated(registry))
+    core.set_catch_up(registry.catch_up)
     core.set_topics(registry.topics())
     core.set_layout(registry.layout())
 

@@ -120,6 +120,7 @@ class Engine:
         """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
         self._budget = ItemBudget()
         self._on_first_tick: list[Callback] = []
+        self._before_timers: list[Callback] = []
         self._on_commit: list[Callable[[Sequence[StoreWrite]], None]] = []
         self._on_reload: list[Callable[[DurableState], None]] = []
 
@@ -280,6 +281,10 @@ class Engine:
         """Call `callback` in the first tick of each core: after the start and after every reload."""
         self._on_first_tick.append(callback)
 
+    def before_timers(self, callback: Callback) -> None:
+        """Call `callback` in every tick, after its input and before its timers. An idle call must be cheap."""
+        self._before_timers.append(callback)
+
     def on_commit(self, callback: Callable[[Sequence[StoreWrite]], None]) -> None:
         """Call `callback` with the writes of each tick that has any, once they are durable."""
         self._on_commit.append(callback)
@@ -434,6 +439,8 @@ class Engine:
         """Close the tick: run the timers, and collect the writes and effects of the core and the participants."""
         core = self._current.core
         now = self.clock.now()
+        for callback in self._before_timers:
+            callback()
         while self.peers.transferring:
             core.peer_transferring(self.peers.transferring.pop())
         for participant in self._participants:

@@ -153,7 +153,7 @@ class MembershipService:
             return False
         lost_at = engine.replicator.entries[schema.station_key(record.id)].version.time
         settled = engine.clock.now() - engine.core.clock_jumped_at >= settings.clock_settle
-        return settled and engine.clock.wall() - lost_at >= settings.away_max
+        return settled and self._registry.catch_up.is_settled and engine.clock.wall() - lost_at >= settings.away_max
 
     # ---- from the core to the configuration ----
 

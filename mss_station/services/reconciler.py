@@ -60,8 +60,9 @@ class Reconciler:
         self._own_record = own_record
         self._metrics = metrics
         self._sets_log_level = sets_log_level
-        self._reported_faults = frozenset(() if registry.incomplete_until else registry.early_faults())
-        self._faults_changed = bool(registry.incomplete_until)
+        self._reported_faults: frozenset[str] = frozenset()
+        self._faults_changed = True
+        self.report_faults()
         self._apply_log_level()
         engine.replicator.subscribe(self.apply)
         engine.every_second(self._resume_replication)
@@ -149,7 +150,7 @@ class Reconciler:
 
     def report_faults(self) -> None:
         """Log new faults of topics and clusters. This runs on a timer, because entries arrive in any order."""
-        if not self._faults_changed or self._engine.clock.now() < self._registry.incomplete_until:
+        if not self._faults_changed or self._registry.catch_up.is_incomplete:
             return
         self._faults_changed = False
         before, self._reported_faults = self._reported_faults, frozenset(self._registry.early_faults())

@@ -17,7 +17,15 @@ from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.backlog import BacklogEntry, Duplicate, PutBacklog, TrimBacklog
-from roamcast.middleware.model.config_records import DropEntry, LanWrite, PutAlive, PutEntry, PutFound, PutHistory
+from roamcast.middleware.model.config_records import (
+    DropEntry,
+    LanWrite,
+    PutAlive,
+    PutEntry,
+    PutFound,
+    PutHistory,
+    PutIncomplete,
+)
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, PutInvitation
 from roamcast.middleware.model.rows import STATION_KINDS, MessageId, SpoolItem
@@ -422,6 +430,7 @@ GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutEntry: Batch._lan_write,
     DropEntry: Batch._lan_write,
     PutAlive: Batch._lan_write,
+    PutIncomplete: Batch._lan_write,
     PutFound: Batch._lan_write,
     PutHistory: Batch._lan_write,
     **dict.fromkeys(MAIL_WRITES, Batch._mail_write),

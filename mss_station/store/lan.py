@@ -23,6 +23,7 @@ from roamcast.middleware.model.config_records import (
     PutEntry,
     PutFound,
     PutHistory,
+    PutIncomplete,
     Version,
 )
 from roamcast.mss_station.store.checksums import select_verified, with_checksum
@@ -64,6 +65,8 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
                 entries[key] = None
             case PutAlive(wall):
                 connection.execute("UPDATE self SET alive = ?", (wall,))
+            case PutIncomplete(sources):
+                connection.execute("UPDATE self SET incomplete = ?", (" ".join(sorted(sources)),))
             case PutFound():
                 found.append(write)
             case PutHistory(entry):
@@ -80,6 +83,13 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
     if history:
         connection.executemany(PUT_HISTORY, [_history_columns(record) for record in history.values()])
         connection.executemany(PRUNE_HISTORY, [(key,) for key in dict.fromkeys(key for key, _ in history)])
+
+
+def load_incomplete(connection: sqlite3.Connection) -> frozenset[str]:
+    """Return `LanImage.incomplete`. A command may read a store from before format 7, which lacks the column."""
+    if not connection.execute("SELECT 1 FROM pragma_table_info('self') WHERE name = 'incomplete'").fetchone():
+        return frozenset()
+    return frozenset(str(connection.execute("SELECT incomplete FROM self").fetchone()[0]).split())
 
 
 def load_entries(connection: sqlite3.Connection, keys: Iterable[str]) -> dict[str, Entry]:

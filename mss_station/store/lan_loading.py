@@ -15,7 +15,7 @@ from zlib import crc32
 
 from roamcast.middleware.model.config_records import Entry, LanImage, Version, has_seen
 from roamcast.mss_station.store.checksums import corrupt
-from roamcast.mss_station.store.lan import ENTRY_NAMES, NEWEST_FIRST, select_history, version_of
+from roamcast.mss_station.store.lan import ENTRY_NAMES, NEWEST_FIRST, load_incomplete, select_history, version_of
 
 _NAMES: Final = ENTRY_NAMES.split(", ")
 _LINE_REPEATS_ENTRY: Final = " AND ".join(
@@ -42,7 +42,7 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
     Raises:
         sqlite3.Error, ValueError: The tables are corrupt.
     """
-    image = LanImage()
+    image = LanImage(incomplete=load_incomplete(connection))
     (image.alive,) = connection.execute("SELECT alive FROM self").fetchone()
     _load_entries(connection, image)
     for line in select_history(connection, OTHER_LINES):

@@ -19,7 +19,7 @@ from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.group import PUT_VIEW
 from roamcast.mss_station.store.spools import KEY
 
-SCHEMA_VERSION: Final = 6
+SCHEMA_VERSION: Final = 7
 SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
 
 
@@ -92,6 +92,12 @@ def _from_5(connection: sqlite3.Connection) -> None:
     connection.execute("ALTER TABLE self ADD COLUMN clock_lag INTEGER NOT NULL DEFAULT 0")
 
 
+def _from_6(connection: sqlite3.Connection) -> None:
+    """Add the partial transfers. A station that has joined, but has never been up to date, is in its first one."""
+    connection.execute("ALTER TABLE self ADD COLUMN incomplete TEXT NOT NULL DEFAULT ''")
+    connection.execute("UPDATE self SET incomplete = station_id WHERE alive = 0 AND slot > 1")
+
+
 def _convert_records(connection: sqlite3.Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:
     """Store the records of format 4 again. One in the state 'done' is deleted: the next station has its spool."""
     for old in records:
@@ -144,5 +150,6 @@ OLDER_VERSIONS: Final[dict[int, Callable[[sqlite3.Connection], None]]] = {
     3: _from_3,
     4: _from_4,
     5: _from_5,
+    6: _from_6,
 }
 """The function that converts each older format to the next."""

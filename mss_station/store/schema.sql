@@ -1,4 +1,4 @@
--- The store of a station, format 6: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- The store of a station, format 7: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
 -- delivery log. A change to a table needs a new SCHEMA_VERSION and a step in migration.py.
 --
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
@@ -15,7 +15,8 @@ CREATE TABLE self (
     last_position INTEGER NOT NULL,
     hlc INTEGER NOT NULL,
     alive INTEGER NOT NULL,             -- local time at which the configuration was last known to be up to date
-    clock_lag INTEGER NOT NULL DEFAULT 0  -- microseconds behind the fastest peer's clock
+    clock_lag INTEGER NOT NULL DEFAULT 0,  -- microseconds behind the fastest peer's clock
+    incomplete TEXT NOT NULL DEFAULT ''    -- ids of the stations whose configuration has partly arrived, with spaces
 );
 
 -- Per origin, the highest message number stored, delivered, removed from the log, and delivered at every station.

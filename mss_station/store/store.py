@@ -38,6 +38,7 @@ from roamcast.mss_station.store.lan import (
     load_entries,
     load_found,
     load_history,
+    load_incomplete,
     load_keys,
     load_mentions,
     load_past,
@@ -424,6 +425,11 @@ def read_lan(directory: Path) -> LanImage:
         StoreUnwritable, StoreBusy: The store cannot be read at present.
     """
     return _read_only(directory, load_lan)
+
+
+def read_incomplete(directory: Path) -> frozenset[str]:
+    """Read the ids of the stations whose configuration has partly arrived. Raises as `read_lan`."""
+    return _read_only(directory, load_incomplete)
 
 
 def read_entries(directory: Path, keys: Iterable[str]) -> dict[str, Entry]:

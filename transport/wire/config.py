@@ -8,11 +8,23 @@ from typing import Any, Final
 from cbor2 import dumps
 
 from roamcast.middleware.errors import ensure
-from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, Version
+from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, Version
 from roamcast.transport import limits
 from roamcast.transport.identity.toml_files import NAME
 from roamcast.transport.wire.cbor import Reader
-from roamcast.transport.wire.schema import FLAG, NATURAL, UINT64, Field, Layout, array, group, octets, optional, text
+from roamcast.transport.wire.schema import (
+    FLAG,
+    NATURAL,
+    UINT64,
+    Field,
+    Layout,
+    array,
+    group,
+    octets,
+    optional,
+    record,
+    text,
+)
 
 DOMAIN: Final = b"roamcast-lan-1"
 """The prefix of signed entries. It separates their signatures from everything else that the same key signs."""
@@ -78,9 +90,24 @@ _LINES = array(Field(group(_KEY, _VERSION, _HOLDERS).read, _plain_line), limits.
 ENTRY = Field(_read_entry, _plain_entry)
 _ENTRIES = array(ENTRY, limits.LAN_ENTRIES_MAX)
 _WANT = array(_KEY, limits.LAN_KEYS_MAX)
+_PROGRESS = record(
+    LanProgress, NATURAL, NATURAL, FLAG, NATURAL, NATURAL, FLAG, NATURAL, FLAG, FLAG, NATURAL, _HOLDERS, FLAG
+)
 
 LAN_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
-    Layout(64, LanPacket, NATURAL, FLAG, NATURAL, Field(_read_sums), Field(_read_buckets), _LINES, _WANT, _ENTRIES),
+    Layout(
+        64,
+        LanPacket,
+        NATURAL,
+        FLAG,
+        NATURAL,
+        Field(_read_sums),
+        Field(_read_buckets),
+        _LINES,
+        _WANT,
+        _ENTRIES,
+        added=(optional(_PROGRESS),),
+    ),
     Layout(65, LanAck, NATURAL),
 )
 

@@ -27,6 +27,7 @@ from roamcast.middleware.model.config_records import (
     PutEntry,
     PutFound,
     PutHistory,
+    PutIncomplete,
     Version,
 )
 from roamcast.middleware.simulator.engine.lan_schedule import Runs, earliest_paths
@@ -260,5 +261,7 @@ def line_of(write: LanWrite) -> str:
             return f"found {_brief(entry)}"
         case DropEntry(key):
             return f"drop {key}"
+        case PutIncomplete(sources):
+            return " ".join(("incomplete", *sorted(sources)))
         case PutAlive(wall):
             return f"alive {wall}"

@@ -158,7 +158,7 @@ def apply_writes(state: DurableState, writes: tuple[Any, ...]) -> None:
 def copy_lan(image: LanImage) -> LanImage:
     """Return a copy that shares only immutable parts with `image`."""
     history = {key: dict(lines) for key, lines in image.history.items()}
-    return LanImage(dict(image.entries), image.alive, list(image.found), history)
+    return LanImage(dict(image.entries), image.alive, list(image.found), history, incomplete=image.incomplete)
 
 
 def copy_state(state: DurableState) -> DurableState:

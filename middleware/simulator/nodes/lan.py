@@ -66,7 +66,7 @@ def sign_as(node: str) -> Callable[[Entry], bytes]:
 def copy_image(image: LanImage) -> LanImage:
     """Return a copy that shares only immutable parts with `image`."""
     history = {key: dict(lines) for key, lines in image.history.items()}
-    return LanImage(dict(image.entries), image.alive, list(image.found), history)
+    return LanImage(dict(image.entries), image.alive, list(image.found), history, incomplete=image.incomplete)
 
 
 def apply_writes(image: LanImage, writes: tuple[LanWrite, ...]) -> None:
@@ -83,6 +83,9 @@ class Environment(Protocol):
 
     def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
         """Observe writes that have become durable."""
+
+    def ticked(self, node: KeysNode) -> None:
+        """Observe a node whose tick is durable."""
 
     def crash(self, node: KeysNode) -> None:
         """Crash the node now."""
@@ -172,3 +175,4 @@ class KeysNode:
                 case Notice(_, event) | Reject(_, event):
                     self.notices.append(event)
         self.disk.sync()
+        self._environment.ticked(self)

@@ -8,6 +8,7 @@ from typing import Protocol
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.config_records import LanImage
+from roamcast.middleware.simulator.checkers.catch_up import CatchUpChecker
 from roamcast.middleware.simulator.checkers.lan import LanChecker
 from roamcast.middleware.simulator.engine.lan_medium import Medium
 from roamcast.middleware.simulator.engine.lan_schedule import Power, Run, Schedule
@@ -24,6 +25,7 @@ class Scene(Protocol):
     world: World
     trace: Trace
     checker: LanChecker
+    claims: CatchUpChecker
     power: Power
     medium: Medium
     schedule: Schedule
@@ -58,6 +60,9 @@ class Adversary:
             world.at(rng.randint(0, end), self._update, rng)
         for node in scene.nodes if options.night else ():
             world.at(scene.evening - rng.randint(1, options.timeout), self._put_something, node, rng)
+        rng = self._rng("marks")
+        for _ in range(options.updates // 4):
+            world.at(rng.randint(0, end), self._ask_for_marks, rng)
         rng = self._rng("clocks")
         for node in scene.nodes:
             node.skew = rng.choice((-1, 0, 1)) * rng.randint(0, options.skew)
@@ -112,6 +117,14 @@ class Adversary:
         self.put(node, key, self._value(rng))
         if rng.random() < self.scene.options.doubles:
             self.put(rng.choice((node, rng.choice(awake))), key, self._value(rng))
+
+    def _ask_for_marks(self, rng: Random) -> None:
+        """Let a node confirm its configuration, as before it ends a subscription, or offer it, as before it retires."""
+        node = rng.choice(self.scene.nodes)
+        if rng.random() < 0.5:
+            node.act(lambda core: core.catch_up.fetch())
+        else:
+            node.act(lambda core: self.scene.claims.offered(node, core.catch_up.offer()))
 
     def _put_something(self, node: KeysNode, rng: Random) -> None:
         self.put(node, self._key(rng), self._value(rng))
@@ -205,7 +218,7 @@ class Adversary:
         sponsor = scene.nodes[0]
         joiner = scene.nodes[number]
         key = membership_key(sponsor.name)
-        joiner.disk.reset(LanImage({key: sponsor.disk.load().entries[key]}))
+        joiner.disk.reset(LanImage({key: sponsor.disk.load().entries[key]}, incomplete=frozenset({joiner.name})))
         scene.trace.note("join", number)
         self.enter(joiner)
         if scene.options.sponsor_writes:

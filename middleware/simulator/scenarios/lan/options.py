@@ -95,6 +95,7 @@ class KeysOptions(RunOptions):
         return LanSettings(
             packet_timeout=self.timeout + 1,
             exchange_interval=10 * self.timeout,
+            silent_after=8 * self.timeout,
             entries_max=self.entries_max,
             kept_max=self.kept_max,
             versions_max=self.versions_max,

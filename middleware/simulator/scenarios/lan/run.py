@@ -13,6 +13,7 @@ from typing import Any
 
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.config_records import Entry, LanImage, LanPacket, LanWrite, Version
+from roamcast.middleware.simulator.checkers.catch_up import CatchUpChecker
 from roamcast.middleware.simulator.checkers.lan import LanChecker, line_of
 from roamcast.middleware.simulator.engine.disk import Disk, parse_disk_faults
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
@@ -51,6 +52,7 @@ class KeysRun(Run[KeysOptions]):
     ) -> None:
         super().__init__(options)
         self.checker = LanChecker()
+        self.claims = CatchUpChecker(self.checker)
         self.schedule = schedule or draw_schedule(
             options.kind,
             seed,
@@ -90,6 +92,7 @@ class KeysRun(Run[KeysOptions]):
     def _stop(self, number: int) -> None:
         self.trace.note("stop", number)
         self.nodes[number].stop()
+        self.claims.stopped(number)
         self.in_flight[number] = 0
 
     def crash(self, node: KeysNode) -> None:
@@ -100,6 +103,7 @@ class KeysRun(Run[KeysOptions]):
         """Check a packet and pass it to the medium."""
         target = int(peer[1:])
         self.checker.sent(node, target, packet)
+        self.claims.sent(node, target, packet)
         parts = (len(packet.sums), len(packet.described), len(packet.want), len(packet.entries))
         self.trace.note("send", node.number, target, packet.number, packet.stale, *parts)
         self.in_flight[node.number] += 1
@@ -122,6 +126,11 @@ class KeysRun(Run[KeysOptions]):
         """Check writes that have become durable."""
         self.trace.note("commit", node.number, *map(line_of, writes))
         self.checker.committed(self.world.now, node.number, node.name, writes)
+        self.claims.committed(node, writes)
+
+    def ticked(self, node: KeysNode) -> None:
+        """Check what the node now believes of itself and its peers."""
+        self.claims.check(node)
 
     # ---- phases ----
 
@@ -183,6 +192,8 @@ class KeysRun(Run[KeysOptions]):
             status = core.status()
             if status["stale"] or status["former"] or status["removed"] or status["lapsed"]:
                 return [f"{name}: {status}"]
+            if core.catch_up.behind() or core.catch_up.completeness.transfers or self.claims.has_open_offer(number):
+                return [f"{name} has not caught up, or has an unconfirmed offer: {core.catch_up.status()}"]
             if sorted(core.peers()) != sorted(other for other in self.checker.members.values() if other != name):
                 return [f"the members that {name} knows: {core.peers()}"]
         if any(self.in_flight):
@@ -205,6 +216,7 @@ class KeysRun(Run[KeysOptions]):
         return {
             "updates": len(self.checker.updates),
             "checks": self.checker.checks,
+            "claims": self.claims.checks,
             "packets": self.medium.sends,
             "commits": self.checker.commits,
             "purged": sum(self.checker.purged.values()),

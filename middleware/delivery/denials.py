@@ -1,0 +1,53 @@
+"""The subscriptions that this station's configuration denies, until its peers have confirmed that nothing is missing.
+
+An operator may add a host to a group at one station, and then restrict a topic to that group at another. If the second
+change arrives first, it looks like a revocation. So a denial only pauses the host's stream. The driver then makes a
+*check*: it fetches all that the peers have. Only a subscription that was denied before and after a check ends.
+"""
+
+from __future__ import annotations
+
+from roamcast.middleware.model.rows import MessageId
+
+Subs = set[tuple[int, MessageId]]
+"""(topic, id of the SUB) of some subscriptions."""
+
+
+class Denials:
+    """The unconfirmed denials, by host number."""
+
+    def __init__(self) -> None:
+        self._unchecked: dict[int, Subs] = {}
+        self._checking: dict[int, Subs] = {}
+        self.needs_check = False
+        """Whether the driver must begin a check."""
+
+    def __contains__(self, host: int) -> bool:
+        return host in self._unchecked or host in self._checking
+
+    def hosts(self) -> list[int]:
+        """Return the hosts that have a denial."""
+        return list(self._checking | self._unchecked)
+
+    def add(self, host: int, subs: Subs) -> None:
+        """Note denied subscriptions of a host."""
+        if new := subs.difference(self._checking.get(host, ())):
+            self._unchecked.setdefault(host, set()).update(new)
+            self.needs_check = not self._checking
+
+    def withdraw(self, host: int) -> None:
+        """Forget the denials of a host whose subscriptions are all permitted again."""
+        self._unchecked.pop(host, None)
+        self._checking.pop(host, None)
+        self.needs_check = bool(self._unchecked) and not self._checking
+
+    def begin_check(self) -> None:
+        """Let the check that begins now cover all denials so far. Call this only if `needs_check`."""
+        self._checking, self._unchecked = self._unchecked, {}
+        self.needs_check = False
+
+    def end_check(self) -> dict[int, Subs]:
+        """Remove and return the denials that the last check covers."""
+        checked, self._checking = self._checking, {}
+        self.needs_check = bool(self._unchecked)
+        return checked

@@ -1,0 +1,352 @@
+"""Whether this node has caught up with its peers (docs/internals/catching-up.md).
+
+This module decides when a round with a peer is needed (`end_marks`), and what its end proves (`completeness`). The node
+is *behind* a peer until a round has ended that began after the start, the last new link, the last gap in the peer's
+packets and the last entry of a partial transfer from it.
+
+Nothing waits for a peer that is unreachable, stale or has stopped making progress. That ends only the waiting: a
+partial transfer stays on record until a mark ends it, or its source is removed from the group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from itertools import count
+from typing import Any
+
+from roamcast.middleware.lan_update.anti_entropy import ABOVE_ALL, PeerSession, Sessions
+from roamcast.middleware.lan_update.completeness import Completeness, Transfer
+from roamcast.middleware.lan_update.end_marks import MarkSender, Rounds
+from roamcast.middleware.lan_update.freshness import Freshness
+from roamcast.middleware.lan_update.older_peers import OlderPeer
+from roamcast.middleware.lan_update.replica import Replica
+from roamcast.middleware.lan_update.settings import LanSettings
+from roamcast.middleware.model.config_records import LanPacket, LanProgress
+
+PROBES_PER_TIMEOUT = 4
+
+
+@dataclass(slots=True)
+class _Peer:
+    session: PeerSession
+    rounds: Rounds
+    marks: MarkSender
+    older: OlderPeer | None = None
+    told: LanProgress | None = None
+    """The report in the last packet to the peer; None if that has failed."""
+    failures: int = 0
+    """The session's `failures` that have been acted on."""
+    linked: int = 0
+    """The ticket of the last new link."""
+    is_silent: bool = False
+    silent_at: int | None = None
+    """While a round is open, the monotonic time at which the peer counts as silent unless it makes progress."""
+
+    @property
+    def responds(self) -> bool:
+        return not self.is_silent and not (self.rounds.last is not None and self.rounds.last.declines)
+
+    @property
+    def is_compared(self) -> bool:
+        return self.rounds.is_in_step and self.rounds.received > self.linked
+
+    @property
+    def is_complete(self) -> bool:
+        return self.rounds.last is not None and not self.rounds.last.incomplete
+
+
+class CatchUp:
+    """The progress of one node with all its peers. Call the inputs between `LanNode.begin` and `LanNode.flush`.
+
+    Args:
+        stands_alone: Returns whether the entry of a key means the same whatever other entries are missing.
+    """
+
+    def __init__(
+        self,
+        replica: Replica,
+        sessions: Sessions,
+        freshness: Freshness,
+        settings: LanSettings,
+        boot: int,
+        stands_alone: Callable[[str], bool],
+    ) -> None:
+        self.completeness = Completeness(replica)
+        self._replica = replica
+        self._sessions = sessions
+        self._freshness = freshness
+        self._settings = settings
+        self._stands_alone = stands_alone
+        self._tickets = count((boot >> 2) + 1)
+        self._fetch = self._offer = 0
+        self._members: tuple[str, ...] = ()
+        self._peers: dict[str, _Peer] = {}
+        self._follow_members()
+
+    # ---- queries ----
+
+    def comparing(self) -> list[str]:
+        """Return the responsive peers with which the round after a start, a new link or a gap is unfinished."""
+        return [id for id, peer in self._peers.items() if not peer.is_compared and peer.responds]
+
+    def behind(self) -> list[str]:
+        """Return the peers of `comparing`, and the responsive ones whose transfer has partly arrived."""
+        partial = self.completeness.transfers
+        return [id for id, peer in self._peers.items() if (id in partial or not peer.is_compared) and peer.responds]
+
+    def has_fetched(self, ticket: int) -> bool:
+        """Return whether this node has all that its responsive peers had when `fetch` returned `ticket`."""
+        return all(peer.rounds.received > ticket or not peer.responds for peer in self._peers.values())
+
+    def lacking(self, ticket: int) -> list[str]:
+        """Return the peers that are not known to have all that this node had when `offer` returned `ticket`."""
+        return [id for id, peer in self._peers.items() if peer.rounds.given < ticket]
+
+    def caught_up_at(self, id: str) -> int:
+        """Return the ticket at which the last finished round with a peer began, or 0."""
+        return self._peers[id].rounds.received if id in self._peers else 0
+
+    def report_of(self, id: str) -> LanProgress | None:
+        """Return the latest report of a peer, if there is one."""
+        return self._peers[id].rounds.last if id in self._peers else None
+
+    def status(self) -> dict[str, Any]:
+        """Return the state for `mss-station status`. An older peer's numbers of entries are None."""
+        behind = []
+        for id in self.behind():
+            last = None if self._peers[id].older else self.report_of(id)
+            behind.append({"id": id, "entries": last and last.entries, "queued": last and last.queued})
+        return {
+            "entries": len(self._replica.entries),
+            "behind": behind,
+            "incomplete": sorted(self.completeness.transfers.keys() - {self._replica.own}),
+            "new": self.completeness.is_new,
+        }
+
+    # ---- inputs from the driver ----
+
+    def fetch(self) -> int:
+        """Ask all peers for a new end mark, and return the ticket for `has_fetched`."""
+        self._fetch = next(self._tickets)
+        return self._fetch
+
+    def offer(self) -> int:
+        """Begin a mutual round with every peer, and return the ticket for `lacking`."""
+        self._offer = next(self._tickets)
+        return self._offer
+
+    def linked(self, id: str) -> None:
+        """Note that a peer has become reachable, and may have changes from the time in which it was not."""
+        if (peer := self._peers.get(id)) is None:
+            return
+        self._note_progress(peer)
+        self._sessions.resume(peer.session, False)
+        if peer.older is not None:
+            peer.rounds.start_over()
+        elif peer.rounds.last is not None:
+            peer.linked = next(self._tickets)
+
+    def set_older(self, id: str, is_older: bool) -> None:
+        """Set whether a peer runs a release without end marks."""
+        if (peer := self._peers.get(id)) is not None and is_older != (peer.older is not None):
+            peer.older = OlderPeer(id, self._replica, self._settings) if is_older else None
+            peer.rounds.start_over()
+
+    def unreachable(self, id: str) -> None:
+        """Stop waiting for a peer until it responds again."""
+        if (peer := self._peers.get(id)) is not None:
+            peer.is_silent, peer.silent_at = True, None
+
+    def delayed(self, id: str) -> None:
+        """Keep waiting for a peer, because its link is slow but delivers."""
+        if (peer := self._peers.get(id)) is not None and not peer.is_silent:
+            self._note_progress(peer)
+
+    # ---- frames ----
+
+    def acked(self, id: str, number: int) -> None:
+        """Process the acknowledgement of the packet `number`."""
+        if (peer := self._peers.get(id)) is not None:
+            self._note_progress(peer)
+            if peer.older is not None:
+                peer.older.acknowledged(number)
+
+    def receive(self, id: str, packet: LanPacket, stored: Sequence[str]) -> None:
+        """Process the report of a merged packet, of which the entries of the keys `stored` were new."""
+        self._follow_members()
+        peer, progress = self._peers.get(id), packet.progress
+        if peer is not None and peer.older is not None:
+            progress = peer.older.report(packet)
+        if peer is not None and progress is not None:
+            if not self._freshness.stale:
+                peer.marks.asked(progress)
+            peer.rounds.receive(progress)
+            if stored or peer.rounds.is_being_answered or peer.is_compared:
+                self._note_progress(peer)
+        self._retry_refused()
+        keys = list(filter(self._depends_on_others, stored))
+        if keys or (packet.versions and any(map(self._depends_on_others, self._sessions.of(id).want))):
+            self.completeness.extend(id, keys, next(self._tickets), is_inherited=False)
+        if keys and progress is not None and progress.has_provisional:
+            for source in sorted(progress.incomplete - {self._replica.own, id}):
+                self.completeness.extend(source, keys, next(self._tickets), is_inherited=True)
+        self._end_transfers()
+
+    def _depends_on_others(self, key: str) -> bool:
+        return self._replica.role(key, None) is None and not self._stands_alone(key)
+
+    def _note_progress(self, peer: _Peer) -> None:
+        peer.is_silent, peer.silent_at = False, None
+
+    def _retry_refused(self) -> None:
+        for peer in self._peers.values():
+            if peer.session.may_verify_more:
+                peer.session.may_verify_more = False
+                peer.rounds.start_over()
+
+    def _follow_members(self) -> None:
+        members = () if self._replica.removed else self._replica.peers
+        if members is self._members:
+            return
+        known, self._members, self._peers = self._peers, members, {}
+        for id in members:
+            session = self._sessions.of(id)
+            if id in known and known[id].session is session:
+                self._peers[id] = known[id]
+            else:
+                marks = MarkSender(session, next(self._tickets))
+                self._peers[id] = _Peer(session, Rounds(session, self._tickets), marks)
+
+    # ---- partial transfers ----
+
+    def _end_transfers(self) -> None:
+        transfers = self.completeness.transfers
+        for source in [source for source, transfer in transfers.items() if self._has_ended(source, transfer)]:
+            del transfers[source]
+        self.completeness.save()
+
+    def _has_ended(self, source: str, transfer: Transfer) -> bool:
+        if source == self._replica.own:
+            return self._has_first_copy()
+        if self._replica.is_removed(source):
+            return True
+        if (peer := self._peers.get(source)) is not None:
+            rounds = peer.rounds
+            is_drained = rounds.is_in_step and rounds.last is not None and not rounds.last.queued
+            if rounds.received > (transfer.inherited if is_drained else transfer.extended):
+                return True
+        # A peer that stays complete after it has been given the partial transfer had all of those entries before.
+        return any(self._can_vouch(other) and other.rounds.given > transfer.extended for other in self._peers.values())
+
+    def _can_vouch(self, peer: _Peer) -> bool:
+        last = peer.rounds.last
+        return peer.older is None and peer.is_complete and peer.is_compared and last is not None and not last.queued
+
+    def _has_first_copy(self) -> bool:
+        """Return whether this node has caught up with a peer that is not new itself, or else with all peers."""
+        reports = {id: peer.rounds.last for id, peer in self._peers.items() if peer.rounds.received}
+        from_member = any(last is not None and id not in last.incomplete for id, last in reports.items())
+        return from_member or len(reports) == len(self._peers)
+
+    # ---- timers ----
+
+    def repeat(self) -> None:
+        """Repeat the unanswered asks. A delayed packet with an earlier ask can displace one at the peer."""
+        for peer in self._peers.values():
+            peer.rounds.ask_again()
+
+    def next_deadline(self) -> int | None:
+        """Return when `prepare` has work next, or None."""
+        due = [peer.silent_at for peer in self._peers.values() if peer.silent_at is not None]
+        for peer in self._peers.values():
+            if peer.older is not None and peer.rounds.is_open and not (peer.session.lapsed or peer.session.flight):
+                due.append(peer.older.probe_at)
+        return min(due, default=None)
+
+    # ---- packets to the peers ----
+
+    def prepare(self) -> None:
+        """Begin the rounds that are needed, and queue what they and the peers' rounds require."""
+        self._follow_members()
+        self._retry_refused()
+        if self.completeness.transfers:
+            self._end_transfers()
+        for peer in self._peers.values():
+            if peer.silent_at is not None and peer.silent_at <= self._replica.now:
+                peer.is_silent, peer.silent_at = True, None
+        for id, peer in self._peers.items():
+            if peer.failures != peer.session.failures:
+                peer.failures, peer.told = peer.session.failures, None
+                peer.rounds.ask_again()
+            if not peer.rounds.is_open:
+                self._begin_round(id, peer)
+            if not peer.rounds.is_open or not peer.responds:
+                peer.silent_at = None
+            elif peer.silent_at is None:
+                peer.silent_at = self._replica.now + self._settings.silent_after
+            if peer.session.flight is None:
+                self._queue(peer)
+
+    def _begin_round(self, id: str, peer: _Peer) -> None:
+        rounds, transfers = peer.rounds, self.completeness.transfers
+        if not peer.is_compared or rounds.received < self._fetch:
+            rounds.begin(is_mutual=False)
+        elif not self._freshness.stale and (rounds.given < self._offer or (transfers and self._needs_voucher(peer))):
+            rounds.begin(is_mutual=True)
+        elif id in transfers:
+            rounds.begin(is_mutual=False)
+
+    def _needs_voucher(self, peer: _Peer) -> bool:
+        """Return whether a mutual round with `peer` may end a transfer that its source does not continue."""
+        sources = (self._peers.get(source) for source in self.completeness.transfers if source != self._replica.own)
+        return self._can_vouch(peer) and any(source is None or not source.responds for source in sources)
+
+    def _queue(self, peer: _Peer) -> None:
+        session, rounds, replica = peer.session, peer.rounds, self._replica
+        if session.has_withheld and not self.completeness.transfers:
+            session.has_withheld = False
+            session.drops += 1
+        if session.lapsed and session.is_idle():
+            return
+        session.sync = session.sync or rounds.needs_digest
+        if peer.older is None:
+            session.has_report = rounds.has_ask or self._has_news(peer)
+        elif rounds.is_open and (rounds.has_ask or peer.older.probe_at <= replica.now):
+            peer.older.probe_at = replica.now + self._settings.packet_timeout // PROBES_PER_TIMEOUT
+            if replica.own in replica.members:
+                session.want[replica.members[replica.own].key] = ABOVE_ALL
+
+    def _has_news(self, peer: _Peer) -> bool:
+        """Return whether the peer may be waiting for a change of the last report."""
+        told, marks = peer.told, peer.marks
+        if told is None or told.queued or not told.is_end or told.answering != marks.answering:
+            return True
+        return told.sequence + 1 != marks.sequence or not told.incomplete <= self._replica.image.incomplete
+
+    def with_report(self, id: str, packet: LanPacket) -> LanPacket:
+        """Return the packet that has just been dequeued for `id`, with this node's report."""
+        if (peer := self._peers.get(id)) is None:
+            return packet
+        ask, compares = peer.rounds.take_ask()
+        if peer.older is not None:
+            if ask:
+                peer.older.asked(ask, packet.number)
+            return packet
+        replica, session, sequence = self._replica, peer.session, peer.marks.sequence
+        relayed = (entry.key for entry in packet.entries if entry.version.node != replica.own)
+        peer.told = LanProgress(
+            sequence=sequence,
+            ask=ask,
+            compares=compares,
+            answering=peer.marks.answering,
+            since=peer.marks.since,
+            is_end=peer.marks.count_packet(),
+            queued=len(session.dirty) + len(session.failed_keys),
+            has_urgent=bool(session.urgent),
+            declines=self._freshness.stale,
+            entries=len(replica.entries),
+            incomplete=replica.image.incomplete,
+            has_provisional=any(self.completeness.is_provisional(key, if_unknown=True) for key in relayed),
+        )
+        return replace(packet, progress=peer.told)

@@ -1,0 +1,74 @@
+"""Permissions that may exist only in a mixture of old and new entries.
+
+Suppose that an operator removes a host from a group, and then grants a topic to that group. A station that has only the
+grant would let the host subscribe. A permission is therefore *provisional* if it needs two entries, a list and a
+membership, and either belongs to a partial transfer. A list that names the host itself was written as it stands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from roamcast.middleware.lan_update.completeness import Completeness
+from roamcast.middleware.model.rows import PRESENCE, TOPIC_KINDS, Kind, wildcard_of
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import setting_key
+from roamcast.mss_station.config.topic_schema import (
+    EVERYBODY,
+    GROUP_PREFIX,
+    RECEIVE,
+    SEND,
+    group_key,
+    member_key,
+    permission_key,
+    topic_key,
+)
+
+IsPartial = Callable[[str], bool]
+"""Returns whether the entry of a key belongs to a partial transfer."""
+
+
+class ProvisionalPermissions:
+    """The `IsProvisional` of a station.
+
+    After a restart, it is unknown which entries were partial. All of them then count as such for a subscription, which
+    could disclose messages, and none for sending, which would otherwise stop.
+    """
+
+    def __init__(self, registry: ConfigRegistry, completeness: Completeness) -> None:
+        self._registry = registry
+        self._completeness = completeness
+
+    def __call__(self, kind: Kind, host: int, addressee: int) -> bool:
+        """Return whether the permission for an entry that the configuration permits is provisional."""
+        is_partial = partial(self._completeness.is_provisional, if_unknown=kind is Kind.SUB)
+        by_setting = partial(self._setting_permits, is_partial)
+        if kind is Kind.BROADCAST:
+            return not by_setting("may-broadcast", host)
+        if kind is Kind.MAIL:
+            return not (by_setting("may-send-direct", host) or by_setting("open-recipients", addressee))
+        if kind is not Kind.SUB and kind not in TOPIC_KINDS:
+            return False
+        if addressee >= PRESENCE:
+            return is_partial(setting_key("presence")) or not by_setting("may-see-presence", host)
+        topics, permission = self._registry.topic_registry, RECEIVE if kind is Kind.SUB else SEND
+        name = topics.name_of(wildcard_of(addressee) or addressee)
+        if not topics.has_list(name, permission):  # a stricter default may precede the topic, and be missing
+            return is_partial(topic_key(name)) or not by_setting("topic-default", host)
+        names = topics.permitted(name, permission)
+        return names is not None and not self._list_permits(is_partial, permission_key(name, permission), names, host)
+
+    def _setting_permits(self, is_partial: IsPartial, setting: str, host: int) -> bool:
+        return self._list_permits(is_partial, setting_key(setting), self._registry.host_lists[setting], host)
+
+    def _list_permits(self, is_partial: IsPartial, key: str, names: Sequence[str], host: int) -> bool:
+        record = self._registry.numbered(host)
+        if record is None or EVERYBODY in names or record.name in names:
+            return True
+        groups = self._registry.topic_registry.host_groups.groups_of(record.name)
+        return not is_partial(key) and any(
+            GROUP_PREFIX + group in names
+            and not any(map(is_partial, (group_key(group), member_key(group, record.name))))
+            for group in groups
+        )

@@ -1,0 +1,152 @@
+"""The station while its configuration catches up: whom it waits for, and what waits (docs/internals/catching-up.md)."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import Final
+
+from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.station_frames import END_MARKS_VERSION
+from roamcast.middleware.peer_link.core import PROBE, SETTLE
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.stored import incomplete_warning
+from roamcast.mss_station.errors import StationStarting
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.files import StationInfo
+from roamcast.mss_station.system.metrics import Metrics
+
+CONNECT_TIMEOUT: Final = PROBE
+"""The time after a start at which peers that neither answer nor refuse count as unreachable, if none has answered."""
+
+
+class _Reach(Enum):
+    CONNECTING = auto()
+    UP = auto()
+    QUIET = auto()  # linked, but its heartbeats are missing
+    UNLINKED = auto()
+
+
+class CatchingUp:
+    """The service that tells the replication which peers are reachable, and the core what it may decide."""
+
+    def __init__(self, *, registry: ConfigRegistry, engine: Engine, metrics: Metrics) -> None:
+        self._registry = registry
+        self._engine = engine
+        self._replicator = engine.replicator
+        self._metrics = metrics
+        self._started_at = engine.clock.now()
+        self._is_starting = True
+        """True until the comparisons after the start are over. Later ones do not make the station unready."""
+        self._reach: dict[str, _Reach] = {}
+        self._is_steady = False
+        """True while all peers are up and nothing is awaited, so that ticks need not look at the links."""
+        self._check: int | None = None
+        """The ticket of the check of the core's denials."""
+        self._has_warned = False
+        engine.on_first_tick(self._start)
+        engine.before_timers(self._watch_links)
+        engine.replicator.after_changes(self._update_core)
+        engine.every_second(self._poll_links)
+
+    def _start(self) -> None:
+        self._reach, self._is_steady, self._check = {}, False, None
+
+    # ---- the links ----
+
+    def _reach_of(self, peer: StationInfo) -> _Reach:
+        engine = self._engine
+        if engine.peers.links.is_linked(peer.slot):
+            return _Reach.UP if engine.core.is_joining or engine.is_reachable(peer.slot) else _Reach.QUIET
+        is_early = engine.clock.now() < self._started_at + (SETTLE if engine.is_linked else CONNECT_TIMEOUT)
+        is_untried = self._is_starting and peer.slot not in engine.peers.reasons
+        return _Reach.CONNECTING if is_early and is_untried else _Reach.UNLINKED
+
+    def _poll_links(self) -> None:
+        if any(self._reach_of(peer) is not self._reach.get(peer.id) for peer in self._registry.stations()):
+            self._is_steady = False
+            self._engine.open_tick()
+
+    def _watch_links(self) -> None:
+        if self._is_steady and not self._engine.peers.reasons:
+            return
+        before, self._reach = self._reach, {}
+        for peer in self._registry.stations():
+            self._reach[peer.id] = self._reach_of(peer)
+            self._follow_link(peer, before.get(peer.id), self._reach[peer.id])
+        self._is_steady = all(reach is _Reach.UP for reach in self._reach.values())
+
+    def _follow_link(self, peer: StationInfo, before: _Reach | None, reach: _Reach) -> None:
+        catch_up, port = self._replicator.catch_up, self._engine.peers
+        if reach in (_Reach.UP, _Reach.QUIET):
+            catch_up.set_older(peer.id, port.links.version_of(peer.slot) < END_MARKS_VERSION)
+        if reach is _Reach.UP:
+            if before is _Reach.QUIET:  # a partition can heal without a new connection
+                catch_up.linked(peer.id)
+            if peer.slot in port.transferring or port.is_lan_in_transit(peer.slot):
+                catch_up.delayed(peer.id)
+        elif reach is _Reach.QUIET and peer.id not in catch_up.behind():  # a transfer outlasts a short pause
+            catch_up.unreachable(peer.id)
+        elif reach is _Reach.UNLINKED and before is not _Reach.UNLINKED:
+            self._replicator.peer_lost(peer.id)
+
+    # ---- the core ----
+
+    def _update_core(self) -> None:
+        """Pass the core the state that belongs to the registry, which now has the entries of this tick."""
+        engine, replicator, core = self._engine, self._replicator, self._engine.core
+        state = replicator.state(is_linked=engine.is_linked)
+        if state is not self._registry.catch_up:
+            self._registry.catch_up = state
+            core.set_catch_up(state)
+            self._log_change()
+        if self._is_starting and engine.is_linked and not (state.is_new or replicator.catch_up.comparing()):
+            self._is_starting = core.copies > 1 and state.has_peers and _Reach.UP not in self._reach.values()
+        if self._check is not None and state.is_settled and replicator.catch_up.has_fetched(self._check):
+            self._check = None
+            core.end_denial_check()
+        if core.begin_denial_check():
+            self._check = replicator.fetch()
+        if state.is_behind or self._check is not None:
+            self._is_steady = False
+
+    def _log_change(self) -> None:
+        if not self._has_warned and (text := self.warning()) is not None:
+            self._has_warned = True
+            self._metrics.notice(Notice("warning", "configuration_incomplete", {"text": text}))
+        elif self._has_warned and self._registry.catch_up.is_settled:
+            self._has_warned = False
+            self._metrics.notice(Notice("info", "configuration_complete", {}))
+
+    # ---- commands and monitoring ----
+
+    def check_caught_up(self) -> None:
+        """Raise StationStarting, on which clients repeat their request, if a change must wait for entries."""
+        if self._replicator.is_behind or self._registry.catch_up.is_new:
+            raise StationStarting(f"{self._progress()}; try again, or use another station")
+
+    def obstacle(self) -> str | None:
+        """Return why the station is not ready after its start or join, or None."""
+        is_waiting = self._is_starting and self._engine.is_linked and self._replicator.is_behind
+        return self._progress() if is_waiting or self._registry.catch_up.is_new else None
+
+    def warning(self) -> str | None:
+        """Return the cause and remedy if a transfer was cut short and no reachable station continues it."""
+        state = self._registry.catch_up
+        if not state.is_incomplete or state.is_new or self._replicator.is_behind:
+            return None
+        return incomplete_warning(self._replicator.catch_up.completeness.transfers)
+
+    def _progress(self) -> str:
+        status = self._replicator.catch_up.status()
+        peers = ", ".join(peer["id"] for peer in status["behind"])
+        total = max((peer["entries"] or 0 for peer in status["behind"]), default=0)
+        count = f"{status['entries']} of {total}" if total > status["entries"] else status["entries"]
+        text = f"this station is catching up with the configuration of {peers or 'the group'}, and has {count} entries"
+        return text if peers or not status["new"] else f"{text}; no station that has the rest answers, so start one"
+
+    def status(self) -> Json:
+        """Return the `catch_up` section of the station status."""
+        status = self._replicator.catch_up.status()
+        text = self._progress() if status["behind"] or status["new"] else self.warning()
+        return {**status, "paused_hosts": self._engine.core.hosts_with_denials, "text": text}
