@@ -15,7 +15,7 @@
     <dependency>
       <groupId>roamcast</groupId>
       <artifactId>roamcast-agent</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
     </dependency>
     <!-- These classes of Android 8 include hidden APIs. The tests check with Animal Sniffer that the app uses none. -->
     <dependency>
