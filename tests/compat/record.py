@@ -32,7 +32,7 @@ STORE_FORMATS = {V0_1: {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}}
 """Commits that write each older format. Earlier schemas were also numbered 1, but no release can open those."""
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
-LEFT_OUT = {"simulator", "typescript", "__pycache__"}
+LEFT_OUT = {"simulator", "kotlin", "typescript", "__pycache__"}
 
 
 def pack_home(release: Release, name: str, home: Path) -> None:
