@@ -37,7 +37,7 @@ internal class Driver(
     val effects = Effects(this, network(Executor(::post)))
     val status = MutableStateFlow(statusOf(this))
 
-    /** Completes once the sockets and the store are released. */
+    /** Completes once the sockets and the store are released, and every waiting call has been resumed. */
     val released = Job()
 
     @Volatile
@@ -155,7 +155,10 @@ internal class Driver(
         }
     }
 
-    /** Releases the store before the waiting calls fail, so that their callers can open it again at once. */
+    /**
+     * Releases the store before the waiting calls fail, so that their callers can open it again at once. They fail before
+     * `close` returns, because its caller may then cancel their scope, which would replace their error.
+     */
     private fun release() {
         isStopped = true
         // Each step must run whatever the earlier ones do, and no step can lose anything that was saved.
@@ -163,8 +166,8 @@ internal class Driver(
         runCatching { store.close() }
         status.value = status.value.closedBy(failure)
         runCatching { receipts.close() }
-        released.complete()
         (calls + (tasks + queue.close()).filterIsInstance<Call<*>>()).forEach { runCatching(it::refuse) }
+        released.complete()
     }
 
     private inner class Call<T : Any>(

@@ -1,11 +1,13 @@
 package roamcast.agent
 
+import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.awaitAll
 import kotlinx.coroutines.job
 import roamcast.wire.Ack
 import roamcast.wire.Ping
 import java.io.IOException
+import java.util.concurrent.CountDownLatch
 import kotlin.test.Test
 import kotlin.test.assertContains
 import kotlin.test.assertEquals
@@ -130,14 +132,54 @@ class ClosingTest {
         station.mail("1")
         val agent = attached()
         val slowSave = Job()
-        begin { assertFailsWith<StateWriteException> { agent.receive { slowSave.join() } } }
+        val reader = begin { assertFailsWith<StateWriteException> { agent.receive { slowSave.join() } } }
         agent.settle()
         val closing = begin { assertFailsWith<StateWriteException> { agent.close(60.seconds) } }
         store.failure = IOException("full")
         slowSave.complete()
         closing.await()
         assertFalse(store.isOpen)
+        reader.await()
         agent.close()
+    }
+
+    @Test
+    fun `waiting calls get their error before the caller of close can cancel them`() = agentTest {
+        val agent = open(suspended = true)
+        store.hold()
+        store.failure = IOException("full")
+        val calls = listOf<suspend () -> Unit>(
+            { agent.send("bob", "last words") },
+            { agent.receive {} },
+            { agent.events().collect {} },
+            { agent.drain {} },
+            { agent.flush() },
+            { agent.leave() },
+        ).map { call -> begin { assertFailsWith<StateWriteException> { call() } } }
+        val closing = begin {
+            assertFailsWith<StateWriteException> { agent.close() }
+            calls.forEach { it.cancel() }
+        }
+        val stall = CountDownLatch(1)
+        agent.closing.onRelease { stall.await() } // the core's thread loses the CPU as soon as it has resumed `close`
+        try {
+            store.release()
+            closing.await()
+            calls.awaitAll()
+        } finally {
+            stall.countDown()
+        }
+    }
+
+    @Test
+    fun `a cancellation within the store is a failed write`() = agentTest {
+        val agent = open(suspended = true)
+        store.hold()
+        store.failure = CancellationException("the database's scope has ended")
+        val sending = begin { assertFailsWith<StateWriteException> { agent.send("bob", "last words") } }
+        val closing = begin { assertFailsWith<StateWriteException> { agent.close() } }
+        store.release()
+        awaitAll(sending, closing)
     }
 
     @Test
