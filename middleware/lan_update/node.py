@@ -103,14 +103,13 @@ class LanNode:
         self._replica.wall = wall
 
     def start(self) -> None:
-        """Determine whether this node is stale, and send its digest to all peers. Call this in the first tick."""
+        """Determine whether this node is stale. Call this in the first tick, which sends the digest to all peers."""
         replica = self._replica
         self._repeat_at = replica.now + self._settings.exchange_interval
         if replica.removed:
             self._sessions.stop_after_removal()
             return
         self._freshness.start()
-        self._sessions.sync_all()
         replica.commit()
 
     def flush(self) -> list[LanEffect]:

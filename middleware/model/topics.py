@@ -9,7 +9,7 @@ the *wildcard* `pos.*`. Their names and numbers are derived from the family's, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from roamcast.middleware.model.rows import FAMILIES_FROM, PRESENCE, owner_of, wildcard_of
@@ -82,6 +82,9 @@ class Topics:
 
     def __len__(self) -> int:
         return len(self._by_number)
+
+    def __iter__(self) -> Iterator[Topic]:
+        return iter(self._by_number.values())
 
     def number(self, name: str, hosts: Mapping[str, int]) -> int:
         """Return the number of the topic, member or wildcard `name`, or 0. `hosts` maps host names to numbers.

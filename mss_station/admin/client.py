@@ -130,11 +130,12 @@ def look_up(path: Path, read: Callable[[], T]) -> T:
     """
     with suppress(NotFound):
         return read()
-    _await_catch_up(path)
+    await_catch_up(path)
     return read()
 
 
-def _await_catch_up(path: Path) -> None:
+def await_catch_up(path: Path) -> None:
+    """Wait while the station in `path` is catching up. Raises as `look_up`."""
     pauses = _start_pauses(path)
     while True:
         try:

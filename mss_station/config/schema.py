@@ -5,6 +5,7 @@
     revoked/<name>/<key hash>     empty; the key itself is the revocation, and is never deleted
     replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid; never deleted
     erased/<name>                 empty; revokes the name whatever its key, and has its data deleted; never deleted
+    superseded/<name>/<number>    empty; a second enrolment of the name has lost, with messages; never deleted
     settings/<name>               value (see settings.py)
     topics/..., groups/...        see topic_schema.py
     logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash

@@ -102,7 +102,6 @@ class Faults:
     """Faults that do not stop messages. The defaults are the healthy values."""
 
     is_config_stale: bool = False
-    config_incomplete: str | None = None
     log: str | None = None
     upload: str | None = None
     wakeup: str | None = None
@@ -112,6 +111,7 @@ class Faults:
     """The senders that a quota has slowed or refused in the last minute, counted up to 100."""
     stalled_streams: tuple[int, ...] = ()
     """The slots of the stations whose entries are known to exist, but have stopped arriving."""
+    config_incomplete: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,9 +87,9 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
 
 def load_incomplete(connection: sqlite3.Connection) -> frozenset[str]:
     """Return `LanImage.incomplete`. A command may read a store from before format 7, which lacks the column."""
-    if not connection.execute("SELECT 1 FROM pragma_table_info('self') WHERE name = 'incomplete'").fetchone():
-        return frozenset()
-    return frozenset(str(connection.execute("SELECT incomplete FROM self").fetchone()[0]).split())
+    cursor = connection.execute("SELECT * FROM self")
+    columns = dict(zip((column[0] for column in cursor.description), cursor.fetchone(), strict=True))
+    return frozenset(str(columns.get("incomplete", "")).split())
 
 
 def load_entries(connection: sqlite3.Connection, keys: Iterable[str]) -> dict[str, Entry]:

@@ -10,8 +10,8 @@ from tests.mutation.runs import SINGLE_ITEM, Kill, Survivor
 
 # ---- options ----
 
-NO_FAMILY = {"family": 0.0}
-"""Only ordinary topics are used."""
+NO_FAMILY = {"family": 0.0, "catch_up": 0}
+"""Only ordinary topics are used, and a station starts with its whole configuration."""
 WHOLE = {**NO_FAMILY, "lean_bytes": 0}
 """Every log entry travels with its body."""
 HEADER_ONLY = {"lean_bytes": 1, "lean_blind": True, "copies": 1}
@@ -238,7 +238,7 @@ KILLS = (
     # An entry is durable before it is acknowledged, and so is the time at which the node was last up to date.
     Kill("late:PutEntry", "lan", 16, "holders shrank", {"story": "plain"}),
     Kill("disk:PutAlive", "lan", 20, "update late", {"story": "plain", "purges": True}),
-    Kill("disk:PutEntry", "lan", 1, "not converged", {"story": "plain"}),
+    Kill("disk:PutEntry", "lan", 1, "not caught up", {"story": "plain"}),
     # The LOP reference protocol.
     Kill("gack_on_receipt", "clusters", 1, "level 2 early", CLUSTER_LOSS),
     Kill("own_ack_immediate", "clusters", 1, "level 2 early", CLUSTER_LOSS),

@@ -16,7 +16,7 @@ from roamcast.middleware.model import host_frames as hf
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.backlog import NOBODY, Duplicate
-from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, Version
+from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, Version
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Sub, pack_progress
 from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
@@ -354,6 +354,13 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         (LIVE, DELETED),
     ),
     "lan-packet-sums": LanPacket(1, True, 0, tuple((1 << 64) - 1 if b == 3 else b % 24 for b in range(BUCKETS))),
+    "lan-packet-progress": LanPacket(
+        70_001,
+        False,
+        WALL,
+        entries=(LIVE,),
+        progress=LanProgress(90_002, 12, False, 7, 90_000, True, 250, False, False, 6_084, HOLDERS, True),
+    ),
     "lan-ack": LanAck(70_000),
     "mails": MailBatch(
         3,

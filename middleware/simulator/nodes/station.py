@@ -39,6 +39,7 @@ from roamcast.middleware.simulator.engine.items import brief, decode_item, encod
 from roamcast.middleware.simulator.engine.links import Connection, HostSide, RadioNet, WiredNet, has_lapsed, on_the_wire
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Trace, World
+from roamcast.middleware.simulator.nodes.late_configuration import LateConfiguration
 from roamcast.middleware.simulator.nodes.station_faults import Crash, DiskFull, Halted, StationFaults
 from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log
@@ -127,6 +128,11 @@ class StationNode:
         self._configuration: list[tuple[str, tuple[Any, ...]]] = []
         """Inputs that come from the configuration. They are repeated after each start."""
         self._topics = (0, Topics())
+        self._late: LateConfiguration | None = None
+
+    def delay_configuration(self, rng: Random, delay: int) -> None:
+        """Let the configuration arrive in pieces, for up to `delay` microseconds after each start."""
+        self._late = LateConfiguration(self._world, rng, delay, self.put, lambda: self._topics[1])
 
     # ---- process ----
 
@@ -145,6 +151,8 @@ class StationNode:
         self.disk.write((PutStart(self.disk.state.starts + 1),))
         self.disk.sync()
         self._trace.note("start", self.slot, self.boot)
+        if self._late is not None:
+            self._late.start({number: name for number, name in self.known.items() if number >> 32 != self.slot})
         self._build()
         self._seek_links(self.boot)
         if self._restatement is not None:
@@ -160,9 +168,12 @@ class StationNode:
             placement=self.placement,
         )
         self.core.set_secret(b"%d" % self.slot)
-        self.put("set_topics", self._topics[1])
+        if self._late is not None:
+            self.core.set_catch_up(self._late.state)
+        self._put_topics()
         for number, name in self.known.items():
-            self.put("learn_host", number, name)
+            if self.admits(number):
+                self.put("learn_host", number, name)
         for number, (name, _) in self._enrolling.items():
             self.put("enrol", number, name)
         for method, arguments in self._configuration:
@@ -276,7 +287,7 @@ class StationNode:
 
     def admits(self, number: int) -> bool:
         """Return whether the station knows the key of the host `number`."""
-        return number in self.known
+        return number in self.known and not (self._late is not None and number in self._late.missing_hosts)
 
     def receive_host(self, connection: Connection, frame: UpFrame) -> None:
         """Queue a frame from a host, with the number that the host's key authenticates."""
@@ -357,7 +368,10 @@ class StationNode:
         """Apply the topic configuration, unless a newer version has been applied."""
         if version > self._topics[0]:
             self._topics = version, topics
-            self.put("set_topics", topics)
+            self._put_topics()
+
+    def _put_topics(self) -> None:
+        self.put("set_topics", self._topics[1] if self._late is None else self._late.topics())
 
     def _restart(self, boot: int) -> None:
         if boot == self.boot and not self.up:
@@ -401,6 +415,8 @@ class StationNode:
             for number in [number for number in self._enrolling if number in enrolled]:
                 _, done = self._enrolling.pop(number)
                 done()
+        if self._late is not None and core.begin_denial_check():
+            self._late.begin_check()
         deadline = core.next_deadline()
         if deadline is not None:
             self._wake(max(deadline + self._zero, self._world.now + 1))

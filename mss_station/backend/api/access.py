@@ -13,6 +13,7 @@ from fastapi import Depends, Request
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
+from roamcast.mss_station.admin.client import await_catch_up
 from roamcast.mss_station.admin.directory_state import ABSENT, HEALTH_TIMEOUT_S
 from roamcast.mss_station.admin.tokens import ApiToken, Right, Scope
 from roamcast.mss_station.backend.api.problems import Refusal
@@ -108,6 +109,8 @@ def check_reach(token: ApiToken, admin: Admin, name: str) -> None:
     if not name.startswith(token.prefix):  # unlike the rest, this holds however old the station's configuration is
         raise Refusal("forbidden", f"this token's host names must start with {token.prefix}")
     exists = _exists(admin, name)  # first, because a concurrent enrolment commits the host with its groups
+    if exists:  # its groups may still be arriving; the search for a missing host has waited already
+        await_catch_up(admin.path)
     entries = read_mentions(admin.path, (GROUPS, TOPICS, schema.SETTINGS), name)
     registry = ConfigRegistry(read_station(admin.path).info, entries)
     if groups := registry.topic_registry.host_groups.groups_of(name):

@@ -155,19 +155,6 @@ def test_concurrent_additions_to_a_group_both_survive(make_group: MakeGroup) -> 
     until(lambda: all(admin.groups.get("crew").hosts == ("ann", "bob") for admin in admins), "both are members")
 
 
-def test_only_a_new_station_makes_hosts_wait_for_a_large_configuration(make_group: MakeGroup) -> None:
-    group = make_group(2)
-    Admin(group.path("s1")).groups.add("fleet", [f"phone-{number}" for number in range(250)])
-    first, second = start(group)
-    until(lambda: second.config.list() == first.config.list(), "the configuration has arrived")
-    waits = [
-        group.running[name].call(lambda engine: engine.replicator._registry.incomplete_until) for name in group.names
-    ]
-    assert waits[0] == 0 < waits[1]
-    group.running["s2"].call(lambda engine: setattr(engine.replicator._registry, "incomplete_until", 1 << 62))
-    assert second.health(TIMEOUT_S).reason == "joining"
-
-
 @pytest.mark.parametrize("is_running", [True, False])
 def test_threads_can_share_an_admin(make_group: MakeGroup, is_running: bool) -> None:
     group = make_group(1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.mutation.patches import (
+    catch_up,
     failover,
     lifetimes,
     mobile_host,
@@ -13,5 +14,5 @@ from tests.mutation.patches import (
     topics,
 )
 
-AREAS = (station_side, failover, topics, lifetimes, mobile_host, protocols, reference, regressions)
+AREAS = (station_side, failover, topics, catch_up, lifetimes, mobile_host, protocols, reference, regressions)
 MUTANTS = {mutant.name: mutant for area in AREAS for mutant in area.MUTANTS}

@@ -340,7 +340,12 @@ MUTANTS = (
     Mutant(
         "no_start_exchange",
         "A starting node does not exchange entries with its peers.",
-        Edit("middleware/lan_update/node.py", "LanNode.start", "self._sessions.sync_all()", "pass"),
+        Edit(
+            "middleware/lan_update/catch_up.py",
+            "CatchUp._queue",
+            "session.lapsed",
+            "session.lapsed or rounds.last is None",
+        ),
     ),
     Mutant(
         "raw_clock",
@@ -353,7 +358,7 @@ MUTANTS = (
         Edit(
             "middleware/lan_update/node.py",
             "LanNode._merge",
-            "merging.answer_requests(session, packet.want)",
+            "merging.answer_requests(peer, session, packet.want)",
             "...\nif packet.described and not packet.stale and freshness.stale:\n    freshness._end(former=False)",
         ),
     ),

@@ -11,7 +11,7 @@ BUDGETS: dict[str, dict[str, float]] = {
     "station: a batch of 20": {"calls": 4392, "statements": 25, "syncs": 1},
     "sender: a batch of 20": {"calls": 1815, "syncs": 1},
     "receiver: a batch of 20": {"calls": 2007, "syncs": 1},
-    "station: an empty start": {"calls": 3917, "statements": 59, "syncs": 2},
+    "station: an empty start": {"calls": 3917, "statements": 60, "syncs": 2},
     "station: a start, for each enrolled host": {"calls": 260},
     "agent: a start": {"calls": 763, "syncs": 3},
 }

@@ -36,15 +36,19 @@ def test_a_missed_update_takes_four_packets(make_lan):
     lan.forget()
     lan.start("a")
     lan.deliver()
-    assert [(one, parts(packet)) for one, _, packet in lan.sent] == [("a", "s"), ("b", "v"), ("a", "w"), ("b", "e")]
+    *four, last = [(one, parts(packet)) for one, _, packet in lan.sent]
+    assert four == [("a", "s"), ("b", "sv"), ("a", "vw"), ("b", "e")]
+    assert last == ("a", ""), "the report that a is complete"
     assert lan.get("a", "k") == b"1"
 
 
-def test_equal_nodes_send_only_a_digest_at_the_start(lan):
+def test_equal_nodes_send_only_digests_and_end_marks_at_the_start(lan):
     lan.stop("b")
     lan.start("b")
     lan.deliver()
-    assert [(one, other, parts(packet)) for one, other, packet in lan.sent] == [("b", "a", "s"), ("b", "c", "s")]
+    assert len(lan.sent) == 6
+    for peer in "ac":
+        assert list(map(parts, lan.packets("b", peer))) == ["s", ""] and list(map(parts, lan.packets(peer))) == ["s"]
     lan.forget()
     lan.run(20 * lan.settings.exchange_interval)
     assert lan.sent == []

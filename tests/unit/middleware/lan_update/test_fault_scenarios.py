@@ -210,9 +210,9 @@ def one_bucket() -> Iterator[str]:
     return (key for number in count() if bucket_of(key := f"k{number}") == 0)
 
 
-def windows_needed(make_lan: Any, packets: int, *mutants: str) -> list[int]:
+def windows_needed(make_lan: Any, packets: int) -> list[int]:
     """Return how many of 500 keys b has after each run of `packets` packet timeouts. Node a runs throughout."""
-    lan = make_lan("a", "b", mutants=frozenset(mutants), entries_max=10, exchange_interval=10**9 * SECOND)
+    lan = make_lan("a", "b", entries_max=10, exchange_interval=10**9 * SECOND)
     lan.stop("b")
     for key in islice(one_bucket(), 500):
         lan.put("a", key, b"1")
@@ -236,10 +236,15 @@ def test_many_keys_of_one_bucket_cross_in_several_short_overlaps(make_lan, packe
     assert len(progress) <= most
 
 
-def test_mutant_kept_forgotten_stalls_in_overlaps_shorter_than_an_exchange(make_lan):
-    progress = windows_needed(make_lan, 2, "kept_forgotten")
-    assert progress[-1] < 500
-    assert progress[-1] == progress[50]
+@pytest.mark.parametrize(("mutants", "keys"), [((), ["k"]), (("kept_forgotten",), [])])
+def test_the_entries_of_a_failed_packet_need_no_comparison(make_lan, mutants, keys):
+    lan = make_lan("a", "b", mutants=frozenset(mutants))
+    lan.stop("b")
+    lan.put("a", "k", b"1")
+    lan.run(2 * lan.settings.packet_timeout)
+    lan.forget()
+    lan.restart("b")
+    assert [entry.key for entry in lan.packets("a")[0].entries] == keys
 
 
 def test_keys_written_by_a_fast_clock_stay_writable(make_lan):

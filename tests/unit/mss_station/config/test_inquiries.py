@@ -17,7 +17,7 @@ RIVAL = replace(ANN, number=2 << 32 | 1, slot=2)
 
 
 def inquire(station: Station) -> Inquiry:
-    inquiry = station.port.inquiries.begin([KEY], {"s2": True}, station.now)
+    inquiry = station.port.inquiries.begin([KEY], {"s2": True})
     station.tick()
     return inquiry
 
@@ -56,15 +56,26 @@ def test_a_peer_without_the_key_answers_in_one_round_trip(pair):  # noqa: F811
     assert not inquiry.questions
 
 
-def test_a_silent_peer_is_awaited_once_and_one_that_is_down_never():
+def test_a_peer_is_awaited_until_it_is_down():
     inquiries, reachable = Inquiries(), {"silent": True, "down": False}
-    first = inquiries.begin([KEY], reachable, 0)
+    first = inquiries.begin([KEY], reachable)
     assert list(first.questions) == ["silent"] and not inquiries.is_in_minority(tuple(reachable))
     inquiries.end(first)
-    assert not inquiries.begin([KEY], reachable, 0).questions and inquiries.is_in_minority(tuple(reachable))
+    second = inquiries.begin([KEY], reachable)
+    assert list(second.questions) == ["silent"], "a missing answer does not excuse it from the next inquiry"
+    inquiries.set_reachable(dict.fromkeys(reachable, False))
+    assert not second.questions and inquiries.is_in_minority(tuple(reachable))
     assert not inquiries.is_in_minority(("down",)), "the survivor of two stations must outrank the one that crashed"
-    inquiries.acknowledged("silent", 1)
-    assert list(inquiries.begin([KEY], reachable, 0).questions) == ["silent"]
+
+
+@pytest.mark.parametrize("writer", ["one", "other"])
+def test_an_inquiry_goes_ahead_of_a_transfer_in_either_direction(pair, seed, writer):  # noqa: F811
+    station = getattr(pair, writer)
+    station.tick(lambda port: [port.put(f"other/{number}", b"") for number in range(1_000)])
+    station.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
+    carry_until_answered(pair, inquire(pair.one), random.Random(seed))
+    assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == ANN
+    assert min(len(pair.one.disk.entries), len(pair.other.disk.entries)) < 500
 
 
 def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):  # noqa: F811
@@ -83,7 +94,7 @@ def test_a_packet_that_was_made_before_the_question_is_no_answer(is_relinked):
     if is_relinked:
         inquiries.received("peer", has_own_record=True, is_full=False)
         inquiries.start_over("peer")
-    inquiry = inquiries.begin(["hosts/ada"], {"peer": True}, 0)
+    inquiry = inquiries.begin(["hosts/ada"], {"peer": True})
     inquiries.sent("peer", SimpleNamespace(number=1, want=("hosts/ada",)), is_full=False)
     inquiries.acknowledged("peer", 1)
     for has_own_record, is_open in ((True, True), (False, True), (True, False)):

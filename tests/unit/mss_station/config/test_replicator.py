@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.middleware.model.config_records import Entry, LanAck, LanImage, LanPacket, LanWrite, Version
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.writes import DurableState
+from roamcast.middleware.simulator.nodes.lan import copy_image
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.hosts import HostKnown
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, SettingsChanged
@@ -39,9 +40,10 @@ def record(id: str) -> Entry:
 class Station:
     """One station's replicator, with an image as its disk. Sent frames collect in `sent`."""
 
-    def __init__(self, id: str, entries=(), alive=0) -> None:
+    def __init__(self, id: str, entries=(), alive=0, incomplete=()) -> None:
         self.slot = SLOTS[id]
         self.disk = LanImage({each.key: each for each in (*map(record, SLOTS), *entries)}, alive)
+        self.disk.incomplete = frozenset(incomplete)
         signing = SECRETS[id].public_key().public_bytes_raw().hex()
         card = StationInfo(id, self.slot, "g", self.slot, f"tcp://{id}:1", f"tcp://{id}:2", CURVE[id], signing)
         self.directory = ConfigRegistry(card, self.disk.entries)
@@ -60,8 +62,7 @@ class Station:
         return self.in_transit
 
     def copy(self) -> LanImage:
-        disk = self.disk
-        return LanImage(dict(disk.entries), disk.alive, list(disk.found), {k: dict(v) for k, v in disk.history.items()})
+        return copy_image(self.disk)
 
     def send_lan(self, slot: int, data: bytes) -> bool | None:
         frame = decode_peer(data)
@@ -267,33 +268,24 @@ def test_the_entries_of_an_earlier_run_are_confirmed_by_sending_them_again(pair:
     assert confirmed(one, inherited=True)
 
 
-def test_a_long_reload_does_not_end_the_wait_for_a_first_transfer(pair: Pair) -> None:
-    complete, new = pair.one, pair.other
-    new.directory.incomplete_until = new.now + SECOND
-    for station in (complete, new):
-        station.port.reload(DurableState(), rolled_back=False)
-        station.now += 60 * SECOND
-    assert complete.directory.incomplete_until < complete.now and new.directory.incomplete_until > new.now
-    new.tick()
-    assert new.directory.incomplete_until == new.now + 3 * SECOND
+@pytest.mark.parametrize(("incomplete", "is_new"), [((), False), (("s1",), False), (("s1", "s2"), True)])
+def test_no_restart_rollback_or_timer_ends_a_partial_transfer(incomplete, is_new):
+    member = Entry(topic_schema.member_key("phones", "ada"), Version(WALL, 0, "s1", 1), topic_schema.member_value())
+    station = Station("s2", [member], WALL, incomplete)
+    for step in (station.tick, station.tick, station.roll_back, station.tick):
+        state = station.port.state(is_linked=True)
+        assert (state.is_incomplete, state.is_new) == (bool(incomplete), is_new)
+        assert bool(station.port.status()["faults"]) == (not incomplete), "a missing name is no fault yet"
+        station.now += 600 * SECOND
+        step()
 
 
-@pytest.mark.parametrize(
-    ("author", "count", "alive", "waits"),
-    [("s1", 200, 0, True), ("s1", 5, 0, False), ("s2", 200, 0, False), ("s1", 200, WALL, False)],
-    ids=["interrupted", "small", "own entries", "complete"],
-)
-def test_a_restart_during_a_first_transfer_keeps_hosts_waiting_and_shows_no_missing_names(author, count, alive, waits):
-    keys = (topic_schema.member_key("phones", f"phone-{number}") for number in range(count))
-    members = [Entry(key, Version(WALL, 0, author, 1), topic_schema.member_value()) for key in keys]
-    station = Station("s2", members, alive)
-    for _ in range(2):  # before and after the first tick
-        assert (station.directory.incomplete_until > station.now) == waits
-        assert (station.port.status()["faults"] == []) == waits
-        station.tick()
-    station.now += 3 * SECOND
-    station.tick()
-    assert "no such host" in station.port.status()["faults"][0]
+@pytest.mark.parametrize("incomplete", [(), ("s1",)])
+def test_an_incomplete_station_creates_hosts_and_groups_that_yield(incomplete):
+    station = Station("s2", alive=WALL, incomplete=incomplete)
+    values = {"hosts/ann": schema.host_value(ANN), "groups/phones": topic_schema.names_value(())}
+    station.tick(lambda port: [port.put(*pair) for pair in values.items()])
+    assert [station.disk.entries[key].version.time == 0 for key in values] == [bool(incomplete)] * 2
 
 
 def test_a_new_station_gets_the_settings_before_it_compares_anything(pair: Pair) -> None:

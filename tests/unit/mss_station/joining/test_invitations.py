@@ -132,7 +132,7 @@ def test_another_protocol_version_is_refused_with_both_versions(sponsor: Sponsor
     token = sponsor.issue()
     refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(1, 1)), NOW)
     assert refused == JoinRefused(
-        "version", f"the joining station uses protocol version 1.1; the sponsor uses 2.2; {UPGRADE_FIRST}", False
+        "version", f"the joining station uses protocol version 1.1; the sponsor uses 2.3; {UPGRADE_FIRST}", False
     )
 
 
@@ -190,5 +190,5 @@ def test_an_endpoint_conflict_suggests_a_lost_store() -> None:
 
 
 def test_the_record_of_a_new_station_matches_its_join() -> None:
-    assert record_of(JOIN, 4) == replace(DALE, host_key=KEY, link=2)
+    assert record_of(JOIN, 4) == replace(DALE, host_key=KEY, link=3)
     assert record_of(replace(JOIN, host_key=OTHER), 4).key_for_hosts == OTHER

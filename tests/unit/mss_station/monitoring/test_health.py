@@ -18,6 +18,7 @@ from tests.unit.mss_station.monitoring.snapshots import SOUTH, SOUTH_DOWN, snaps
         (Intake(store_failure="locked", backpressure="locked", awaits_peer=True), Reason.STORE_FAILED),
         (Intake(is_joining=True, backpressure="joining", is_confirmed=False), Reason.JOINING),
         (Intake(awaits_configuration=True), Reason.JOINING),
+        (Intake(catching_up="24 of 6084 entries"), Reason.CATCHING_UP),
         (Intake(is_retiring=True, backpressure="retiring"), Reason.RETIRING),
         (Intake(awaits_peer=True, backpressure="no peer"), Reason.AWAITING_PEER),
         (Intake(is_log_stalled=True, is_disk_low=True, backpressure="log"), Reason.LOG_STALLED),
@@ -47,7 +48,7 @@ def test_no_snapshot_means_starting_and_an_old_one_stuck() -> None:
 
 
 def test_every_kind_of_problem_leaves_the_station_ready() -> None:
-    faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3, (2,))
+    faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3, (2,), "a part")
     health = assess(snapshot(faults=faults, peers=(SOUTH_DOWN,)), 0)
     assert health.ready and [problem.kind for problem in health.problems] == list(ProblemKind)
 

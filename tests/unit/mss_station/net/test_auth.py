@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import schema
@@ -86,12 +87,19 @@ def test_an_invitation_key_is_admitted_until_it_expires(rig: Rig) -> None:
     assert rig.ask(STATIONS, TOKEN) is None
 
 
-def test_hosts_wait_while_the_configuration_is_incomplete(rig: Rig) -> None:
-    rig.directory.incomplete_until = SECOND
+def test_all_hosts_wait_until_a_new_station_has_caught_up(rig: Rig) -> None:
+    rig.directory.catch_up = CatchUpState(is_incomplete=True, is_new=True)
     assert [rig.ask(HOSTS, key) for key in (ANN, generate().public)] == [TRY_LATER] * 2
     assert rig.ask(STATIONS, DALE) == "station:dale"
-    rig.now = SECOND
+    rig.directory.catch_up = CatchUpState()
     assert rig.ask(HOSTS, ANN) == f"host:ann/{ANN}"
+
+
+@pytest.mark.parametrize("state", [CatchUpState(is_behind=True), CatchUpState(is_incomplete=True)])
+def test_only_an_unknown_key_waits_at_a_returning_station(rig: Rig, state) -> None:
+    rig.directory.catch_up = state
+    rig.directory.apply(entry(schema.revocation_key("bob", BOB), schema.revocation_value()))
+    assert [rig.ask(HOSTS, key) for key in (ANN, BOB, generate().public)] == [f"host:ann/{ANN}", None, TRY_LATER]
 
 
 def test_a_revoked_host_is_refused(rig: Rig) -> None:

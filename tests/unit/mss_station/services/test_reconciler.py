@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
+from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.middleware.model.topics import Topics
 from roamcast.mss_station.config import schema, topic_schema
@@ -125,10 +126,10 @@ def test_a_list_that_arrives_before_its_hosts_is_not_reported_at_once(bench: Ben
 
 
 def test_a_new_station_looks_for_faults_only_when_it_has_the_whole_configuration(bench: Bench) -> None:
-    bench.directory.incomplete_until = 2
+    bench.directory.catch_up = CatchUpState(is_incomplete=True)
     bench.tick(entry(topic_schema.member_key("users", "ada"), topic_schema.member_value()))
     bench.reconciler.report_faults()
     assert bench.faults() == 0
-    bench.directory.incomplete_until = 1
+    bench.directory.catch_up = CatchUpState()
     bench.reconciler.report_faults()
     assert bench.faults() == 1

@@ -9,7 +9,16 @@ import typing
 from typing import Any
 
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogEntry, Duplicate, PutBacklog, TrimBacklog
-from roamcast.middleware.model.config_records import DropEntry, Entry, PutAlive, PutEntry, PutFound, PutHistory, Version
+from roamcast.middleware.model.config_records import (
+    DropEntry,
+    Entry,
+    PutAlive,
+    PutEntry,
+    PutFound,
+    PutHistory,
+    PutIncomplete,
+    Version,
+)
 from roamcast.middleware.model.host_state import Change, EndedSub, HostState, Stage, Sub
 from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, MessageId, Row, SpoolItem, Vector
@@ -136,6 +145,7 @@ class Workload:
             *(self.put_entry,) * 3,
             self.drop_entry,
             self.put_alive,
+            self.put_incomplete,
             self.put_found,
             *(self.put_history,) * 5,
         )
@@ -393,6 +403,9 @@ class Workload:
 
     def put_alive(self) -> Write:
         return PutAlive(self.rng.randrange(1 << 63))
+
+    def put_incomplete(self) -> Write:
+        return PutIncomplete(frozenset(self.rng.sample(("hill", "dale", "s.3"), self.rng.randrange(4))))
 
     def put_found(self) -> Write:
         return PutFound(self.entry(), self.rng.randrange(1 << 63))

@@ -1,0 +1,81 @@
+"""A stand-in for the replicated configuration of a station that must catch up after each start.
+
+The core first gets a mixture, in which some permissions and host names are missing, and the rest in pieces. The
+checkers know only the true configuration, so any refusal or ended subscription that the mixture causes is a violation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from random import Random
+
+from roamcast.middleware.model.catch_up import CatchUpState
+from roamcast.middleware.model.topics import Topic, Topics
+from roamcast.middleware.simulator.engine.world import World
+
+BEHIND = CatchUpState(has_peers=True, is_behind=True, is_incomplete=True)
+CAUGHT_UP = CatchUpState(has_peers=True)
+
+
+class LateConfiguration:
+    """The missing part of one station's configuration.
+
+    Args:
+        delay: The longest time that a catch-up or a check of denials takes, in microseconds.
+        put: Queues a call of one of the core's methods.
+        true_topics: Returns the topics that the station will have once it has caught up.
+    """
+
+    def __init__(
+        self, world: World, rng: Random, delay: int, put: Callable[..., None], true_topics: Callable[[], Topics]
+    ) -> None:
+        self.missing_hosts: dict[int, str] = {}
+        self._missing_topics: list[int] = []
+        self._world = world
+        self._rng = rng
+        self._delay = delay
+        self._put = put
+        self._true_topics = true_topics
+        self._starts = self._checks = 0
+
+    @property
+    def state(self) -> CatchUpState:
+        """The state for the core."""
+        return BEHIND if self.missing_hosts or self._missing_topics else CAUGHT_UP
+
+    def topics(self) -> Topics:
+        """Return the topics as far as they have arrived. A list that is missing permits no host."""
+        true = self._true_topics()
+        arrived = (Topic(one.number, one.name, (), ()) if one.number in self._missing_topics else one for one in true)
+        return Topics(arrived, presence=true.presence)
+
+    def start(self, hosts: Mapping[int, str]) -> None:
+        """Withhold about half of the topics and of the known `hosts` from a new process."""
+        self._starts += 1
+        self.missing_hosts = {number: name for number, name in hosts.items() if self._rng.random() < 0.5}
+        self._missing_topics = [topic.number for topic in self._true_topics() if self._rng.random() < 0.5]
+        for number in (*self.missing_hosts, *self._missing_topics):
+            self._world.after(self._rng.randint(0, self._delay), self._arrive, self._starts, number)
+
+    def _arrive(self, start: int, number: int) -> None:
+        if start != self._starts:
+            return
+        if number in self.missing_hosts:
+            self._put("learn_host", number, self.missing_hosts.pop(number))
+        else:
+            self._missing_topics.remove(number)
+            self._put("set_topics", self.topics())
+        self._put("set_catch_up", self.state)
+
+    def begin_check(self) -> None:
+        """End the core's new check of denials after a delay, and not before the station has caught up."""
+        self._checks += 1
+        self._world.after(self._rng.randint(1, self._delay), self._end_check, self._checks)
+
+    def _end_check(self, check: int) -> None:
+        if check != self._checks:
+            return
+        if self.state.is_settled:
+            self._put("end_denial_check")
+        else:
+            self.begin_check()

@@ -1,0 +1,177 @@
+"""A node knows from its peers' end marks whether it has caught up."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from roamcast.middleware.model.config_records import LanImage
+from roamcast.middleware.model.settings import MS
+from roamcast.middleware.simulator.nodes.lan import REMOVED, membership, membership_key
+
+KEYS = [f"k{number}" for number in range(60)]
+
+
+def behind(lan, name):
+    return lan.up[name].catch_up.behind()
+
+
+def count(lan, name):
+    return sum(lan.get(name, key) is not None for key in KEYS)
+
+
+def write_all(lan, name):
+    lan.act(name, lambda node: [node.put(key, b"1") for key in KEYS])
+
+
+def step_until(lan, condition):
+    while not condition():
+        lan.deliver_packet(*lan.wire.pop(0)[1])
+
+
+def missed(make_lan, *absent, **settings):
+    """Return nodes a, b and c, of which the `absent` ones are down and lack `KEYS`. No queue remembers those."""
+    lan = make_lan("a", "b", "c", entries_max=5, **settings)
+    lan.stop(*absent)
+    write_all(lan, "a")
+    lan.deliver()
+    lan.restart(*lan.up)
+    lan.run(lan.settings.silent_after)
+    return lan
+
+
+def cut_short(lan):
+    """Let c get a part of the keys from a, which then stops."""
+    lan.cut("b")
+    lan.start("c")
+    step_until(lan, lambda: count(lan, "c") >= 10)
+    lan.stop("a")
+    lan.wire.clear()
+    lan.cut()
+
+
+@pytest.mark.parametrize("limits", [{}, {"kept_max": 7}, {"versions_max": 3}])
+def test_a_node_is_behind_until_it_has_everything(make_lan, limits):
+    lan = missed(make_lan, "c", **limits)
+    lan.start("c")
+    step_until(lan, lambda: len(behind(lan, "c")) < 2)
+    assert count(lan, "c") == len(KEYS)
+    lan.deliver()
+    assert not any(behind(lan, name) or lan.images[name].incomplete for name in "abc")
+
+
+def test_a_start_without_differences_takes_one_round_trip(lan):
+    lan.stop("c")
+    lan.delay = 10 * MS
+    lan.start("c")
+    lan.run(19 * MS)
+    assert behind(lan, "c") == ["a", "b"]
+    lan.run(MS)
+    assert behind(lan, "c") == []
+
+
+def test_writes_that_keep_the_queue_full_do_not_postpone_the_mark(make_lan):
+    lan = missed(make_lan, "b", "c")
+    lan.delay = 10 * MS
+    lan.start("c")
+    for number in range(200):
+        lan.put("a", f"new{number}", b"1")
+        lan.run(2 * MS)
+    assert "a" not in lan.up["c"].catch_up.comparing() and count(lan, "c") == len(KEYS)
+    assert not lan.is_equal("a", "c")
+
+
+def test_a_silent_peer_ends_the_wait_but_not_the_record_of_its_transfer(make_lan):
+    lan = missed(make_lan, "b", "c")
+    cut_short(lan)
+    lan.restart("c")
+    lan.run(lan.settings.silent_after)
+    assert behind(lan, "c") == [] and lan.images["c"].incomplete == {"a"}
+    lan.put("c", "alone", b"1")
+    lan.restart("a")
+    lan.run(lan.settings.exchange_interval)
+    assert lan.is_equal() and not lan.images["c"].incomplete
+
+
+def test_a_peer_that_crashes_before_it_has_anything_to_give_leaves_the_others_complete(make_lan):
+    lan = missed(make_lan, "c")
+    lan.start("c")
+    step_until(lan, lambda: count(lan, "c") >= 10)
+    lan.stop("c")
+    lan.run(lan.settings.silent_after)
+    assert not any(behind(lan, name) or lan.images[name].incomplete for name in "ab")
+
+
+def test_a_complete_peer_stands_in_for_the_source(make_lan):
+    lan = missed(make_lan, "c")
+    cut_short(lan)
+    lan.run(2 * lan.settings.exchange_interval)
+    assert count(lan, "c") == len(KEYS) and not lan.images["c"].incomplete
+
+
+def test_a_mixture_stays_one_at_the_next_node_until_its_source_is_removed(make_lan):
+    lan = missed(make_lan, "b", "c")
+    cut_short(lan)
+    lan.start("b")
+    lan.run(2 * lan.settings.exchange_interval)
+    assert lan.is_equal() and lan.images["b"].incomplete == lan.images["c"].incomplete == {"a"}
+    lan.put("c", "later", b"1")
+    lan.deliver()
+    assert not lan.up["b"].catch_up.completeness.is_provisional("later", if_unknown=True)
+    lan.put("b", membership_key("a"), membership("a", REMOVED))
+    lan.deliver()
+    assert not lan.images["b"].incomplete and not lan.images["c"].incomplete
+
+
+def test_a_crash_of_all_nodes_during_their_transfers_keeps_none_waiting(make_lan):
+    lan = make_lan("a", "b", "c", entries_max=5)
+    for name in "abc":
+        lan.act(name, lambda node, name=name: [node.put(name + key, b"1") for key in KEYS])
+    step_until(lan, lambda: all(len(image.incomplete) == 2 for image in lan.images.values()))
+    lan.wire.clear()
+    lan.restart(*"abc")
+    assert lan.is_equal() and not any(behind(lan, name) or lan.images[name].incomplete for name in "abc")
+
+
+def test_a_stale_peer_keeps_nobody_behind(make_lan):
+    lan = missed(make_lan, "c")
+    lan.leap(lan.settings.stale_after)
+    lan.run(lan.settings.packet_timeout)
+    lan.start("c")
+    while lan.up["c"].is_stale:
+        assert behind(lan, "a") == behind(lan, "b") == []
+        lan.deliver_packet(*lan.wire.pop(0)[1])
+    assert count(lan, "c") == len(KEYS)
+
+
+def test_two_new_nodes_do_not_take_each_other_for_complete(make_lan):
+    lan = missed(make_lan, "b", "c")
+    lan.stop("a")
+    for name in "bc":
+        lan.images[name] = LanImage(lan.images[name].entries, incomplete=frozenset({name}))
+    lan.start("b", "c")
+    lan.run(2 * lan.settings.exchange_interval)
+    assert all(lan.up[name].catch_up.completeness.is_new for name in "bc")
+    lan.start("a")
+    lan.run(lan.settings.exchange_interval)
+    assert lan.is_equal() and not any(image.incomplete for image in lan.images.values())
+
+
+@pytest.mark.parametrize("is_giving", [False, True])
+def test_the_packets_of_an_older_peer_show_when_a_transfer_is_over(make_lan, is_giving):
+    lan = missed(make_lan, "b", "c")
+    deliver = lan.deliver_packet
+    lan.deliver_packet = lambda source, target, packet: deliver(source, target, replace(packet, progress=None))
+    lan.delay = 10 * MS
+    lan.start("c")
+    current, older = ("a", "c") if is_giving else ("c", "a")
+    catch_up = lan.up[current].catch_up
+    lan.act(current, lambda node: catch_up.set_older(older, True))
+    lan.act(older, lambda node: node.catch_up.set_older(current, True))
+    offer = lan.act(current, lambda node: catch_up.offer())
+    for _ in range(500):
+        lan.run(10 * MS)
+        is_done = older not in (catch_up.lacking(offer) if is_giving else catch_up.behind())
+        assert not is_done or count(lan, "c") == len(KEYS)
+    assert is_done
