@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import compileall
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
 from pathlib import Path
 
@@ -11,6 +11,11 @@ import pytest
 
 from tests.compat.releases import RELEASES, Release
 from tests.support.databases import database, postgres  # noqa: F401 (fixtures)
+
+
+def cases(releases: Iterable[Release]) -> list[object]:
+    """Return parameters for these releases, of which all but the latest release are in the long tier."""
+    return [pytest.param(one, id=str(one), marks=[] if one == RELEASES[-1] else [pytest.mark.long]) for one in releases]
 
 
 def only(*releases: Release) -> pytest.MarkDecorator:

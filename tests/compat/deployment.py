@@ -205,7 +205,9 @@ class Deployment:
     def _spawn(self, *arguments: str, **pipes: int) -> subprocess.Popen[bytes]:
         path = os.pathsep.join(str(folder) for folder in (self._code, DRIVER.parents[2]) if folder)
         command = [sys.executable, "-P", str(DRIVER), str(self._offset_ns), *arguments]
-        return subprocess.Popen(command, cwd=self.home, env={**os.environ, "PYTHONPATH": path}, **pipes)
+        environment = {**os.environ, "PYTHONPATH": path}
+        environment.pop("ROAMCAST_DATABASE", None)  # `doctor` would connect to the developer's database
+        return subprocess.Popen(command, cwd=self.home, env=environment, **pipes)
 
     def _check_service(self, name: str) -> None:
         report = self.home / f"{name}.imports"

@@ -70,6 +70,12 @@ class Driver:
         assert agent.wait_for(lambda: receipt.state == expect, TIMEOUT_S), (receipt.state, agent.status)
         return getattr(receipt, "reason", "")
 
+    def receipts_of(self, host: str, method: str, *arguments: Any, **options: Any) -> list[dict[str, Any]]:
+        """Call a sending method, and describe its receipts without waiting."""
+        result = getattr(self._agents[host], method)(*arguments, **options)
+        receipts = result if method.endswith("_many") else [result]
+        return [{"key": list(one.key), "state": one.state, "repeated": one.repeated} for one in receipts]
+
     def receive(self, host: str) -> tuple[Any, ...]:
         """Return the next event as a tuple that starts with its kind."""
         event = self._agents[host].receive(TIMEOUT_S)

@@ -79,6 +79,14 @@ def optional_facts() -> tuple[Any, ...]:
         optional.Dated(3, 1_736_942_400_000_000, 1_736_942_460_000_000),
         optional.Excluded("replaced", "a newer incarnation of this host has joined", "key"),
     )
+    if hasattr(optional, "Keyed"):
+        from roamcast.middleware.mobile_host.key_table import rows_of
+
+        facts += (
+            optional.Keyed(rows_of(b"a" * 16, [(9, range(3, 4))]) + rows_of(b"b" * 16, [(9, range(4, 7))])),
+            optional.Keyed(rows_of(b"b" * 16, [(9, range(4, 5)), (10, range(1, 3))])),
+            optional.KeysTrimmed(1),
+        )
     assert {type(fact) for fact in facts} == set(optional.OPTIONAL_FACTS)
     return facts
 

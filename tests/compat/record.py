@@ -11,20 +11,25 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
+from benchmarks.rig import jvm
 from benchmarks.rig.release import export
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.compat import (
+    accounts,
     failover_group,
     interrupted_group,
     output_surface,
     python_surface,
     replaced_devices,
     service_surface,
+    unfinished_work,
 )
 from tests.compat.bridge import backend, sql_surface
 from tests.compat.deployment import Deployment, endpoint_options, wait
-from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, V0_1, Release
-from tests.compat.typescript import devices
+from tests.compat.kotlin import devices as kotlin_devices
+from tests.compat.kotlin.tools import public_api
+from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, V0_1, Release
+from tests.compat.typescript import clients, devices
 from tests.support.databases import new_server
 from tests.typescript import npm
 
@@ -125,7 +130,7 @@ def record_devices(release: Release, home: Path, code: Path) -> None:
 
 def record_services(release: Release, home: Path, code: Path) -> None:
     with Deployment(home, code, RECORDED_AT) as group:
-        release.save("services", service_surface.describe(group))
+        release.save("services", service_surface.describe(group, release in SINCE_0_4))
 
 
 def record_bridge(release: Release, home: Path, code: Path) -> None:
@@ -143,9 +148,30 @@ def record_typescript(release: Release, home: Path, code: Path) -> None:
     npm("run", "build", cwd=package)
     modules = [path for path in package.glob("dist/**/*") if path.name != "roamcast.min.js"]
     release.pack("typescript-package", package, [package / "package.json", *modules])
-    with Deployment(home, code, RECORDED_AT) as group:
-        devices.interrupt(group, package)
+    with Deployment(home, code, RECORDED_AT) as group, unfinished_work.new_group(group, devices.STORES) as relay:
+        devices.interrupt(group, relay, package, is_keyed=release in SINCE_0_4)
+        if release in SINCE_0_4:
+            clients.interrupt(group, package)
     pack_home(release, "typescript-stores", home)
+
+
+def record_accounts(release: Release, home: Path, code: Path) -> None:
+    with Deployment(home, code, RECORDED_AT) as group:
+        accounts.interrupt(group)
+    pack_home(release, "accounts", home)
+    with Deployment(home, code, NEXT_DAY) as group:
+        accounts.check(group)
+
+
+def record_kotlin(release: Release, home: Path, code: Path) -> None:
+    target = code / "roamcast/mh_agent/kotlin/target"
+    jvm.maven("test-compile", cwd=target.parent)
+    adapter = target.glob("test-classes/roamcast/conformance/*")
+    release.pack("kotlin-classes", target, [*target.glob("classes/**/*"), *adapter])
+    release.save("kotlin", public_api(target / "classes"))
+    with Deployment(home, code, RECORDED_AT) as group:
+        kotlin_devices.interrupt(group, [target / "classes", target / "test-classes"])
+    pack_home(release, "kotlin-states", home)
 
 
 def write_metadata(release: Release, code: Path) -> None:
@@ -167,13 +193,16 @@ PARTS_SINCE_0_3 = {
     "bridge": record_bridge,
     "typescript": record_typescript,
 }
+PARTS_SINCE_0_4 = {"accounts": record_accounts, "kotlin": record_kotlin}
 
 
 def main(version: str = "", *parts: str) -> None:
     releases = {str(release): release for release in RELEASES}
     if (release := releases.get(version)) is None:
         sys.exit(f"name a release first: {', '.join(releases)}")
-    known = PARTS | (PARTS_SINCE_0_3 if release in SINCE_0_3 else {})
+    known = (
+        PARTS | (PARTS_SINCE_0_3 if release in SINCE_0_3 else {}) | (PARTS_SINCE_0_4 if release in SINCE_0_4 else {})
+    )
     if unknown := set(parts) - set(known):
         sys.exit(f"unknown part {min(unknown)!r}; choose from {', '.join(known)}")
     with tempfile.TemporaryDirectory(prefix="roamcast-") as scratch:

@@ -61,6 +61,8 @@ V0_1 = Release("0.1.0", "e38aff0")
 V0_2 = Release("0.2.0", "fbb07204")
 V0_3 = Release("0.3.0", "b0b2b997")
 V0_4 = Release("0.4.0", "1df93c02")
-RELEASES = (V0_1, V0_2, V0_3)
+RELEASES = (V0_1, V0_2, V0_3, V0_4)
 SINCE_0_3 = RELEASES[RELEASES.index(V0_3) :]
 """The releases that have lifetimes, the bridge, the HTTP API, the warehouse and the TypeScript agent."""
+SINCE_0_4 = RELEASES[RELEASES.index(V0_4) :]
+"""The releases that have erasure, `open-signup`, idempotency keys, the TypeScript client and the Kotlin agent."""

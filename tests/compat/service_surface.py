@@ -12,8 +12,14 @@ from tests.compat.deployment import Deployment, request, wait
 from tests.compat.output_surface import run_script
 from tests.compat.surface import REQUIRES, Surface, json_traits, metrics_surface
 
-TOKENS = {"admin": "admin-token-0123456789", "login": "login-token-0123456789", "nobody": ""}
+TOKENS = {
+    "admin": "admin-token-0123456789",
+    "login": "login-token-0123456789",
+    "logout": "logout-token-0123456789",
+    "nobody": "",
+}
 TOKEN_FILE = "{admin} admin label=ops\n{login} enrol groups=riders prefix=phone- label=login\n".format(**TOKENS)
+TOKEN_SINCE_0_4 = "{logout} enrol groups=riders prefix=phone- may=revoke,erase label=logout\n".format(**TOKENS)
 REQUESTS = """
 admin PUT /v1/groups/riders {"hosts": ["ada"]}
 login POST /v1/hosts {"name": "phone-1", "public_key": KEY, "groups": ["riders"]}
@@ -66,15 +72,30 @@ mss-station backup north north.backup --json
 mss-station restore north.backup restored --alone --json
 mss-station bridge missing.toml --database ''
 """
+REQUESTS_SINCE_0_4 = """
+login POST /v1/hosts/phone-1/erase
+logout POST /v1/hosts/phone-1/revoke
+logout POST /v1/hosts/phone-1/erase
+admin GET /v1/hosts/phone-1
+"""
+COMMANDS_SINCE_0_4 = """
+mss-station health north --wait 60 --json
+mss-station doctor north --json
+mss-station hosts erase north dee --json
+mss-station host-groups add north backend ada --json
+mss-station config apply north open-signup --dry-run --json
+mss-station config apply north open-signup --json
+mss-station compact restored --json
+"""
 
 
-def describe(group: Deployment) -> Surface:
+def describe(group: Deployment, is_since_0_4: bool = True) -> Surface:
     group.create_group("ada", "bob", failover=True)
     group.stop("north")
     station = group.serve("north", "run north")
     relay = group.serve("relay", f"relay north --listen 127.0.0.1:{free_port()}")
     (group.home / "tokens").touch(0o600)
-    (group.home / "tokens").write_text(TOKEN_FILE)
+    (group.home / "tokens").write_text(TOKEN_FILE + (TOKEN_SINCE_0_4 if is_since_0_4 else ""))
     api = group.serve("api", "api north --token-file tokens", "--listen")
     for host in ("ada", "bob"):
         group.attach(host, "north")
@@ -90,6 +111,10 @@ def describe(group: Deployment) -> Surface:
     surface["station GET /"] = [f"status {request(station, 'GET', '/')[0]}"]
     for port in (station, relay):
         surface |= metrics_surface(request(port, "GET", "/metrics")[1])
+    if is_since_0_4:
+        group.admin("host-groups add north riders phone-1")
+        surface |= {line: _answer(api, *line.split()) for line in REQUESTS_SINCE_0_4.strip().splitlines()}
+        surface |= run_script(group, "running", COMMANDS_SINCE_0_4)
     return surface
 
 

@@ -6,6 +6,7 @@ import zlib
 from contextlib import closing
 
 import cbor2
+import pytest
 
 from roamcast.mh_agent import Agent, Presence
 from roamcast.mh_agent.state_file import StateFile
@@ -14,7 +15,7 @@ from roamcast.middleware.mobile_host import optional_facts as facts
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.mss_station.testing import LocalGroup
 from tests.compat.conftest import only
-from tests.compat.releases import V0_2, V0_3
+from tests.compat.releases import SINCE_0_4, V0_2, V0_3
 from tests.compat.test_released_fields import python
 from tests.support.waiting import TIMEOUT_S
 
@@ -73,6 +74,7 @@ os._exit(0)
 """
 
 
+@pytest.mark.long("0.3.0")
 def test_an_event_that_a_released_agent_has_given_is_redelivered_after_the_upgrade(released_code):
     with LocalGroup(1) as group:
         ada = group.agent("ada")
@@ -93,6 +95,7 @@ with Agent(sys.argv[1]) as agent:
 """
 
 
+@pytest.mark.long("0.3.0", "0.4.0")
 def test_a_released_agent_opens_a_credential_with_relays(released_code):
     with LocalGroup(1, settings={"relays": ["wss://relay.invalid/roamcast"]}) as group:
         ada, credential = group.agent("ada", via="direct"), group.credential("bob")
@@ -111,3 +114,17 @@ def test_a_released_agent_sends_keyed_messages_and_forgets_their_keys(released_c
         with Agent(credential) as bob:
             assert [bob.send("ada", "upgraded", idempotency_key="k").repeated for _ in range(2)] == [False, True]
             assert [ada.receive(TIMEOUT_S).text for _ in range(3)] == ["keyed", "hello", "upgraded"]
+
+
+@pytest.mark.long
+@only(*SINCE_0_4)
+def test_idempotency_keys_outlast_a_run_of_a_released_agent(released_code):
+    with LocalGroup(1) as group:
+        ada, credential = group.agent("ada"), group.credential("bob")
+        with Agent(credential, suspended=True) as bob:
+            bob.send("ada", "keyed", idempotency_key="k")
+        assert python(SENDING_APPLICATION, str(credential), code=released_code).split() == ["stored"]
+        with Agent(credential) as bob:
+            assert bob.send("ada", "keyed", idempotency_key="k").repeated
+            bob.send("ada", "end")
+            assert [ada.receive(TIMEOUT_S).text for _ in range(3)] == ["keyed", "hello", "end"]

@@ -86,7 +86,7 @@ def test_the_first_night_with_uploaded_keys(auditor: Deployment) -> None:
     check_audit(auditor, FIRST_DAY, keys="")
 
 
-@pytest.mark.long("0.1.0", "0.2.0")
+@pytest.mark.long("0.1.0", "0.2.0", "0.3.0")
 def test_the_second_night_continues_from_the_recorded_state(release: Release, auditor: Deployment) -> None:
     shutil.copytree(auditor.home / "audit" / FIRST_DAY, auditor.home / "new" / FIRST_DAY)
     # Only the carried state says that this segment is settled and no longer needed.
@@ -110,6 +110,7 @@ def warehouse(home: Path, columns: dict[str, list[str]]) -> dict[str, Any]:
         }
 
 
+@pytest.mark.long("0.3.0")
 @only(*SINCE_0_3)
 def test_the_warehouse_keeps_its_rows_when_a_night_is_added_or_repeated(release: Release, tmp_path: Path) -> None:
     out = release.unpack("audit", tmp_path) / "audit"

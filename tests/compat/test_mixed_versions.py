@@ -15,7 +15,7 @@ from tests.compat import failover_group
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, wait
 from tests.compat.interrupted_group import EXPECTED, resume
-from tests.compat.releases import NEXT_DAY, V0_1, V0_2, V0_3, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, V0_1, V0_2, V0_3, V0_4, Release
 
 Versions = dict[str, Deployment]
 DIRECTIONS = (("ada", "bob"), ("bob", "ada"))
@@ -27,8 +27,10 @@ MIXTURES = {
     "0.2.0 stations with failover": V0_2,
     "0.3.0 agent with failover": V0_3,
     "0.3.0 stations with failover": V0_3,
+    "0.4.0 agent with failover": V0_4,
+    "0.4.0 stations with failover": V0_4,
 }
-MIXTURES_IN_CI = ("0.1.0 agent", "0.3.0 agent with failover", "0.3.0 stations with failover")
+MIXTURES_IN_CI = ("0.4.0 agent with failover", "0.4.0 stations with failover")
 CASES = {name: pytest.param(name, marks=[] if name in MIXTURES_IN_CI else [pytest.mark.long]) for name in MIXTURES}
 
 
@@ -177,7 +179,7 @@ def test_a_released_agent_gets_an_expired_message_late(versions: Versions) -> No
     assert released.receive_until("bob", b"end") == [("mail", "ada", b"late")]
 
 
-@mixtures("0.3.0 agent with failover", "0.3.0 stations with failover")
+@mixtures(*(name for name, release in MIXTURES.items() if release in SINCE_0_3))
 def test_a_lifetime_passes_between_versions(versions: Versions) -> None:
     for sender, receiver in DIRECTIONS:
         versions[sender].call("submit", sender, "send", receiver, b"in time", ttl=600)
@@ -261,7 +263,7 @@ def test_released_agents_receive_what_an_interrupted_group_holds(
 
 
 @pytest.mark.long
-@only(V0_2, V0_3)
+@only(V0_2, *SINCE_0_3)
 def test_released_agents_receive_what_a_failover_group_holds(
     release: Release, released_code: Path, tmp_path: Path
 ) -> None:

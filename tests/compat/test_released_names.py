@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.released_paths import MOVED
+from tests.compat.conftest import cases
 from tests.compat.deployment import CURRENT_CODE
 from tests.compat.releases import RELEASES, V0_1, Release
 from tests.compat.test_released_fields import REMOVED_CLASSES
@@ -36,7 +37,7 @@ def parse(root: Path) -> Source:
     return source
 
 
-@pytest.fixture(scope="module", params=RELEASES, ids=str)
+@pytest.fixture(scope="module", params=cases(RELEASES))
 def released(request: pytest.FixtureRequest, code_of: Callable[[Release], Path]) -> Source:
     return parse(code_of(request.param) / "roamcast")
 

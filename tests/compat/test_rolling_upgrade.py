@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.compat.accounts import hosts_that_are
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, wait
-from tests.compat.releases import V0_2, V0_3
+from tests.compat.releases import SINCE_0_3, SINCE_0_4, V0_2, Release
 from tests.compat.traffic import EVERYBODY, TOPIC, History, violations
 
 STATIONS = ("north", "south", "east")
@@ -99,6 +100,13 @@ class Fleet:
         wait(lambda: here.query(f"status {target}")["mail"]["inbox"]["mails"], f"{target} has the station mail")
         assert here.admin(f"messages {target}") == f"{source}\thello\n"
 
+    def erase(self, source: str, target: str) -> None:
+        """Erase the host of `administer` at `source`, and check that `target` does so too."""
+        host = f"from-{source}-to-{target}"
+        code, _, warnings = self.stations[source].run(f"mss-station hosts erase {source} {host}")
+        assert code == 0 and "older release" not in warnings, warnings
+        wait(lambda: host in hosts_that_are(self.stations[target], target, "erased"), f"{target} has erased {host}")
+
     def finish(self) -> None:
         """Stop sending, and close the agents when they have all that was sent to them."""
         self.expect_arrival({host: self.agents[host].call("stop_sending", host) for host in SENDERS})
@@ -106,9 +114,9 @@ class Fleet:
             self.close(host)
 
 
-@pytest.mark.long("0.2.0")
-@only(V0_2, V0_3)
-def test_a_group_is_upgraded_under_traffic(released_code: Path, tmp_path: Path) -> None:
+@pytest.mark.long("0.2.0", "0.3.0")
+@only(V0_2, *SINCE_0_3)
+def test_a_group_is_upgraded_under_traffic(release: Release, released_code: Path, tmp_path: Path) -> None:
     with Deployment(tmp_path, released_code) as released, Deployment(tmp_path) as current:
         fleet = Fleet(released, current)
         versions = {"ada": released, "bob": released, "cyd": released, "dee": current, "eve": released, "fay": released}
@@ -122,8 +130,13 @@ def test_a_group_is_upgraded_under_traffic(released_code: Path, tmp_path: Path) 
         fleet.roam()
         fleet.administer("north", "south")
         fleet.administer("east", "north")
-        code, _, errors = current.run("mss-station config apply north open-signup")
-        assert code == 2 and "first upgrade and start south, east" in errors
+        if release in SINCE_0_4:  # the features of station link 2.2 stay on in the mixed group
+            for source, target in (("north", "south"), ("east", "north")):
+                fleet.erase(source, target)
+                fleet.stations[source].admin(f"config set {source} settings/spool-bytes-max 0")
+        else:
+            code, _, errors = current.run("mss-station config apply north open-signup")
+            assert code == 2 and "first upgrade and start south, east" in errors
         fleet.interrupt("north", Deployment.kill, current)  # its hosts fail over to released stations
 
         fleet.close("cyd")

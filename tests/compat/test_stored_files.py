@@ -9,14 +9,15 @@ import pytest
 
 from roamcast.middleware.model.host_state import pack_state, unpack_state
 from roamcast.mss_station.system.datadir import PeersSeen
-from tests.compat import failover_group, replaced_devices
+from tests.compat import accounts, failover_group, replaced_devices
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, endpoint_options
 from tests.compat.interrupted_group import EXPECTED, LARGE, resume
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, V0_1, V0_2, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, V0_1, V0_2, Release
 from tests.compat.relocation import relocate, start_relocated
 
 
+@pytest.mark.long
 def test_an_interrupted_group_continues(tmp_path: Path) -> None:
     with Deployment(V0_1.unpack("group", tmp_path), clock=NEXT_DAY) as group:
         assert resume(group) == EXPECTED
@@ -40,7 +41,7 @@ def test_an_interrupted_group_continues(tmp_path: Path) -> None:
         assert code == 0, output + errors
 
 
-@pytest.mark.long("0.2.0")
+@pytest.mark.long("0.2.0", "0.3.0")
 @only(V0_2, *SINCE_0_3)
 def test_a_failover_group_continues(release: Release, tmp_path: Path) -> None:
     with Deployment(release.unpack("group", tmp_path), clock=NEXT_DAY) as group:
@@ -51,6 +52,13 @@ def test_a_failover_group_continues(release: Release, tmp_path: Path) -> None:
         group.audit(*failover_group.STATIONS, "west")
 
 
+@only(*SINCE_0_4)
+def test_erasures_idempotency_keys_and_the_profile_continue(release: Release, tmp_path: Path) -> None:
+    with Deployment(release.unpack("accounts", tmp_path), clock=NEXT_DAY) as group:
+        accounts.check(group)
+
+
+@pytest.mark.long("0.3.0")
 @only(*SINCE_0_3)
 def test_lifetimes_and_inherited_floors_continue(release: Release, tmp_path: Path) -> None:
     with Deployment(release.unpack("devices", tmp_path), clock=NEXT_DAY) as group:
@@ -70,6 +78,7 @@ def test_each_form_of_own_floor_keeps_its_meaning(release: Release, tmp_path: Pa
 
 
 @pytest.mark.quick
+@pytest.mark.long("0.3.0")
 @only(V0_2, *SINCE_0_3)
 def test_a_backup_is_restored(release: Release, tmp_path: Path) -> None:
     release.unpack("group", tmp_path)

@@ -93,9 +93,11 @@ def _fill_inbox(group: Deployment, url: str) -> None:
         group.call("invoke", host, "send", "office", body, **options)
         wait_for_row(url, "inbox", body, "waiting")
 
-    def fail(attempts_max: int, delay: str) -> None:
+    def fail(attempts_max: int, delay: str, is_suspect: bool = False) -> None:
         with psycopg.connect(url) as db:
             [(id,)] = db.execute("SELECT id FROM roamcast.claim(1)")
+            if is_suspect:
+                db.execute("SELECT roamcast.suspect(%s::bigint[])", [[id]])
             db.execute("SELECT roamcast.fail(%s, 'no such ride', %s, %s)", [id, attempts_max, delay])
 
     send("ada", "done")
@@ -110,7 +112,7 @@ def _fill_inbox(group: Deployment, url: str) -> None:
     fail(8, "10 days")
     send("bob", "behind the delayed row")
     send("ada", "due again")
-    fail(8, "1 hour")
+    fail(8, "1 hour", is_suspect=sql(url, "SELECT to_regclass('roamcast.suspects')") != [(None,)])
     send("ada", "waiting", headers={"nul": "\0"})
     send("cyd", "short lifetime", ttl=3_600)
     send("cyd", "long lifetime", ttl=10 * 86_400)

@@ -17,7 +17,7 @@ from tests.compat.bridge.dump import sql
 from tests.compat.bridge.test_upgrade import GRANTS
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, request, wait
-from tests.compat.releases import RELEASES, SINCE_0_3
+from tests.compat.releases import RELEASES, SINCE_0_3, SINCE_0_4, V0_3, Release
 from tests.compat.test_released_fields import python
 from tests.integration.bridge.conftest import Backend, texts
 from tests.integration.bridge.test_recovery import NOTICES
@@ -45,9 +45,10 @@ PREPARED = (
 PUBLISHED = "SELECT * FROM pg_publication_tables ORDER BY schemaname, tablename"
 
 
+@pytest.mark.long
 @only(*SINCE_0_3)
 def test_the_schema_migrates_under_traffic(
-    released_code: Path, postgres: Postgres, database: str, tmp_path: Path
+    release: Release, released_code: Path, postgres: Postgres, database: str, tmp_path: Path
 ) -> None:
     name, stop, echoed = database.rpartition("/")[2], threading.Event(), []
 
@@ -89,13 +90,14 @@ def test_the_schema_migrates_under_traffic(
         traffic = pool.submit(talk)
         wait_for_traffic()
 
-        with backend.connect() as dump:
-            dump.execute("LOCK roamcast.outbox IN ACCESS SHARE MODE")
-            migrating = backend.bridge(role=None, url=postgres.url(name, "postgres"))
-            wait(lambda: migrating.get("/readyz")[1].startswith("not migrated"), "the migration gives way")
-            wait_for_traffic()
-        migrating.wait_role("standby")
-        assert migrating.stop() == 0
+        if release == V0_3:  # later releases have the current revision
+            with backend.connect() as dump:
+                dump.execute("LOCK roamcast.outbox IN ACCESS SHARE MODE")
+                migrating = backend.bridge(role=None, url=postgres.url(name, "postgres"))
+                wait(lambda: migrating.get("/readyz")[1].startswith("not migrated"), "the migration gives way")
+                wait_for_traffic()
+            migrating.wait_role("standby")
+            assert migrating.stop() == 0
         current = backend.bridge(role="standby")
         wait_for_traffic()
         for statement in PREPARED:
@@ -119,7 +121,7 @@ def test_the_schema_migrates_under_traffic(
 @only(*RELEASES[1:])
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_a_rollback_during_an_upgrade_of_the_stations(
-    released_code: Path, postgres: Postgres, database: str, tmp_path: Path, is_upgraded: bool
+    release: Release, released_code: Path, postgres: Postgres, database: str, tmp_path: Path, is_upgraded: bool
 ) -> None:
     """The bridge's station is the release's or the current one. The other is always the release's."""
     with Deployment(tmp_path, released_code) as released, Deployment(tmp_path) as current:
@@ -140,7 +142,7 @@ def test_a_rollback_during_an_upgrade_of_the_stations(
         released.call("submit", "ada", "broadcast", b"later", topic="weather")
         wait_for_row(backup, "inbox", "later", "waiting")
         bodies = [body for (body,) in sql(backup, "SELECT body FROM roamcast.inbox WHERE kind = 'message' ORDER BY id")]
-        assert bodies == ([b"waiting", b"later"] if is_upgraded else [b"later"])
+        assert bodies == ([b"waiting", b"later"] if is_upgraded or release in SINCE_0_4 else [b"later"])
         current.stop("bridge")
         (current if is_upgraded else released).stop("north")
         released.stop("south")

@@ -15,7 +15,7 @@ from tests.compat.bridge.dump import sql
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, request, wait
 from tests.compat.plain_values import without_additions
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, Release
 from tests.compat.relocation import start_relocated
 from tests.compat.surface import breaking_changes, metrics_surface
 from tests.compat.test_released_fields import python
@@ -63,9 +63,10 @@ def worker_url(group: Deployment, postgres: Postgres, database: str) -> str:
     return postgres.url(name, f"{name}_worker")
 
 
-def rows(url: str) -> dict[str, list[dict]]:
-    query = "SELECT jsonb_agg(t ORDER BY id) FROM roamcast.{} AS t"
-    return {table: sql(url, query.format(table))[0][0] for table in ("inbox", "outbox")}
+def rows(release: Release, url: str) -> dict[str, list[dict]]:
+    query = "SELECT jsonb_agg(t ORDER BY t) FROM roamcast.{} AS t"
+    tables = ("inbox", "outbox", *(("origins", "suspects") if release in SINCE_0_4 else ()))
+    return {table: sql(url, query.format(table))[0][0] for table in tables}
 
 
 def test_the_migration_keeps_every_row_and_the_sql(
@@ -74,13 +75,15 @@ def test_the_migration_keeps_every_row_and_the_sql(
     assert backend.distinct(database, "inbox", "kind") == backend.INBOX_KINDS
     assert backend.distinct(database, "inbox", "state") == backend.INBOX_STATES
     assert backend.distinct(database, "outbox", "state") == backend.OUTBOX_STATES
-    recorded = rows(database)
+    recorded = rows(release, database)
+    assert all(recorded.values())
     for url in (database, postgres.create_database()):
         group.admin(f"bridge office.toml --database {url} --migrate")
         assert breaking_changes(release.load("sql"), sql_surface.describe(url)) == []
-    assert without_additions(rows(database), recorded) == recorded
+    assert without_additions(rows(release, database), recorded) == recorded
 
 
+@pytest.mark.long("0.3.0")
 def test_changes_of_the_sql_are_classified(release: Release, database: str, tmp_path: Path) -> None:
     def changes_after(statement: str) -> list[str]:
         sql(database, statement)
@@ -93,6 +96,7 @@ def test_changes_of_the_sql_are_classified(release: Release, database: str, tmp_
     assert "function retry: removed" in changes_after("DROP FUNCTION roamcast.retry")
 
 
+@pytest.mark.long("0.3.0")
 def test_the_backend_continues(
     release: Release, group: Deployment, database: str, worker_url: str, released_code: Path
 ) -> None:
@@ -114,6 +118,7 @@ def test_the_backend_continues(
         ["ada", "at the station", 0],
         ["ada", "end", 0],
     ]
+    assert sql(database, "SELECT id FROM roamcast.suspects") == []
     assert sql(worker_url, "SELECT roamcast.retry(id) FROM roamcast.inbox WHERE state = 'failed'") == [(True,)]
     with psycopg.connect(worker_url) as db:
         [(id, *row)] = db.execute("SELECT id, roamcast.utf8(body), error FROM roamcast.claim(10) WHERE sender = 'ada'")
@@ -133,7 +138,7 @@ def test_the_backend_continues(
     }
     assert breaking_changes(release.load("bridge-metrics"), metrics_surface(request(port, "GET", "/metrics")[1])) == []
 
-    # A delay of ten days cannot be awaited, so this is the one use of a table that belongs to the bridge.
+    # A delay of ten days cannot be awaited, so this is the one change to a table that belongs to the bridge.
     sql(database, "UPDATE roamcast.heads SET retry_at = retry_at - interval '10 days'")
     delayed = sql(worker_url, "SELECT body, attempts FROM roamcast.claim(10) WHERE sender = 'bob'")
     assert delayed == [(b"delayed", 1), (b"behind the delayed row", 0)]

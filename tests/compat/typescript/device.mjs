@@ -1,17 +1,19 @@
 // The conformance suite's adapter, with a shifted clock, a relay, and further commands of the platform.
 import { adapt } from "../../conformance/adapters/typescript_agent.mjs";
+import { clientCommands } from "./client.mjs";
 
-/** Return the function that takes each line of input. `options` name the store. */
-export function device(roamcast, options, print, platformCommands = {}) {
+/** Return the function that takes each line of input. `options` name the agent's store, and `storage` the clients'. */
+export function device(roamcast, options, storage, print, platformCommands = {}) {
   const open = (credential, given) => roamcast.open(credential, { ...given, ...options });
   const perform = adapt({ ...roamcast, open }, undefined, print);
   const commands = {
     ...platformCommands,
+    ...clientCommands(roamcast, storage, print),
     prepare({ now, relay }) {
       const real = Date.now;
       const offset = Math.round(now * 1000) - real();
       Date.now = () => real() + offset;
-      options.relays = [relay];
+      options.relays = storage.relays = [relay];
     },
   };
   return async (line) => {

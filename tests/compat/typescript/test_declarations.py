@@ -56,6 +56,7 @@ def breaking_changes(release: Release, current: Path, home: Path) -> str:
     return "\n".join(sorted({line.split("): ", 1)[-1] for line in errors.splitlines() if not line.startswith(" ")}))
 
 
+@pytest.mark.long("0.3.0")
 @only(*SINCE_0_3)
 def test_the_declarations(release: Release, tmp_path: Path) -> None:
     errors = breaking_changes(release, built(), tmp_path)

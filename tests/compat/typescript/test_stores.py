@@ -1,70 +1,54 @@
-"""The current TypeScript agent continues from each store of a release. The released agent uses a current station."""
+"""The TypeScript agent and client continue from each store of a release. The released agent uses a current station."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from tests.compat import unfinished_work
+from tests.compat.conftest import cases
 from tests.compat.deployment import Deployment
 from tests.compat.interrupted_group import LARGE
-from tests.compat.releases import NEXT_DAY, RECORDED_AT, SINCE_0_3
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, Release
 from tests.compat.relocation import start_relocated
-from tests.compat.typescript.devices import HEADERS, LONG_S, STORES, opened, peer_of, start_relay
+from tests.compat.typescript import clients
+from tests.compat.typescript.devices import STORES, opened, running
 from tests.compat.typescript.package import unpack_package
+from tests.compat.unfinished_work import HEADERS, start_relay
 from tests.typescript import built
 
 
 class Scene(NamedTuple):
+    release: Release
     group: Deployment
     relay: str
     released_package: Path
 
 
-@pytest.fixture(scope="module", params=SINCE_0_3, ids=str)
+@pytest.fixture(scope="module", params=cases(SINCE_0_3))
 def scene(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     """The recorded group, with a current station and a current relay."""
     package = unpack_package(request.param, tmp_path_factory.mktemp("package"))
     home = request.param.unpack("typescript-stores", tmp_path_factory.mktemp("stores"))
     with Deployment(home, clock=NEXT_DAY) as group:
         start_relocated(group)
-        yield Scene(group, start_relay(group), package)
+        yield Scene(request.param, group, start_relay(group), package)
 
 
 @pytest.mark.parametrize("name", STORES)
 def test_an_agent_continues_from_its_store(scene: Scene, name: str) -> None:
-    group, peer = scene.group, peer_of(name)
-    group.attach(peer, "north")
-    group.call("submit", peer, "send", name, b"end")
-    with opened(group, scene.relay, scene.released_package if name == "not-upgraded" else built(), name) as host:
-        assert host.bodies_through("end") == ["given", "rain", "end"]
-        assert host.expect("message", body="given")["redelivered"]
-        assert host.events("message", topic="weather", sender="ada", headers=HEADERS)
-        assert {event["kind"] for event in host.printed("event")} <= {"message", "presence"}
-        assert not host.events("presence", online=True)
-        host.ack()
-        host.reaches(last := host.send(peer, "end"))
-        keys = json.loads((host.state / "keys.json").read_text())
-        assert last["key"][:2] == keys["stored"][:2], "the agent has become a new incarnation"
-        receipts = {body: host.call("receipt", key=key)["state"] for body, key in keys.items()}
-        assert receipts == dict.fromkeys(keys, "stored") | {"refused": "refused", "short lifetime": "expired"}
+    with opened(scene.group, scene.relay, scene.released_package if name == "not-upgraded" else built(), name) as host:
+        unfinished_work.check(scene.group, host, is_keyed=scene.release in SINCE_0_4)
 
-        host.call("close")  # a migrated store must also open a second time
-        host.call("open", credential=(group.home / f"{name}.toml").read_text(), acknowledge="manual")
-        group.call("submit", peer, "send", name, b"reopened")
-        assert host.bodies_through("reopened") == ["given", "rain", "end", "reopened"]
 
-    for body, headers, expires_at in (
-        ("stored", {}, None),
-        ("queued", HEADERS, None),
-        ("long lifetime", {}, pytest.approx(RECORDED_AT.timestamp() + LONG_S, abs=3_600)),
-    ):
-        key, *fields = group.call("next_fields", peer, "key", "text", "headers", "expires_at")
-        assert (list(map(str, key)), fields) == (keys[body], [body, headers, expires_at])
-    assert group.receive_until(peer, b"end") == []
+@pytest.mark.parametrize("name", clients.DEVICES)
+@pytest.mark.parametrize("scene", cases(SINCE_0_4), indirect=True, scope="module")
+def test_clients_continue_from_their_storage(scene: Scene, name: str) -> None:
+    with running(scene.group, scene.relay, built(), name, clients.DEVICES[name]) as device:
+        clients.check(scene.group, device)
 
 
 def test_a_released_agent_joins_with_a_current_credential(scene: Scene) -> None:

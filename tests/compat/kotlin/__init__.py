@@ -1,0 +1,1 @@
+"""The Kotlin agent: its state, its public API, and its released classes."""
