@@ -14,6 +14,7 @@ from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.live.service import Live
+from roamcast.middleware.model.catch_up import PROVISIONAL_PERMISSION
 from roamcast.middleware.model.delivery_log import ACK
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.fragments import Fragment
@@ -80,10 +81,6 @@ FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
 NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
 UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
-UNCERTAIN_PERMISSION = (
-    b"this station has only a part of the latest changes of permissions; try again later, or an operator can check "
-    b"with `mss-station status`"
-)
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 
 
@@ -334,7 +331,10 @@ class Uplink:
             station.refuse(channel, "bad-number", f"DATA names position {frame.cursor}, which was never sent")
             return
         catch_up = station.catch_up
-        if catch_up.is_behind and self._awaits_configuration(session, frame):
+        is_subscribing = isinstance(frame, TopicData) and frame.kind is Kind.SUB
+        # The refusal of a repeated SUB would end the subscription that a check may be about to save.
+        awaits_check = is_subscribing and catch_up.is_settled and session.host_id[0] in self.subscriptions.denials
+        if awaits_check or (catch_up.is_behind and self._awaits_configuration(session, frame)):
             self.backpressure.hold(session)
             return
         if (size := counted_size(frame.body)) > (limit := station.settings.message_bytes_max):
@@ -346,9 +346,11 @@ class Uplink:
             kind, addressee, body = self._on_topic(session, frame)
         else:
             kind, addressee, body = self._addressed(session, frame)
-        if catch_up.is_incomplete and self._is_provisional(kind, session.host_id[0], addressee):
+        if catch_up.is_incomplete and is_subscribing and self._repeats_subscription(session, kind, addressee):
+            kind, body = Kind.SUB, b""  # it stays as it is: in force, or paused
+        elif catch_up.is_incomplete and catch_up.is_provisional(kind, session.host_id[0], addressee):
             kind, addressee = (Kind.NOSUB, addressee) if kind is Kind.SUB else (Kind.REFUSED, session.host_id[0])
-            body = UNCERTAIN_PERMISSION
+            body = PROVISIONAL_PERMISSION.encode()
         timestamp = self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0
         expires = self._expiry(session, frame) if frame.lifetime else 0
         if 0 < expires <= station.wall and not timestamp and kind in (Kind.RETAINED, Kind.CLEAR):
@@ -357,6 +359,9 @@ class Uplink:
             host = session.host_id[0]
             self.quotas.charge(host, len(frame.body))
             if (refusal := self.quotas.over_quota(session.host_id, kind, addressee, frame)) is not None:
+                if catch_up.is_behind:  # an exemption or a higher limit may be on its way
+                    self.backpressure.hold(session)
+                    return
                 kind, addressee, body = Kind.REFUSED, host, refusal.reason.encode()
         station.registry.entered[session.host_id] = frame.number
         row = station.write_row(
@@ -377,24 +382,24 @@ class Uplink:
     def _awaits_configuration(self, session: HostSession, frame: Data | TopicData) -> bool:
         """Return whether entries that have yet to arrive could reverse the decision about a message."""
         station, host = self.station, session.host_id[0]
+        catch_up = station.catch_up
         is_too_large = counted_size(frame.body) > station.settings.message_bytes_max
         if is_too_large or (frame.lifetime and not station.is_upgraded):
             return True
         if isinstance(frame, TopicData):
             kind, addressee, _ = self._on_topic(session, frame)
-            return kind in (Kind.REFUSED, Kind.NOSUB) or self._is_provisional(kind, host, addressee)
+            return kind in (Kind.REFUSED, Kind.NOSUB) or catch_up.is_provisional(kind, host, addressee)
         senders = station.topics.senders
         if frame.to is None:
-            return not senders.may_broadcast(host) or self._is_provisional(Kind.BROADCAST, host, 0)
+            return not senders.may_broadcast(host) or catch_up.is_provisional(Kind.BROADCAST, host, 0)
         if frame.to == EXPIRED:
             return False
         addressee = station.numbers.get(frame.to, 0)
         is_permitted = addressee and senders.may_send(host, addressee)
-        return not is_permitted or self._is_provisional(Kind.MAIL, host, addressee)
+        return not is_permitted or catch_up.is_provisional(Kind.MAIL, host, addressee)
 
-    def _is_provisional(self, kind: Kind, host: int, addressee: int) -> bool:
-        is_provisional = self.station.catch_up.is_provisional
-        return is_provisional is not None and is_provisional(kind, host, addressee)
+    def _repeats_subscription(self, session: HostSession, kind: Kind, topic: int) -> bool:
+        return kind in (Kind.SUB, Kind.NOSUB) and session.channel in self.subscriptions.subscribers(topic)
 
     def _expiry(self, session: HostSession, frame: Data | TopicData) -> int:
         """Return the UTC time at which a message with a lifetime expires."""

@@ -21,6 +21,10 @@ class Denials:
         self._checking: dict[int, Subs] = {}
         self.needs_check = False
         """Whether the driver must begin a check."""
+        self.local: dict[int, Subs] = {}
+        """The denials that a change at this station has caused, while its configuration was settled."""
+        self.accepted_by: dict[int, None] = {}
+        """The slots of the peers that have accepted a SUB which is denied here. The driver empties this."""
 
     def __contains__(self, host: int) -> bool:
         return host in self._unchecked or host in self._checking
@@ -50,4 +54,5 @@ class Denials:
         """Remove and return the denials that the last check covers."""
         checked, self._checking = self._checking, {}
         self.needs_check = bool(self._unchecked)
+        self.local = {host: subs for host, subs in self.local.items() if host in self._unchecked}
         return checked

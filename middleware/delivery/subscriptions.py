@@ -36,6 +36,10 @@ WEIGHT_PER_ENTRY = 10_000
 """The work beyond which a PROGRESS entry ends no further subscriptions. It bounds the tick that delivers the entry."""
 
 
+def _subs(ends: dict[int, EndedSub]) -> Subs:
+    return {(topic, (end.slot, end.n)) for topic, end in ends.items()}
+
+
 class Subscriptions:
     """The subscriptions of the hosts at one station."""
 
@@ -122,6 +126,8 @@ class Subscriptions:
                     self._by_channel[channel].add(row.addressee)
                     self._by_topic.setdefault(row.addressee, {})[channel] = None
         if row.kind is Kind.SUB and not station.topics.may_receive(row.addressee, row.host):
+            if station.configured and row.slot != station.own:
+                self.denials.accepted_by[row.slot] = None
             self.revoke_denied(row.host)
 
     def state_changed(self, host_id: HostId, before: HostState) -> None:
@@ -147,8 +153,8 @@ class Subscriptions:
 
     # ---- permissions ----
 
-    def configure(self, topics: Topics) -> None:
-        """Adopt new topics and permissions, and revoke what they deny.
+    def configure(self, topics: Topics, is_local: bool = False) -> None:
+        """Adopt new topics and permissions, and revoke what they deny. `is_local` if this station has changed them.
 
         Retained messages of abandoned topics are deleted. Those of a topic that this station does not know yet stay.
         """
@@ -164,8 +170,11 @@ class Subscriptions:
         if writes := retained.remove(removed):
             station.persist(*writes)
         denied = self._newly_denied(changed, topics.departed_since(before))
+        self._review_local_denials(is_local)
         for host in sorted(denied):
             self.revoke_denied(host, denied[host])
+            if is_local and station.catch_up.is_settled and host in self.denials:
+                self.denials.local.setdefault(host, set()).update(_subs(self.ends(host, denied[host])))
         for session in station.channels.values():
             if session.record.spool:
                 self.pause_if_denied(session.record)
@@ -174,6 +183,22 @@ class Subscriptions:
             if session.ending and session.host_id[0] in self.denials and not self._denied_subs(session.record):
                 self.denials.withdraw(session.host_id[0])
                 self._update_pause(session.record)
+
+    def _review_local_denials(self, is_local: bool) -> None:
+        """End the subscriptions that this station has revoked and now grants again, before their check is over.
+
+        No entry was missing then, and the host must not receive what was published between the two changes.
+        """
+        for host, subs in self.denials.local.items():
+            permitted = {sub for sub in subs if self.station.topics.may_receive(sub[0], host)}
+            subs.difference_update(permitted)
+            if is_local and permitted:
+                self._schedule_ends(host, self.ends(host), permitted)
+
+    def _schedule_ends(self, host: int, ends: dict[int, EndedSub], among: Subs) -> None:
+        ends = {topic: end for topic, end in ends.items() if (topic, (end.slot, end.n)) in among}
+        if ends and (records := self._current_records(host)):
+            self._to_end.setdefault(records[0].host_id, {}).update(ends)
 
     def _newly_denied(self, changed: set[int] | None, departed: Collection[int] | None) -> dict[int, list[int]]:
         """Return the denied topics by host, among the `changed` topics and the `departed` hosts. None means all."""
@@ -216,7 +241,7 @@ class Subscriptions:
         if not records or not (ends := self.denied(host, among)):
             return
         if self.station.catch_up.has_peers:
-            self.denials.add(host, {(topic, (end.slot, end.n)) for topic, end in ends.items()})
+            self.denials.add(host, _subs(ends))
         else:
             self._to_end.setdefault(records[0].host_id, {}).update(ends)
         for record in records:
@@ -224,17 +249,15 @@ class Subscriptions:
 
     def pause_if_denied(self, record: Record) -> None:
         """At a station with peers, stop the stream of a host that has denied subscriptions or spooled messages."""
-        if self.station.catch_up.has_peers and (subs := self._denied_subs(record)):
+        if self.station.catch_up.has_peers and ((subs := self._denied_subs(record)) or record.host_id in self._to_end):
             self.denials.add(record.host_id[0], subs)
             self._update_pause(record)
 
     def end_check(self) -> None:
         """End the subscriptions that are still denied after a check, and resume the other streams."""
         for host, subs in self.denials.end_check().items():
-            ends = {topic: end for topic, end in self.denied(host).items() if (topic, (end.slot, end.n)) in subs}
+            self._schedule_ends(host, self.denied(host), subs)
             for record in self._current_records(host):
-                if ends:
-                    self._to_end.setdefault(record.host_id, {}).update(ends)
                 if record.channel is not None and (writes := self.drop_revoked(record, subs)):
                     self.station.persist(*writes)
             for record in self.station.records_of(host):
@@ -246,7 +269,7 @@ class Subscriptions:
 
     def _denied_subs(self, record: Record) -> Subs:
         host = record.host_id[0]
-        subs = {(topic, (end.slot, end.n)) for topic, end in self.denied(host).items()}
+        subs = _subs(self.denied(host))
         return subs | {(one.item.topic, one.item.sub) for one in record.spool if self._is_denied(one.item, host)}
 
     def _is_denied(self, item: SpoolItem, host: int) -> bool:

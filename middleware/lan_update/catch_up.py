@@ -87,13 +87,23 @@ class CatchUp:
     # ---- queries ----
 
     def comparing(self) -> list[str]:
-        """Return the responsive peers with which the round after a start, a new link or a gap is unfinished."""
-        return [id for id, peer in self._peers.items() if not peer.is_compared and peer.responds]
+        """Return the responsive peers with which the round after a start, a new link or a gap is unfinished.
+
+        A peer that is about to stand in for the source of a partial transfer counts too.
+        """
+        partial = self.completeness.transfers
+        return [
+            id
+            for id, peer in self._peers.items()
+            if (not peer.is_compared or (partial and self._needs_voucher(peer))) and peer.responds
+        ]
 
     def behind(self) -> list[str]:
         """Return the peers of `comparing`, and the responsive ones whose transfer has partly arrived."""
-        partial = self.completeness.transfers
-        return [id for id, peer in self._peers.items() if (id in partial or not peer.is_compared) and peer.responds]
+        comparing, partial = self.comparing(), self.completeness.transfers
+        if not partial:
+            return comparing
+        return [id for id, peer in self._peers.items() if id in comparing or (id in partial and peer.responds)]
 
     def has_fetched(self, ticket: int) -> bool:
         """Return whether this node has all that its responsive peers had when `fetch` returned `ticket`."""
@@ -135,6 +145,10 @@ class CatchUp:
         """Begin a mutual round with every peer, and return the ticket for `lacking`."""
         self._offer = next(self._tickets)
         return self._offer
+
+    def expect(self, id: str) -> None:
+        """Count as incomplete until a peer's next end mark, because its actions show entries that are missing here."""
+        self.completeness.extend(id, (), next(self._tickets), is_inherited=True)
 
     def linked(self, id: str) -> None:
         """Note that a peer has become reachable, and may have changes from the time in which it was not."""
@@ -181,7 +195,10 @@ class CatchUp:
         if peer is not None and progress is not None:
             if not self._freshness.stale:
                 peer.marks.asked(progress)
+            was_new = peer.rounds.last is not None and id in peer.rounds.last.incomplete
             peer.rounds.receive(progress)
+            if was_new and id not in progress.incomplete and self.completeness.is_new:
+                peer.rounds.start_over()  # the earlier rounds covered only a part of the configuration
             if stored or peer.rounds.is_being_answered or peer.is_compared:
                 self._note_progress(peer)
         self._retry_refused()
@@ -245,7 +262,7 @@ class CatchUp:
 
     def _has_first_copy(self) -> bool:
         """Return whether this node has caught up with a peer that is not new itself, or else with all peers."""
-        reports = {id: peer.rounds.last for id, peer in self._peers.items() if peer.rounds.received}
+        reports = {id: peer.rounds.last for id, peer in self._peers.items() if peer.is_compared}
         from_member = any(last is not None and id not in last.incomplete for id, last in reports.items())
         return from_member or len(reports) == len(self._peers)
 
@@ -292,7 +309,7 @@ class CatchUp:
         rounds, transfers = peer.rounds, self.completeness.transfers
         if not peer.is_compared or rounds.received < self._fetch:
             rounds.begin(is_mutual=False)
-        elif not self._freshness.stale and (rounds.given < self._offer or (transfers and self._needs_voucher(peer))):
+        elif (rounds.given < self._offer and not self._freshness.stale) or (transfers and self._needs_voucher(peer)):
             rounds.begin(is_mutual=True)
         elif id in transfers:
             rounds.begin(is_mutual=False)
@@ -300,7 +317,8 @@ class CatchUp:
     def _needs_voucher(self, peer: _Peer) -> bool:
         """Return whether a mutual round with `peer` may end a transfer that its source does not continue."""
         sources = (self._peers.get(source) for source in self.completeness.transfers if source != self._replica.own)
-        return self._can_vouch(peer) and any(source is None or not source.responds for source in sources)
+        is_abandoned = any(source is None or not source.responds for source in sources)
+        return is_abandoned and self._can_vouch(peer) and not self._freshness.stale
 
     def _queue(self, peer: _Peer) -> None:
         session, rounds, replica = peer.session, peer.rounds, self._replica

@@ -32,6 +32,7 @@ from roamcast.middleware.live.log import LiveLog
 from roamcast.middleware.live.pending import DROPPED, FloorQueue, OwnMessage, OwnQueue
 from roamcast.middleware.live.skew import SkewCheck
 from roamcast.middleware.live.tags import HeldHorizon, TagTable, newest_of, pack, unpack
+from roamcast.middleware.model.catch_up import PROVISIONAL_PERMISSION
 from roamcast.middleware.model.effects import Broadcast, Channel, Deliver, Effect, Reject, SendLive, SendPeer
 from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX, LiveData, LiveMsg, LiveRefused
 from roamcast.middleware.model.live_past import NOTHING, Id, Lists, Past
@@ -162,6 +163,9 @@ class Live:
                 station.send_to_host(channel, LiveRefused("expired", DROPPED["expired"], frame.tag))
             return
         kind, addressee, refusal = self._audience(session, frame)
+        catch_up = station.catch_up
+        if refusal is None and catch_up.is_incomplete and catch_up.is_provisional(kind, session.host_id[0], addressee):
+            refusal = ("no-right", PROVISIONAL_PERMISSION)
         if refusal is None and self._quotas.is_on:
             refusal = self._charge(session.host_id[0], len(frame.body))
         if refusal is None:

@@ -10,6 +10,11 @@ from roamcast.middleware.model.rows import Kind
 IsProvisional = Callable[[Kind, int, int], bool]
 """Returns whether only entries of a partial transfer permit a log entry, given its kind, host and addressee."""
 
+PROVISIONAL_PERMISSION = (
+    "this station has only a part of the latest changes of permissions; try again later, or an operator can check "
+    "with `mss-station status`"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class CatchUpState:
@@ -23,7 +28,7 @@ class CatchUpState:
     """Whether a transfer has partly arrived, so that the entries may be a mixture that no operator has written."""
     is_new: bool = False
     """Whether the station has never caught up since it joined."""
-    is_provisional: IsProvisional | None = None
+    is_provisional: IsProvisional = lambda kind, host, addressee: False
 
     @property
     def is_settled(self) -> bool:

@@ -238,6 +238,11 @@ class Links:
         """Return whether the outgoing connection to `slot` has completed its handshake."""
         return slot in self._peers and self._peers[slot].answered
 
+    def was_heard_since(self, slot: int, time: int) -> bool:
+        """Return whether a frame from the peer has arrived after `time`, on either connection."""
+        received_at = self._peers[slot].received_at
+        return received_at is not None and received_at > time
+
     def version_of(self, slot: int) -> tuple[int, int]:
         """Return the `LINK_VERSION` of a linked peer."""
         return self._peers[slot].version

@@ -37,7 +37,7 @@ class Backpressure:
 
     def send_wait(self, channel: Channel) -> None:
         """Send WAIT with the reason to the host on `channel`."""
-        reason = self.blocked_reason() or (CATCHING_UP if self.station.catch_up.is_behind else "")
+        reason = self.blocked_reason() or CATCHING_UP
         self.station.send_to_host(channel, Wait(reason, self.blocking_slot, 0))
 
     def hold(self, session: HostSession) -> None:

@@ -143,7 +143,7 @@ class Quotas:
         limit = self._settings.sender_backlog_max
         if limit and (waiting := station.queues.bytes_of(host)) + size > limit:
             text = f"over quota: {waiting} bytes of this sender are undelivered, and {size} more would exceed {limit}"
-            return self._refuse(host, Refusal("sender-backlog-max", text))
+            return self._exceeded(host, Refusal("sender-backlog-max", text))
         limit = self._settings.retained_bytes_max
         if limit and kind is Kind.RETAINED and isinstance(frame, TopicData):
             n = station.table.origins[station.own].stored + 1
@@ -161,7 +161,7 @@ class Quotas:
             payload = station.encode_item(item)
             if not self._reserve_retained(addressee, n, len(payload)):
                 text = f"over quota: the retained messages of all topics would exceed {limit} bytes"
-                return self._refuse(host, Refusal("retained-bytes-max", text))
+                return self._exceeded(host, Refusal("retained-bytes-max", text))
         return None
 
     def _reserve_retained(self, topic: int, n: int, size: int) -> bool:
@@ -177,6 +177,11 @@ class Quotas:
         if growth > 0:
             self._retaining[topic] = n, size
         return True
+
+    def _exceeded(self, host: int, refusal: Refusal) -> Refusal:
+        """Report a message over a quota. A station that is behind makes its sender wait instead of refusing it."""
+        self.report(host, "slowed" if self.station.catch_up.is_behind else "refused", refusal.setting)
+        return refusal
 
     def _refuse(self, host: int, refusal: Refusal) -> Refusal:
         self.report(host, "refused", refusal.setting)

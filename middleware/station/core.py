@@ -374,10 +374,16 @@ class StationCore:
         if writes := self.station.retained.erase(topic):
             self.station.persist(*writes)
 
-    def set_topics(self, topics: Topics) -> None:
-        """Replace the topics and their permissions. Also call this before the first frame from a host."""
+    def set_topics(self, topics: Topics, *, is_local: bool = False) -> None:
+        """Replace the topics and their permissions. Also call this before the first frame from a host.
+
+        Args:
+            is_local: Whether only entries of this station have changed them.
+        """
         if self.joining_station is None and not self.station.view.handing_over:
-            self.subscriptions.configure(topics)
+            self.subscriptions.configure(topics, is_local)
+            if self.station.catch_up.is_settled:
+                self._release()  # a SUB may have waited for a denial that is now withdrawn
             self.presence.configured()
             self._delivery.run_own()
 
@@ -397,6 +403,13 @@ class StationCore:
     def end_denial_check(self) -> None:
         """End the subscriptions that were denied when the last check began, and still are."""
         self.subscriptions.end_check()
+        self._release()
+
+    def take_better_informed(self) -> Collection[int]:
+        """Return the slots of the peers whose log entries have newly shown permissions that are missing here."""
+        denials = self.subscriptions.denials
+        slots, denials.accepted_by = denials.accepted_by, {}
+        return slots
 
     def note_superseded(self, name: str, number: int) -> None:
         """Report a gap to the host `name`, whose other enrolment as `number` has lost with waiting messages."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost
-from roamcast.mss_station.admin.client import BATCH, AdminSession, batches, look_up, session
+from roamcast.mss_station.admin.client import BATCH, AdminSession, await_catch_up, batches, look_up, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
@@ -19,7 +19,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
-from roamcast.mss_station.config.stored import host_keys, read_part
+from roamcast.mss_station.config.stored import absence_checked, host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 from roamcast.mss_station.errors import NameTaken, OutcomeUnknown, SchemaError
 from roamcast.mss_station.store import read_expired, read_keys_after
@@ -164,6 +164,9 @@ class Hosts:
         issuer = Issuer(self._path)
         path = None if out is None else Path(out)
         registry = self._read([name])
+        if (known := registry.named(name)) is not None and known.key != public_key:  # a rekey may be on its way
+            await_catch_up(self._path)
+            registry = self._read([name])
         if registry.is_revoked(name):
             raise was_revoked(name)
         record = registry.named(name)
@@ -236,7 +239,8 @@ class Hosts:
         """
         public_key = public_key and public_key.strip()
         check_host(name, public_key)
-        host = self.get(name)
+        with absence_checked(self._path):
+            host = self.get(name)
         if host.revoked:
             raise was_revoked(name)
         issuer = Issuer(self._path)
@@ -266,7 +270,8 @@ class Hosts:
         Raises:
             NotFound: One of the hosts does not exist. Nothing has changed.
         """
-        return self._end(as_names(names), "hosts revoke", "revoked")
+        with absence_checked(self._path):
+            return self._end(as_names(names), "hosts revoke", "revoked")
 
     def erase(self, names: str | Iterable[str]) -> Change:
         """Revoke one or many hosts, and delete their memberships, presence, retained messages and waiting messages.
@@ -282,7 +287,8 @@ class Hosts:
         Raises:
             NotFound: One of the hosts does not exist. Nothing has changed.
         """
-        change = self._end(as_names(names), "hosts erase", "erased")
+        with absence_checked(self._path):
+            change = self._end(as_names(names), "hosts erase", "erased")
         outdated = [
             f"station {id} runs an older release: it only revokes, and deletes the rest when it is upgraded"
             for id in read_part(self._path, [schema.STATIONS]).stations_below(2)

@@ -17,12 +17,13 @@ from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.changes import change_commands
-from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
-from roamcast.mss_station.config.replicator import make_node
+from roamcast.mss_station.config.replicator import assumes_absence, make_node
 from roamcast.mss_station.config.signing import Signer
+from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
+from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.runtime.bootstrap import Opened, make_core, make_log, open_store, prime_core
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir
@@ -66,7 +67,12 @@ class StoppedStation:
 
     def _put(self, key: str, value: bytes | None) -> Version:
         """Write an entry. An enrolment yields to one that the other stations have made since this one stopped."""
-        return self._node.put(key, value, yields=key.startswith(schema.HOSTS) and bool(self._node.peers()))
+        if self._node.catch_up.completeness.is_new and self._node.peers() and key.startswith((TOPICS, GROUPS)):
+            raise NotNow(
+                "this station has not finished catching up since it joined, so the change could replace a topic or "
+                "list that it lacks; start it, or use another station"
+            )
+        return self._node.put(key, value, yields=assumes_absence(key, value) and bool(self._node.peers()))
 
     def _started_core(self) -> StationCore:
         if self._core is None:

@@ -17,9 +17,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from roamcast.middleware.lan_update.node import LanNode
+from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.config_records import LanPacket
 from roamcast.middleware.model.settings import SECOND
 
+STALLED_AFTER: Final = LanSettings().silent_after
+"""The time without any acknowledgement after which a peer counts as down, although its heartbeats arrive."""
 REPEAT_AFTER: Final = SECOND // 2
 """The time after which a question is asked again, because a new link or a comparison of digests can swallow it."""
 
@@ -53,6 +56,9 @@ class Inquiries:
         """The peers that have sent a packet since the start, their last new link and the last rollback."""
         self._unreachable: set[str] = set()
         """The peers that were unreachable at the last inquiry, and have sent nothing since."""
+        self._asked_at: dict[str, int] = {}
+        """By peer, the monotonic time of the first question since its last acknowledgement."""
+        self._stalled: set[str] = set()
 
     def begin(self, keys: Iterable[str], reachable: dict[str, bool]) -> Inquiry:
         """Start an inquiry in the open tick. `reachable` has every peer's id."""
@@ -63,8 +69,16 @@ class Inquiries:
     def set_reachable(self, reachable: dict[str, bool]) -> None:
         """Stop waiting for the peers that are down or have left the group."""
         self._unreachable = {id for id, is_reachable in reachable.items() if not is_reachable}
+        self._stalled = {id for id in self._stalled if reachable.get(id)}
+        awaited = reachable.keys() - self._unreachable - self._stalled
+        self._asked_at = {id: at for id, at in self._asked_at.items() if id in awaited}
         for inquiry in self._open:
-            inquiry.questions = {id: question for id, question in inquiry.questions.items() if reachable.get(id)}
+            inquiry.questions = {id: question for id, question in inquiry.questions.items() if id in awaited}
+
+    @property
+    def has_stalled_peer(self) -> bool:
+        """Whether inquiries leave out a peer that runs, but that this station's packets do not reach."""
+        return bool(self._stalled)
 
     def end(self, inquiry: Inquiry) -> None:
         """Stop waiting for the inquiry's answers."""
@@ -88,6 +102,8 @@ class Inquiries:
                     else:
                         node.request(id, inquiry.keys)
                     question.ask_at = now + REPEAT_AFTER
+                    if now >= self._asked_at.setdefault(id, now) + STALLED_AFTER:
+                        self._stalled.add(id)
 
     def next_deadline(self) -> int | None:
         """Return when `ask` has work, or None."""
@@ -108,6 +124,8 @@ class Inquiries:
     def acknowledged(self, id: str, number: int) -> None:
         """Note that a peer has processed the packet `number`."""
         self.heard(id)
+        self._stalled.discard(id)
+        self._asked_at.pop(id, None)
         for _, question in self._questions_for(id):
             question.is_acknowledged |= number in question.packets
 
@@ -127,6 +145,8 @@ class Inquiries:
     def start_over(self, id: str) -> None:
         """Ask a peer anew, because a new link or a rollback may have lost a part of its answer."""
         self._senders.discard(id)
+        self._stalled.discard(id)
+        self._asked_at.pop(id, None)
         for inquiry, _ in self._questions_for(id):
             inquiry.questions[id] = _Question()
 

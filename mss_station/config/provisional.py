@@ -1,8 +1,9 @@
 """Permissions that may exist only in a mixture of old and new entries.
 
 Suppose that an operator removes a host from a group, and then grants a topic to that group. A station that has only the
-grant would let the host subscribe. A permission is therefore *provisional* if it needs two entries, a list and a
-membership, and either belongs to a partial transfer. A list that names the host itself was written as it stands.
+grant would let the host subscribe. A permission is therefore *provisional* if an entry that it needs belongs to a
+partial transfer: the topic, its list or the default list, or the membership. A host that a setting names directly needs
+no second entry, so that permission was written as it stands.
 """
 
 from __future__ import annotations
@@ -54,10 +55,10 @@ class ProvisionalPermissions:
             return is_partial(setting_key("presence")) or not by_setting("may-see-presence", host)
         topics, permission = self._registry.topic_registry, RECEIVE if kind is Kind.SUB else SEND
         name = topics.name_of(wildcard_of(addressee) or addressee)
-        if not topics.has_list(name, permission):  # a stricter default may precede the topic, and be missing
-            return is_partial(topic_key(name)) or not by_setting("topic-default", host)
-        names = topics.permitted(name, permission)
-        return names is not None and not self._list_permits(is_partial, permission_key(name, permission), names, host)
+        key = permission_key(name, permission) if topics.has_list(name, permission) else setting_key("topic-default")
+        if is_partial(topic_key(name)) or is_partial(key):  # the list may be meant for another topic of this name
+            return True
+        return not self._list_permits(is_partial, key, topics.permitted(name, permission) or (EVERYBODY,), host)
 
     def _setting_permits(self, is_partial: IsPartial, setting: str, host: int) -> bool:
         return self._list_permits(is_partial, setting_key(setting), self._registry.host_lists[setting], host)

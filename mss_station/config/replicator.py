@@ -75,6 +75,11 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
     return LanNode(own.id, image, boot, LAN_SETTINGS, schema.role, signer.sign, is_signed, schema.is_log_head)
 
 
+def assumes_absence(key: str, value: bytes | None) -> bool:
+    """Return whether an entry is a host's record or the empty list of a new group, and must not replace one unseen."""
+    return key.startswith(schema.HOSTS) or (key.startswith(GROUPS) and value == names_value(()))
+
+
 class ConfigReplicator:
     """The `Participant` (see `mss_station/runtime/participant.py`) that runs a `LanNode` and updates the registry.
 
@@ -102,6 +107,8 @@ class ConfigReplicator:
         """Whether the node was behind when the registry was last updated, or has been since."""
         self._has_input = False
         """Whether the node has been given work since it was last flushed."""
+        self.are_changes_local = False
+        """Whether this station has written all the entries whose changes the subscribers are being given."""
         self._last_sent: dict[str, int] = {}
         """By peer id: the number of the last packet that a connection has accepted."""
         self._started = False
@@ -142,14 +149,19 @@ class ConfigReplicator:
         is_behind = has_peers and (not is_linked or self._was_behind)
         facts = (has_peers, is_behind, bool(completeness.transfers), completeness.is_new)
         if self._state is None or self._state[0] != facts:
-            provisional = ProvisionalPermissions(self._registry, completeness) if completeness.transfers else None
-            self._state = facts, CatchUpState(*facts, provisional)
+            self._state = facts, CatchUpState(*facts, ProvisionalPermissions(self._registry, completeness))
         return self._state[1]
 
     def fetch(self) -> int:
         """Call `CatchUp.fetch` in the open tick."""
         self._has_input = True
         return self.catch_up.fetch()
+
+    def expect(self, ids: Iterable[str]) -> None:
+        """Call `CatchUp.expect` for these peers in the open tick."""
+        self._has_input = True
+        for id in ids:
+            self.catch_up.expect(id)
 
     def peer_lost(self, id: str) -> None:
         """Stop waiting for a peer without a connection. Its packet fails now, so that it cannot delay a new link."""
@@ -165,18 +177,15 @@ class ConfigReplicator:
     def put(self, key: str, value: bytes | None) -> Version:
         """Write an entry in the open tick. None deletes it.
 
-        A station that is incomplete, or that most others do not answer, cannot know their hosts, so its enrolments
-        yield to theirs. A new key for such a host yields too, because it would otherwise bring back a number that has
-        lost elsewhere. So does the empty list that creates a host group, which would replace the members of one.
+        An incomplete station, or one that peers do not answer, cannot know their hosts, so its enrolments yield to
+        theirs. A new key for such a host yields too, or it would bring back a number that has lost elsewhere.
 
         Raises:
             LanRefused: The node accepts no local updates at present. Nothing has changed.
         """
-        is_doubtful = self._registry.catch_up.is_incomplete or self.inquiries.is_in_minority(self._node.peers())
-        if key.startswith(schema.HOSTS):
-            yields = is_doubtful or key in self.entries
-        else:
-            yields = is_doubtful and key.startswith(GROUPS) and value == names_value(())
+        is_cut_off = self.inquiries.is_in_minority(self._node.peers()) or self.inquiries.has_stalled_peer
+        is_doubtful = is_cut_off or self._registry.catch_up.is_incomplete
+        yields = (is_doubtful and assumes_absence(key, value)) or (key.startswith(schema.HOSTS) and key in self.entries)
         version = self._node.put(key, value, yields=yields)
         self._has_input = True
         self.confirmations.stage(key, version)
@@ -278,6 +287,7 @@ class ConfigReplicator:
 
     def _flush_node(self) -> None:
         changes: list[Change] = []
+        self.are_changes_local = True
         for effect in self._node.flush():
             match effect:
                 case LanPersist(batch):
@@ -285,6 +295,7 @@ class ConfigReplicator:
                     self._report_lost_writes(batch)
                 case Changed(entry):
                     changes += self._registry.apply(entry)
+                    self.are_changes_local &= entry.version.node == self._own.id
                 case Dropped(key):
                     changes += self._registry.drop(key)
                     self.confirmations.forget(key)

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from roamcast.middleware.model.config_records import LanImage
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_schema import TOPICS
+from roamcast.mss_station.errors import NotFound, NotNow
 from roamcast.mss_station.store import read_entries, read_incomplete, read_lan
 from roamcast.mss_station.system.files import StationConfig, read_station
 
@@ -44,6 +46,17 @@ def read_incomplete_warning(path: Path) -> str | None:
     if read_station(path).info.id in sources:
         return "the configuration is incomplete: this station has not caught up since it joined; let it run and link"
     return incomplete_warning(sources)
+
+
+@contextmanager
+def absence_checked(path: Path) -> Iterator[None]:
+    """Turn NotFound into NotNow at an incomplete station, or a backend would take a host with a valid key for gone."""
+    try:
+        yield
+    except NotFound as error:
+        if (warning := read_incomplete_warning(path)) is None:
+            raise
+        raise NotNow(f"this station is still catching up, and does not know that host; {warning}") from error
 
 
 def incomplete_warning(sources: Iterable[str]) -> str:

@@ -9,6 +9,7 @@ from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.station_frames import END_MARKS_VERSION
 from roamcast.middleware.peer_link.core import PROBE, SETTLE
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.replicator import LAN_SETTINGS
 from roamcast.mss_station.config.stored import incomplete_warning
 from roamcast.mss_station.errors import StationStarting
 from roamcast.mss_station.runtime.engine import Engine
@@ -63,7 +64,8 @@ class CatchingUp:
         return _Reach.CONNECTING if is_early and is_untried else _Reach.UNLINKED
 
     def _poll_links(self) -> None:
-        if any(self._reach_of(peer) is not self._reach.get(peer.id) for peer in self._registry.stations()):
+        has_changed = any(self._reach_of(peer) is not self._reach.get(peer.id) for peer in self._registry.stations())
+        if has_changed or self._replicator.is_behind:
             self._is_steady = False
             self._engine.open_tick()
 
@@ -89,12 +91,20 @@ class CatchingUp:
             catch_up.unreachable(peer.id)
         elif reach is _Reach.UNLINKED and before is not _Reach.UNLINKED:
             self._replicator.peer_lost(peer.id)
+        elif reach is _Reach.UNLINKED:
+            # The peer's own connection may still deliver, or may have held only the last frames before its crash.
+            recently = self._engine.clock.now() - LAN_SETTINGS.packet_timeout
+            if not port.links.was_heard_since(peer.slot, recently):
+                catch_up.unreachable(peer.id)
 
     # ---- the core ----
 
     def _update_core(self) -> None:
         """Pass the core the state that belongs to the registry, which now has the entries of this tick."""
         engine, replicator, core = self._engine, self._replicator, self._engine.core
+        if slots := core.take_better_informed():
+            replicator.expect(peer.id for peer in self._registry.stations() if peer.slot in slots)
+            return  # the replicator calls again
         state = replicator.state(is_linked=engine.is_linked)
         if state is not self._registry.catch_up:
             self._registry.catch_up = state

@@ -84,7 +84,7 @@ class Reconciler:
         if MembersChanged() in changes:
             self._membership.update_core()
         if TopicsChanged() in changes:
-            self._engine.core.set_topics(self._registry.topics())
+            self._engine.core.set_topics(self._registry.topics(), is_local=self._engine.replicator.are_changes_local)
         if LayoutChanged() in changes:
             self._engine.core.set_layout(self._registry.layout())
 

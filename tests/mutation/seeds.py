@@ -216,12 +216,12 @@ KILLS = (
     Kill("disk:DropInbox", "cmd", 3, "read again", MAIL_CRASHES),
     Kill("late:DropInbox", "cmd", 3, "read again", MAIL_CRASHES),
     # LAN update.
-    Kill("no_start_exchange", "lan", 1, "not converged", {"story": "plain"}),
+    Kill("no_start_exchange", "lan", 2, "not converged", {"story": "plain"}),
     Kill("raw_clock", "lan", 1, "version regressed", {"story": "clocks"}),
     Kill(
         "no_boot",
         "lan",
-        15,
+        16,
         "version conflict",
         {"story": "backup", "clock_back": True, "old_backups": 0, "young_backups": 2},
     ),
@@ -232,13 +232,21 @@ KILLS = (
         "deleted key resurrected",
         {"story": "backup", "old_backups": 2, "young_backups": 0, "purges": True},
     ),
-    Kill("former_speaks", "lan", 5, "not converged", {"story": "night"}),
+    Kill("former_speaks", "lan", 6, "not converged", {"story": "night"}),
     Kill("no_repeat", "lan", 1, "not converged", {"story": "partition"}),
-    Kill("stale_relays", "lan", 1, "stale entry sent", {"story": "night"}),
+    Kill("stale_relays", "lan", 4, "stale entry sent", {"story": "night"}),
     # An entry is durable before it is acknowledged, and so is the time at which the node was last up to date.
     Kill("late:PutEntry", "lan", 16, "holders shrank", {"story": "plain"}),
     Kill("disk:PutAlive", "lan", 20, "update late", {"story": "plain", "purges": True}),
     Kill("disk:PutEntry", "lan", 1, "not caught up", {"story": "plain"}),
+    # Catching up.
+    Kill("mark_before_entries", "lan", 21, "not caught up", {}),
+    Kill("drops_unnumbered", "lan", 31, "not caught up", {}),
+    Kill("mark_after_gap", "lan", 33, "not caught up", {}),
+    Kill("offer_unsent", "lan", 181, "not caught up", {}),
+    Kill("mixture_spreads", "lan", 7, "not caught up", {}),
+    Kill("disk:PutIncomplete", "lan", 5, "not caught up", {}),
+    Kill("denial_unchecked", "topics", 1, "ended without cause", {}),
     # The LOP reference protocol.
     Kill("gack_on_receipt", "clusters", 1, "level 2 early", CLUSTER_LOSS),
     Kill("own_ack_immediate", "clusters", 1, "level 2 early", CLUSTER_LOSS),

@@ -18,7 +18,6 @@ from roamcast.middleware.model.config_records import (
     LanPacket,
     LanWrite,
     PutEntry,
-    PutIncomplete,
     Version,
 )
 from roamcast.middleware.simulator.checkers.lan import LanChecker
@@ -39,7 +38,6 @@ class CatchUpChecker:
         self._offers: dict[int, tuple[int, Snapshot]] = {}
         self._pasts: dict[tuple[str, Version], Snapshot] = {}
         """What the author of each entry had when it wrote; nothing if it was incomplete."""
-        self._is_complete: dict[int, bool] = {}
         self._unchecked: dict[int, list[Entry]] = {}
         self._dropped: dict[str, None] = {}
         self._has_removal = False
@@ -66,12 +64,9 @@ class CatchUpChecker:
     def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
         """Check a commit, which `stores` has seen."""
         number = node.number
-        if number not in self._is_complete:
-            self._is_complete[number] = not node.disk.load().incomplete
+        is_complete = not node.disk.state.incomplete
         for write in writes:
             match write:
-                case PutIncomplete(sources):
-                    self._is_complete[number] = not sources
                 case DropEntry(key):
                     self._dropped[key] = None
                 case PutEntry(entry) if (member := role(entry.key, entry.value)) is not None:
@@ -79,9 +74,9 @@ class CatchUpChecker:
                 case PutEntry(entry) if (entry.key, entry.version) in self._pasts:
                     self._unchecked.setdefault(number, []).append(entry)
                 case PutEntry(entry):
-                    past = dict(self._stores.has(number)) if self._is_complete[number] else {}
+                    past = dict(self._stores.has(number)) if is_complete else {}
                     self._pasts[entry.key, entry.version] = past
-        if self._is_complete[number] and not (self._stores.rolled_back or self._has_removal):
+        if is_complete and not (self._stores.rolled_back or self._has_removal):
             for entry in self._unchecked.pop(number, ()):
                 self._require(number, self._pasts[entry.key, entry.version], f"is complete with {entry.key}")
 

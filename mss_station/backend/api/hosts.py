@@ -22,6 +22,7 @@ from roamcast.mss_station.backend.api.shapes import (
     Paging,
     changed,
 )
+from roamcast.mss_station.config.stored import absence_checked
 from roamcast.mss_station.errors import HostRevoked, NameTaken
 
 enrolment = APIRouter(tags=["hosts"])
@@ -84,7 +85,8 @@ def enrol_host(new: NewHost, request: Request, token: Caller, admin: Station) ->
 @enrolment.get("/hosts/{name}")
 def get_host(name: NameInPath, token: Caller, admin: Station) -> Host:
     """Return an enrolled or revoked host."""
-    host = admin.hosts.get(name)
+    with absence_checked(admin.path):
+        host = admin.hosts.get(name)
     check_reach(token, admin, name)
     return host
 

@@ -40,7 +40,7 @@ MUTANTS = (
     Mutant(
         "refuses_while_behind",
         "A message is refused although its recipient or permission may be on its way.",
-        Edit(UPLINK, "Uplink._data", "catch_up.is_behind", "False"),
+        Edit(UPLINK, "Uplink._data", "self._awaits_configuration(session, frame)", "False"),
     ),
     Mutant(
         "leave_overtakes_held",

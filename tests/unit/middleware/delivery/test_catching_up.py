@@ -10,7 +10,7 @@ from roamcast.middleware.model.host_frames import Leave, Left, Msg, Uack, Wait
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
 from tests.unit.middleware.conftest import record_ticks
-from tests.unit.middleware.custody.on_topics import SUB, TOPIC, configure, subscribe
+from tests.unit.middleware.custody.on_topics import SUB, TOPIC, configure, subscribe, topics
 from tests.unit.middleware.fake_host import GAP
 
 SETTLED = CatchUpState(has_peers=True)
@@ -74,6 +74,58 @@ def test_a_denial_pauses_the_stream_and_a_check_decides(net, crowd, is_attached,
         configure(net, 1)
     check(net, 1)
     assert a.got == [b"+t", b"~t" if is_revoked else b"news", b"direct"]
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_an_incomplete_station_does_not_end_a_subscription_that_the_host_repeats(net, crowd, is_paused):
+    a, _, _, p = crowd
+    subscribe(net, a)
+    set_state(net, 1, CatchUpState(has_peers=True, is_incomplete=True, is_provisional=lambda *entry: True))
+    configure(net, 1, deny=[a] * is_paused)
+    subscribe(net, a)
+    p.publish(TOPIC, "t", b"news")
+    configure(net, 1)
+    assert a.got == [b"+t", b"+t", b"news"]
+
+
+def test_a_repeated_subscription_waits_for_the_check_of_its_denial(net, crowd):
+    a = crowd[0]
+    set_state(net, 1, SETTLED)
+    subscribe(net, a)
+    configure(net, 1, deny=[a])
+    assert [type(frame) for frame in a.publish(SUB, "t")] == [Wait]
+    a.received.clear()
+    configure(net, 1)
+    assert a.frames(Uack) and a.got == [b"+t"]
+
+
+@pytest.mark.parametrize(("is_granted_here", "last"), [(True, b"~t"), (False, b"between")])
+def test_only_an_entry_of_a_peer_can_undo_a_local_revocation(net, crowd, is_granted_here, last):
+    a, _, _, p = crowd
+    set_state(net, 1, SETTLED)
+    subscribe(net, a)
+    net.tick(1, lambda core: core.set_topics(topics(deny=[a]), is_local=True))
+    p.publish(TOPIC, "t", b"between")
+    net.deliver()
+    net.tick(1, lambda core: core.set_topics(topics(), is_local=is_granted_here))
+    net.deliver()
+    assert a.got == [b"+t", last]
+
+
+def test_a_subscription_in_the_log_shows_that_its_station_knows_more(net, crowd):
+    configure(net, 3, deny=[crowd[0]])
+    subscribe(net, crowd[0])
+    assert [list(net.cores[slot].take_better_informed()) for slot in (2, 3, 3)] == [[], [1], []]
+
+
+@pytest.mark.rules(sender_backlog_max=100)
+def test_a_quota_refuses_nothing_until_the_station_has_caught_up(net, crowd):
+    a = crowd[0]
+    set_state(net, 1, BEHIND)
+    assert [type(frame) for frame in a.send(b"x" * 200, "b")] == [Wait]
+    set_state(net, 1, SETTLED)
+    a.resend()
+    assert a.got == [b"refused"]
 
 
 def test_a_check_does_not_cover_a_later_denial(net, crowd):

@@ -106,7 +106,13 @@ def test_a_peer_that_crashes_before_it_has_anything_to_give_leaves_the_others_co
 def test_a_complete_peer_stands_in_for_the_source(make_lan):
     lan = missed(make_lan, "c")
     cut_short(lan)
-    lan.run(2 * lan.settings.exchange_interval)
+    lan.run(lan.settings.packet_timeout)
+    lan.stop("c")
+    lan.start("c")
+    lan.act("c", lambda node: node.catch_up.unreachable("a"))
+    lan.delay = 10 * MS
+    while behind(lan, "c"):
+        lan.run(10 * MS)
     assert count(lan, "c") == len(KEYS) and not lan.images["c"].incomplete
 
 
@@ -153,7 +159,14 @@ def test_two_new_nodes_do_not_take_each_other_for_complete(make_lan):
     lan.start("b", "c")
     lan.run(2 * lan.settings.exchange_interval)
     assert all(lan.up[name].catch_up.completeness.is_new for name in "bc")
+    lan.lose = lambda source, target, packet: {source, target} == {"a", "c"}
+    lan.delay = 10 * MS
+    lan.run(lan.settings.packet_timeout)
     lan.start("a")
+    while lan.up["c"].catch_up.completeness.is_new:  # b catches up first, because its link to c is slow
+        lan.wire.sort(key=lambda sent: "c" in sent[1][:2])
+        lan.deliver_packet(*lan.wire.pop(0)[1])
+    assert count(lan, "c") == len(KEYS)
     lan.run(lan.settings.exchange_interval)
     assert lan.is_equal() and not any(image.incomplete for image in lan.images.values())
 

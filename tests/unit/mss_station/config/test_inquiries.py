@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from roamcast.mss_station.config import schema
-from roamcast.mss_station.config.inquiries import REPEAT_AFTER, Inquiries, Inquiry
+from roamcast.mss_station.config.inquiries import REPEAT_AFTER, STALLED_AFTER, Inquiries, Inquiry
 from tests.unit.mss_station.config.test_replicator import ANN, Pair, Station, pair  # noqa: F401 (a fixture)
 
 KEY = schema.host_key("ann")
@@ -76,6 +76,17 @@ def test_an_inquiry_goes_ahead_of_a_transfer_in_either_direction(pair, seed, wri
     carry_until_answered(pair, inquire(pair.one), random.Random(seed))
     assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == ANN
     assert min(len(pair.one.disk.entries), len(pair.other.disk.entries)) < 500
+
+
+def test_a_running_peer_that_acknowledges_nothing_is_left_out_and_its_hosts_win(pair):  # noqa: F811
+    one, inquiry = pair.one, inquire(pair.one)
+    one.now += STALLED_AFTER
+    one.tick()
+    one.port.inquiries.set_reachable({"s2": True})
+    one.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
+    assert not inquiry.questions and one.disk.entries[KEY].version.time == 0
+    pair.settle()
+    assert inquire(one).questions
 
 
 def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):  # noqa: F811

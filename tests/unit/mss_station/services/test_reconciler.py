@@ -40,7 +40,9 @@ class Bench:
         self.metrics = Metrics()
         engine = Mock()
         engine.clock.now.return_value = 1
-        engine.core = SimpleNamespace(set_topics=self.topics.append, set_layout=self.layouts.append)
+        engine.core = SimpleNamespace(
+            set_topics=lambda topics, is_local: self.topics.append(topics), set_layout=self.layouts.append
+        )
         self.reconciler = Reconciler(
             own=OWN,
             registry=self.directory,
