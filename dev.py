@@ -129,7 +129,7 @@ COMMANDS = {
         "run the simulator on fresh seeds; --tests runs the seeded tests, --real a fleet of real agents",
         ["python -m tests.soak"],
         ["station"],
-        {"--tests": ["audit", "test"], "--real": ["audit"]},
+        {"--tests": ["audit", "test"], "--real": ["audit"], "--operations": ["backend", "test"]},
     ),
     "fuzz": Command("feed random and mutated frames to the decoders", ["python -m tests.fuzz"], ["station"]),
     "vectors": Command(

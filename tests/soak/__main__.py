@@ -2,8 +2,8 @@
 
 The simulator runs a batch of seeds of each scenario in turn. The first failure stops the soak; ``roamcast-simulate``
 prints the violation and the command that reproduces it. With ``--tests``, the soak repeats the seeded tests instead.
-With ``--real``, it runs the endurance test in the package `real`, and with ``--real --small`` the seeds of the package
-`small`.
+With ``--real``, it runs the endurance test in the package `real`. With ``--small`` or ``--operations`` as well, it runs
+the seeds of the package of that name.
 """
 
 from __future__ import annotations
@@ -88,16 +88,26 @@ def main(argv: Sequence[str]) -> int:
     subject.add_argument("--real", action="store_true", help="run three stations and real agents under faults instead")
     parser.add_argument("--enrolled", type=int, default=Plan.enrolled, help="with --real (default: %(default)s)")
     parser.add_argument("--attached", type=int, default=Plan.attached, help="with --real (default: %(default)s)")
-    parser.add_argument("--small", action="store_true", help="with --real: run seeds of small groups under all faults")
-    parser.add_argument("--count", type=int, help="with --small: run this many seeds, whatever time they take")
-    parser.add_argument("--keep", action="store_true", help="with --small: keep the files of passed seeds too")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--small", action="store_true", help="with --real: run seeds of small groups under all faults")
+    kind.add_argument(
+        "--operations", action="store_true", help="with --real: run seeds of routine operations on thousands of hosts"
+    )
+    parser.add_argument("--count", type=int, help="with --small or --operations: run this many seeds, however long")
+    parser.add_argument("--keep", action="store_true", help="with --small or --operations: keep passed seeds' files")
+    parser.add_argument(
+        "--stations-from", metavar="SOURCE", help="with --operations: a source tree, or a recorded release's version"
+    )
     options = parser.parse_args(argv)
-    if options.keep and not options.small:
-        parser.error("--keep needs --real --small")
-    if options.small and not options.real:
-        parser.error("--small needs --real")
-    if options.count is not None and not (options.small and options.count > 0):
-        parser.error("--count needs --real --small, and must be at least 1")
+    has_seeds = options.small or options.operations
+    if options.keep and not has_seeds:
+        parser.error("--keep needs --real --small or --real --operations")
+    if has_seeds and not options.real:
+        parser.error(f"{'--small' if options.small else '--operations'} needs --real")
+    if options.count is not None and not (has_seeds and options.count > 0):
+        parser.error("--count needs --real --small or --real --operations, and must be at least 1")
+    if options.stations_from and not options.operations:
+        parser.error("--stations-from needs --real --operations")
     if not Plan.processes <= options.attached <= options.enrolled:
         parser.error(f"--attached must be from {Plan.processes} to --enrolled")
     seed = secrets.randbits(40) if options.seed is None else options.seed
@@ -105,6 +115,10 @@ def main(argv: Sequence[str]) -> int:
     signal.signal(signal.SIGTERM, lambda signum, _frame: sys.exit(128 + signum))
     if options.small:
         return soak_small(seed, options.count, 60 * options.minutes, options.keep)
+    if options.operations:
+        from tests.soak.operations.command import soak_operations  # only this soak needs the extra `test`
+
+        return soak_operations(seed, options.count, 60 * options.minutes, options.keep, options.stations_from)
     if options.real:
         return soak_real(
             Plan(seed=seed, faults_s=60 * options.minutes, enrolled=options.enrolled, attached=options.attached)

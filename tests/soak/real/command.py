@@ -1,4 +1,4 @@
-"""`dev.py soak --real`: run the endurance test or seeds of small groups in temporary directories, and report."""
+"""`dev.py soak --real`: run the endurance test or the seeds of a soak in temporary directories, and report."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import itertools
 import shutil
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from examples.demo.worker_process import WorkerFailed
@@ -15,6 +16,9 @@ from tests.soak.real.run import Endurance
 from tests.soak.real.small_disk import enter_namespace
 from tests.soak.small.run import run
 from tests.soak.small.scenario import Scenario
+
+Play = Callable[[int, Path], list[str]]
+"""Runs a seed in an empty directory, and returns its failures."""
 
 
 def soak_real(plan: Plan) -> int:
@@ -39,6 +43,21 @@ def soak_real(plan: Plan) -> int:
 
 
 def soak_small(first: int, count: int | None, seconds: float, keep: bool = False) -> int:
+    """Run seeds of small groups, as `run_seeds` describes."""
+
+    def play(seed: int, home: Path) -> list[str]:
+        announce(seed, scenario := Scenario.of(seed), "--small")
+        return run(scenario, home).failures
+
+    return run_seeds(play, first, count, seconds, keep)
+
+
+def announce(seed: int, scenario: object, options: str) -> None:
+    print(f"soak: seed {seed}: {scenario}", flush=True)
+    print(f"soak: repeat it with: python3 dev.py soak --real {options} --seed {seed} --count 1", flush=True)
+
+
+def run_seeds(play: Play, first: int, count: int | None, seconds: float, keep: bool) -> int:
     """Run `count` seeds from `first` on, or as many as begin within `seconds`. Return 0 if all have passed.
 
     The directory of a seed that has passed is removed, unless `keep` is true.
@@ -46,7 +65,7 @@ def soak_small(first: int, count: int | None, seconds: float, keep: bool = False
     end = time.monotonic() + seconds
     failed = []
     for done, seed in enumerate(itertools.count(first), 1):
-        if not _passes(seed, keep):
+        if not _passes(play, seed, keep):
             failed.append(seed)
         if done == count or (count is None and time.monotonic() >= end):
             break
@@ -54,14 +73,10 @@ def soak_small(first: int, count: int | None, seconds: float, keep: bool = False
     return 1 if failed else 0
 
 
-def _passes(seed: int, keep: bool) -> bool:
-    scenario = Scenario.of(seed)
+def _passes(play: Play, seed: int, keep: bool) -> bool:
     home = Path(tempfile.mkdtemp(prefix=f"roamcast-soak-{seed}-"))
-    print(f"soak: seed {seed}: {scenario}", flush=True)
-    print(f"soak: repeat it with: python3 dev.py soak --real --small --seed {seed} --count 1", flush=True)
-    result = run(scenario, home)
-    if result.failures:
-        print(f"soak: seed {seed} FAILED", *result.failures, f"The logs and stores are in {home}", sep="\n", flush=True)
+    if failures := play(seed, home):
+        print(f"soak: seed {seed} FAILED", *failures, f"The logs and stores are in {home}", sep="\n", flush=True)
         return False
     if keep:
         print(f"soak: seed {seed} passed; its files are in {home}", flush=True)

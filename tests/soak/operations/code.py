@@ -1,0 +1,81 @@
+"""The code that runs the stations, their commands and their APIs: the current one, or another from 0.4.0 on."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import IO
+from unittest.mock import patch
+
+from roamcast.mss_station import cli
+from roamcast.mss_station.testing import GroupError
+from roamcast.mss_station.testing.fork_server import Forked, ForkServer
+from tests.compat.releases import RELEASES
+
+COMMAND_S = 180
+FOLDERS = ("mh_agent", "middleware", "mss_station", "transport")
+PRELOADED = ("cli.commands", "cli.run", "cli.hosts", "cli.topics", "cli.config", "backend.api.process")
+
+
+class Code:
+    """Starts `mss-station` from the package `roamcast` in the directory `root`, or from the installed one."""
+
+    def __init__(self, root: Path | None = None) -> None:
+        self._root = root
+        self._server = ForkServer(__name__, *(f"roamcast.mss_station.{name}" for name in PRELOADED))
+        with patch.object(sys, "path", [str(root), *sys.path] if root else sys.path):  # the server copies the path
+            self.check("--version")
+
+    @classmethod
+    def of(cls, source: str, scratch: Path) -> Code:
+        """Return the code of a recorded release or a source tree. It needs the empty directory `scratch`."""
+        for release in RELEASES:
+            if release.version == source:
+                return cls(release.unpack("source", scratch))
+        if not all(Path(source, folder).is_dir() for folder in FOLDERS):
+            raise GroupError(f"{source} is neither a release that tests/compat has recorded nor a source tree")
+        (scratch / "roamcast").mkdir()
+        for folder in FOLDERS:
+            (scratch / "roamcast" / folder).symlink_to(Path(source, folder).absolute())
+        return cls(scratch)
+
+    def launch(self, arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str]) -> Forked:
+        """Start a command, as `LocalStation.launch` does."""
+        return self._fork(arguments, output, output, environment)
+
+    def run(self, *arguments: object) -> subprocess.CompletedProcess[str]:
+        """Run a command to its end. Raises GroupError if it hangs."""
+        words = [str(argument) for argument in arguments]
+        with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
+            process = self._fork(words, output, errors, os.environ)
+            try:
+                code = process.wait(COMMAND_S)
+            except subprocess.TimeoutExpired:
+                raise GroupError(f"mss-station {' '.join(words[:4])} still runs after {COMMAND_S} s") from None
+            finally:
+                process.kill()
+            output.seek(0)
+            errors.seek(0)
+            return subprocess.CompletedProcess(words, code, output.read(), errors.read())
+
+    def check(self, *arguments: object) -> str:
+        """Return the output of a command. Raises GroupError if it fails."""
+        done = self.run(*arguments)
+        if done.returncode:
+            raise GroupError(f"mss-station {' '.join(done.args[:4])}: exit {done.returncode}: {done.stderr}")
+        return done.stdout
+
+    def _fork(self, arguments: Sequence[str], output: IO, errors: IO, environment: Mapping[str, str]) -> Forked:
+        with open(os.devnull, "rb") as nothing:
+            streams = (nothing.fileno(), output.fileno(), errors.fileno())
+            return Forked(self._server, partial(_main, self._root, list(arguments)), streams, environment)
+
+
+def _main(root: Path | None, arguments: list[str]) -> int:
+    assert root is None or Path(cli.__file__).is_relative_to(root), f"the code comes from {cli.__file__}"
+    return cli.main(arguments)

@@ -1,0 +1,138 @@
+"""The episodes. In each, a station catches up over slow links, and nobody waits for it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+
+from examples.support.cluster import Station
+from examples.support.link_profiles import LinkProfile
+from roamcast.mss_station.testing import wait_for
+from roamcast.mss_station.testing.waiting import poll
+from tests.soak.operations import workload
+from tests.soak.operations.fleet import BACKENDS
+from tests.soak.operations.group import PATIENCE_S, count_entries, is_ready
+from tests.soak.operations.history import Readiness
+from tests.soak.operations.scenario import ABSENCES, Episode
+from tests.soak.operations.stage import Stage
+
+SLEEPERS = 8
+VISIT_S = 1.0
+HOLD_S = 5.0
+PART_S = 30.0
+
+
+def play(stage: Stage, episode: Episode) -> None:
+    (_return if episode.cause in ABSENCES else _join)(stage, episode)
+    stage.fleet.wake_all()
+    if stage.rng.random() < 0.5:
+        stage.operator.sync(stage.group.members)
+
+
+def _return(stage: Stage, episode: Episode) -> None:
+    group, rng = stage.group, stage.rng
+    station = rng.choice(group.members)
+    others = group.peers_of(station)
+    stage.fleet.put_to_sleep(rng.sample(stage.fleet.phones, SLEEPERS), station)
+    with _absent(stage, station, episode.cause):
+        newcomers = workload.sign_up_burst(stage, others)
+        workload.move_permissions(stage, rng.choice(others))
+        workload.close_vault(stage, others)
+        workload.withdraw(stage, others)
+        stage.operator.sync(others)
+        workload.write_to(stage, newcomers)
+        group.throttle(station, LinkProfile(round_trip_s=rng.uniform(0.1, 0.4), up_bits_per_s=600_000))
+    stage.show(f"{station.id} is back")
+    if episode.cause in ("stop", "kill"):
+        stage.meanwhile(_watch_readiness, stage, station, {*stage.crowd, *newcomers}, False)
+    with stage.repeating(workload.visits(stage, station, newcomers), VISIT_S):
+        workload.besiege(stage, station, newcomers)
+        _upset(stage, station, episode.upset)
+        stage.finish_steps()
+    for name in newcomers:
+        stage.fleet.open(rng.choice(group.members), name, [workload.ALERTS])
+    group.throttle(station, None)
+
+
+@contextmanager
+def _absent(stage: Stage, station: Station, cause: str) -> Iterator[None]:
+    group = stage.group
+    stage.show(f"{cause} of {station.id}")
+    if cause in ("stop", "kill"):
+        group.take_down(station, gently=cause == "stop")
+        yield
+        group.bring_up(station)
+        return
+    with stage.history.isolation():
+        group.cut(station.id, silent=cause == "silence")
+        yield
+        group.wait_linked(station, False)
+        group.reconnect(station)
+        group.wait_linked(station)
+
+
+def _join(stage: Stage, episode: Episode) -> None:
+    group, fleet, rng = stage.group, stage.fleet, stage.rng
+    old, sponsor = rng.choice(group.members), rng.choice(group.members)
+    sleepers = rng.sample(fleet.phones, SLEEPERS)
+    fleet.put_to_sleep(sleepers, old)
+    new = stage.operator.join(sponsor)
+    group.throttle(new, LinkProfile(round_trip_s=rng.uniform(0.05, 0.2)))
+    new.start()
+    stage.show(f"{new.id} has joined at {sponsor.id}")
+    stage.meanwhile(_watch_readiness, stage, new, set(stage.crowd), True)
+    if episode.cause == "replace":
+        stage.show(f"retiring {old.id}")
+        stage.meanwhile(stage.operator.retire, sponsor, old, new)
+    with stage.repeating(workload.visits(stage, new, sleepers[:2]), VISIT_S):
+        workload.besiege(stage, new, sleepers[:2])
+        _upset(stage, new, episode.upset)
+        stage.finish_steps()
+    if episode.cause == "replace":
+        group.wait_retired(old)
+        stage.show(f"{old.id} has exited")
+    group.throttle(new, None)
+    if len(group.members) < 3:  # a host that knew only the former stations could be stranded
+        fleet.refresh_credentials([*BACKENDS, *fleet.phones], new)
+
+
+def _watch_readiness(stage: Stage, station: Station, due: set[str], is_new: bool) -> None:
+    """Wait until a station is ready, and record which of the hosts `due` it lacks then."""
+    start = stage.history.now()
+    wait_for(lambda: is_ready(station), f"{station.id} to be ready", PATIENCE_S)
+    span = stage.history.since(start)
+    stage.show(f"{station.id} is ready")
+    lacking = sorted(due.difference(stage.operator.host_numbers(station)))
+    stage.history.readiness.append(Readiness(station.id, span, is_new, lacking))
+
+
+def _wait_for_a_part(stage: Stage, station: Station) -> None:
+    """Wait until a station has a random share of the entries that it lacks, or for `PART_S` at most."""
+    own, most = count_entries(station), max(map(count_entries, stage.group.members))
+    target = own + stage.rng.uniform(0.2, 0.8) * (most - own)
+    poll(lambda: count_entries(station) >= target, PART_S, pause_s_max=0.3)
+
+
+def _upset(stage: Stage, station: Station, upset: str) -> None:
+    """Let a transfer run for a while, and then interrupt it."""
+    group, history = stage.group, stage.history
+    _wait_for_a_part(stage, station)
+    if upset == "hold":
+        stage.show(f"holding the data to {station.id}")
+        with history.isolation():
+            for proxy in group.links_to(station):
+                proxy.blackhole()
+            time.sleep(HOLD_S)
+            group.reconnect(station)
+            group.wait_linked(station)
+    elif upset != "none":
+        peers = group.peers_of(station)
+        one_peer = stage.rng.sample(peers, min(1, len(peers)))
+        victims = {"kill": [station], "kill-peer": one_peer, "kill-all": [station, *peers]}[upset]
+        stage.show(f"killing {', '.join(victim.id for victim in victims)}")
+        with history.isolation() if set(peers) <= set(victims) else nullcontext():
+            for victim in victims:
+                group.take_down(victim)
+            group.bring_up(*victims)
+            group.wait_linked(station)
