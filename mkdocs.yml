@@ -135,6 +135,7 @@ nav:
           - internals/delta-causal.md
           - internals/causal-unicast.md
           - internals/lan-update.md
+          - internals/catching-up.md
       - internals/kotlin-agent.md
       - internals/audit.md
       - internals/testing.md
