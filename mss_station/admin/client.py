@@ -17,7 +17,7 @@ from roamcast.mss_station.errors import (
     OutcomeUnknown,
     StationStarting,
 )
-from roamcast.mss_station.store import STORE_NAME
+from roamcast.mss_station.store import STORE_NAME, read_incomplete
 from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Crowded, Json, NotRunning, Unread, ask
 
 if TYPE_CHECKING:
@@ -60,6 +60,7 @@ class AdminSession:
         self._mark: Json | None = None
         """The point in the running station's changes that a peer should confirm (see `replication`)."""
         self._has_changed_stopped = False
+        self._was_told_to_wait = False
         self.warnings: tuple[str, ...] = ()
         """After the session, a warning if its changes lack the second copy that the group keeps."""
 
@@ -82,7 +83,8 @@ class AdminSession:
             try:
                 if (answer := self._ask_or_lock(request)) is not None:
                     return answer
-            except (DirectoryInUse, StationStarting, Unread):
+            except (DirectoryInUse, StationStarting, Unread) as error:
+                self._was_told_to_wait |= isinstance(error, StationStarting)
                 if not next(pauses, False):
                     raise
         if offline is not None:
@@ -95,6 +97,8 @@ class AdminSession:
         try:
             answer = _ask(self._path, request)
         except NotRunning:
+            if self._was_told_to_wait and read_incomplete(self._path):
+                raise StationStarting("the station has stopped while it was catching up; start it again") from None
             from roamcast.mss_station.admin.offline import stopped_station  # only this case needs the protocol cores
 
             with ExitStack() as stack:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.lan_update.effects import Changed, LanPersist
@@ -20,7 +21,6 @@ from roamcast.mss_station.admin.changes import change_commands
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import assumes_absence, make_node
 from roamcast.mss_station.config.signing import Signer
-from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotNow
@@ -32,6 +32,9 @@ from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import StationConfig, read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
+
+BLIND_WRITES: Final = (schema.SETTINGS, schema.REVOKED)
+"""The entries whose values do not depend on any other."""
 
 
 class StoppedStation:
@@ -67,10 +70,10 @@ class StoppedStation:
 
     def _put(self, key: str, value: bytes | None) -> Version:
         """Write an entry. An enrolment yields to one that the other stations have made since this one stopped."""
-        if self._node.catch_up.completeness.is_new and self._node.peers() and key.startswith((TOPICS, GROUPS)):
+        if self._node.catch_up.completeness.is_new and self._node.peers() and not key.startswith(BLIND_WRITES):
             raise NotNow(
-                "this station has not finished catching up since it joined, so the change could replace a topic or "
-                "list that it lacks; start it, or use another station"
+                "this station has not finished catching up since it joined, so the change could replace a topic, "
+                "list or host that it lacks; start it, or use another station"
             )
         return self._node.put(key, value, yields=assumes_absence(key, value) and bool(self._node.peers()))
 

@@ -77,6 +77,7 @@ def stored_form(image: DurableState) -> dict[str, Any]:
     form["lan"] = LanImage(
         dict(image.lan.entries), image.lan.alive, [], dict(image.lan.history), dict(image.lan.learned)
     )
+    form["lan"].incomplete = image.lan.incomplete
     for key in image.lan.history:
         form["lan"].forget(key)
     return form

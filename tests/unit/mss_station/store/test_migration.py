@@ -14,6 +14,7 @@ from roamcast.middleware.model.writes import UNKNOWN_POSITION, DurableState, Leg
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import Store, read_lan, read_tail
 from roamcast.mss_station.store.checksums import with_checksum
+from tests.compat.releases import V0_4
 from tests.unit.mss_station.store.conftest import content
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
 from tests.unit.mss_station.store.ticks import make_tick
@@ -66,6 +67,16 @@ def test_an_older_store_is_migrated_with_its_content(directory: Path, version: i
         assert [(key, store.load_item(*divmod(key, 1 << 40))) for key, _ in items] == items
         store.commit(make_tick(90))
         assert store.load().host_states
+
+
+@pytest.mark.parametrize("is_joining", [False, True])
+def test_format_6_is_complete_unless_its_station_has_never_been_up_to_date(directory: Path, is_joining) -> None:
+    old = V0_4.unpack("group", directory / "old") / "south"
+    query(old, "UPDATE self SET alive = 0 WHERE ?", is_joining)
+    lan = read_lan(old)
+    assert dump(old)[0] == 6
+    assert migrated(old).lan == replace(lan, incomplete=frozenset({"south"} if is_joining else ()))
+    assert schema(old) == schema(directory)
 
 
 def test_a_tail_of_format_2_is_discarded(tmp_path: Path) -> None:
