@@ -18,6 +18,7 @@ from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.admin.changes import change_commands
+from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import assumes_absence, make_node
 from roamcast.mss_station.config.signing import Signer
