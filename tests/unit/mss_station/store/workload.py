@@ -234,6 +234,8 @@ class Workload:
             changes=any_value(rng, tuple[Change, ...]),
             ended={end.topic: end for end in any_value(rng, tuple[EndedSub, ...])},
         )
+        if state.own_floor == (0,):  # this equals the empty vector, and is stored as that
+            state.own_floor = ()
         return PutHostState(state)
 
     def duplicate_id(self) -> MessageId:
