@@ -22,7 +22,7 @@ from roamcast.middleware.custody.handoff import spool_parts
 from roamcast.middleware.custody.replay import spool_in_flight
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.membership.kept_bodies import KeptBodies
-from roamcast.middleware.model.effects import HandedOver, Reject, SendPeer
+from roamcast.middleware.model.effects import HandedOver, Reject, Renew, SendPeer
 from roamcast.middleware.model.host_frames import Move
 from roamcast.middleware.model.host_state import Stage
 from roamcast.middleware.model.rows import HostId, SpoolItem
@@ -97,6 +97,14 @@ class Drain:
             station.set_view(replace(station.view, retiring=successor))
             station.notice("warning", "retiring", heir=successor)
             self._due = station.now
+
+    def cancel(self) -> None:
+        """Serve hosts again if every other station has been removed. The records are still here, even if offered."""
+        station = self.station
+        if self._successor and not station.fifo.peers:
+            station.set_view(replace(station.view, retiring=0, handing_over=False, serving=True))
+            station.notice("warning", "retirement-cancelled", reason="no other station remains")
+            station.out.append(Renew())
 
     def set_driver_obstacles(self, obstacles: tuple[str, ...]) -> None:
         """Set the driver's own reasons to delay the retirement. The handover begins only when there are none."""

@@ -161,7 +161,7 @@ class HandedOver:
 
 @dataclass(slots=True)
 class Renew:
-    """Rebuild the core from the store. This joining station has its sponsor's snapshot, so the new core is a member."""
+    """Rebuild the core from the store, as an ordinary member: its snapshot is complete, or its retirement cancelled."""
 
 
 GroupEffect = Renew | Halt | SlotGiven | HandedOver

@@ -465,6 +465,10 @@ class StationCore:
         """Start retiring this station. `heir` is the successor's slot: it adopts absent hosts; attached ones move."""
         self.drain.retire(heir)
 
+    def cancel_retirement(self) -> None:
+        """End this station's retirement if it is the last member. `Renew` then follows."""
+        self.drain.cancel()
+
     def set_external_obstacles(self, obstacles: tuple[str, ...]) -> None:
         """Set the driver's own reasons to delay a retirement. The handover starts only when there are none."""
         self.drain.set_driver_obstacles(obstacles)

@@ -13,8 +13,9 @@ from roamcast.mss_station.admin.backup import write_backup
 from roamcast.mss_station.admin.recovery import Recovery, recover
 from roamcast.mss_station.admin.restore import unpack
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
-from roamcast.mss_station.cli.changes import warn_if_incomplete
+from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
 from roamcast.mss_station.errors import DirectoryInUse, UsageError
+from roamcast.mss_station.store import read_incomplete
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.markers import rollback_reason
 from roamcast.transport.plain_text import printable
@@ -26,6 +27,11 @@ NEW_STATION: Final = (
     "new one fetches the current state from it. A lone station continues from the old state, and every host gets a "
     "Discontinuity. This cannot be undone, and is not needed after a crash."
 )
+INCOMPLETE_COPY: Final = (
+    "this copy was made while its station was catching up, so it may lack any number of hosts, permissions and "
+    "revocations. If you have another backup, restore that instead, before you start the station"
+)
+
 NOT_MARKED: Final = """\
 Nothing shows that {dir} is an old copy. After a crash or a power loss, `mss-station run` suffices.
 Replace the station for good? [y/N]"""
@@ -111,7 +117,6 @@ def restore(options: argparse.Namespace) -> str:
     choices = _choices(options)
     info = unpack(options.file, options.dir, Clock().wall())
     _progress(f"unpacked the backup of {info.station} from {info.time}")
-    warn_if_incomplete(options.dir)
     return _recover(options, choices)
 
 
@@ -140,6 +145,8 @@ def _choices(options: argparse.Namespace) -> Recovery:
 def _recover(options: argparse.Namespace, choices: Recovery) -> str:
     result = recover(options.dir, choices, Clock().wall(), _progress)
     station = result.station
+    if result.alone and read_incomplete(options.dir):
+        warn([INCOMPLETE_COPY])
     if options.json:
         return json.dumps({"group": station.group, "station": station.id, "slot": station.slot, "alone": result.alone})
     if result.alone:

@@ -502,7 +502,7 @@ class Engine:
     # ---- reload ----
 
     def _request_reload(self, effect: Renew) -> None:
-        """Reload after this tick: the snapshot is complete, so the store is that of a full member."""
+        """Reload after this tick: the store has become that of an ordinary member."""
         self._reload_requested = True
 
     def _reload(self, *, rolled_back: bool) -> None:

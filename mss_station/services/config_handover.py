@@ -30,11 +30,11 @@ class ConfigHandover:
 
     def check_open(self) -> None:
         """Raise NotNow if a change would delay the end of the retirement."""
-        if self._is_closed and self._registry.stations():
+        if self._is_closed:
             raise NotNow("this station is being retired, and takes no more changes; make the change at another one")
 
     def _start(self) -> None:
-        self._offer = None
+        self._offer, self._is_closed = None, False
 
     def _advance(self) -> None:
         core, replicator = self._engine.core, self._engine.replicator

@@ -76,7 +76,7 @@ class Eraser:
 
     def _correct_entries(self) -> None:
         """Revoke the keys and delete the member entries that were written without knowledge of an erasure."""
-        if not self._engine.is_linked:
+        if not (self._engine.is_linked and self._registry.catch_up.is_settled):  # those entries may be on their way
             return
         with suppress(LanRefused):  # this station's configuration is stale, so try again later
             names = [name for name in self._names[-NAMES_PER_STEP:] if name in self._registry.erased]

@@ -102,6 +102,8 @@ class MembershipService:
             successor = self._eligible_successor(own.heir)
             if successor is not None:
                 core.retire(successor.slot)
+        if own is not None and own.state not in ENDED and not self._registry.stations():
+            core.cancel_retirement()
 
     def _maintain(self) -> None:
         """Apply the changes that come from the passage of time or from the peers' views."""
@@ -167,6 +169,8 @@ class MembershipService:
         """Return `own` with the core's retirement state. A retirement that has begun overrides the record."""
         if own.state in ENDED:
             return own
+        if not self._registry.stations():  # the last station cannot retire
+            return replace(own, state=ACTIVE, heir=None)
         if self._handed_to is not None:
             return replace(own, state=RETIRED, heir=self._name(self._handed_to))
         retiring_to = self._engine.core.view.retiring

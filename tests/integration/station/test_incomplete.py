@@ -42,7 +42,7 @@ def test_a_station_whose_transfer_is_cut_short_serves_warns_and_takes_changes(tm
         assert len(s2.admin.groups.get("readers").hosts) == 2_000 and "config_incomplete" not in problems(s2)
 
 
-def test_a_new_station_does_not_give_up_the_only_complete_copy(tmp_path):
+def test_a_new_station_does_not_give_up_the_only_complete_copy(tmp_path, capsys):
     with LateGroup(tmp_path, 1) as group:
         (old,) = group.stations
         group.add_readers(4_000)
@@ -58,6 +58,26 @@ def test_a_new_station_does_not_give_up_the_only_complete_copy(tmp_path):
         new.stop()
         with pytest.raises(NotNow, match="could replace a topic"):
             new.admin.topics.add("news")
+        assert cli.main(["recover", str(new.directory), "--alone"]) == 0
+        assert "may lack any number of hosts" in capsys.readouterr().err
+
+
+def test_a_retirement_is_cancelled_if_the_only_successor_is_declared_lost(tmp_path):
+    with LateGroup(tmp_path, 1) as group:
+        (old,) = group.stations
+        backend, phone = group.agent("backend", "s1"), group.agent("phone", "s1")
+        phone.suspend()
+        assert backend.send("phone", "waiting").wait(TIMEOUT_S) == "stored"
+        group.add_readers(4_000)
+        new = group.join_slowly()
+        station_command("stations", "retire", old.directory, old.id, "--heir", new.id)
+        new.kill()
+        station_command("stations", "retire", old.directory, new.id, "--lost", "--force")
+        until(lambda: is_ready(old) and "retiring" not in station_command("stations", "list", old.directory), "service")
+        old.admin.topics.add("news")
+        phone.resume()
+        gap, *texts = events_before_the_end(backend, phone)
+        assert isinstance(gap, Discontinuity) and texts == ["waiting"]
 
 
 def test_a_waiting_change_does_not_continue_on_the_store_of_a_station_that_has_crashed(tmp_path, monkeypatch):

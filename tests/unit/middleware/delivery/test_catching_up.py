@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model.catch_up import CatchUpState
-from roamcast.middleware.model.effects import HandedOver
+from roamcast.middleware.model.effects import HandedOver, Renew
 from roamcast.middleware.model.host_frames import Leave, Left, Msg, Uack, Wait
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
@@ -199,3 +199,19 @@ def test_the_configuration_delays_both_ends_of_a_handover(net, crowd, is_handing
     net.tick(1, lambda core: core.set_configuration_obstacles(()))
     net.run(5 * SECOND)
     assert any(HandedOver(2) in effects for effects in ticks)
+
+
+@pytest.mark.rules(slots=(1, 2))
+def test_the_last_station_takes_its_hosts_back_from_a_handover(net, pair):
+    a, b = pair
+    a.misses = (Msg,)
+    b.write(b"in flight", to="a")
+    net.tick(1, lambda core: core.retire(2))
+    net.run(20 * SECOND)
+    assert net.cores[1].view.handing_over
+    net.crash(2)
+    assert Renew() in net.tick(1, lambda core: core.close_station(2, 0), StationCore.cancel_retirement)
+    net.restart(1)
+    a.misses = ()
+    a.attach(1)
+    assert a.got == [GAP, b"in flight"]
