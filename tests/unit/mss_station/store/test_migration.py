@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import json
+import sqlite3
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from roamcast.middleware.model.config_records import Entry, PutAlive, PutEntry, Version
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, DurableState, Legacy, RecordImage, Stream
 from roamcast.mss_station.errors import StoreDamaged
-from roamcast.mss_station.store import Store, read_lan, read_tail
+from roamcast.mss_station.store import STORE_NAME, Store, read_lan, read_tail
 from roamcast.mss_station.store.checksums import with_checksum
+from roamcast.mss_station.store.lan import write_lan
 from tests.compat.releases import V0_4
 from tests.unit.mss_station.store.conftest import content
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
@@ -69,10 +73,15 @@ def test_an_older_store_is_migrated_with_its_content(directory: Path, version: i
         assert store.load().host_states
 
 
-@pytest.mark.parametrize("is_joining", [False, True])
-def test_format_6_is_complete_unless_its_station_has_never_been_up_to_date(directory: Path, is_joining) -> None:
+@pytest.mark.parametrize(
+    ("alive", "hosts", "is_joining"), [(1, 0, False), (1, 100, False), (0, 0, True), (0, 5, False), (0, 100, True)]
+)
+def test_format_6_is_complete_unless_its_first_transfer_may_be_unfinished(directory, alive, hosts, is_joining) -> None:
     old = V0_4.unpack("group", directory / "old") / "south"
-    query(old, "UPDATE self SET alive = 0 WHERE ?", is_joining)
+    query(old, "DELETE FROM lan_entry WHERE key NOT GLOB 'stations/*'")
+    entries = [Entry(f"hosts/h{number}", Version(1, 0, "north", 1), b"") for number in range(hosts)]
+    with closing(sqlite3.connect(old / STORE_NAME)) as connection, connection:
+        write_lan(connection, [PutAlive(alive), *map(PutEntry, entries)])
     lan = read_lan(old)
     assert dump(old)[0] == 6
     assert migrated(old).lan == replace(lan, incomplete=frozenset({"south"} if is_joining else ()))
