@@ -8,18 +8,17 @@ from pathlib import Path
 from typing import TypeVar
 
 from examples.support.cluster import Cluster, Station
-from examples.support.link_profiles import LinkProfile
 from roamcast.mss_station import Error, NewHost
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.store import read_lan
-from roamcast.mss_station.testing.fault_proxy import Proxy
+from tests.support.incoming_links import reconnect, throttle
 from tests.support.waiting import TIMEOUT_S, until
 
 T = TypeVar("T")
 
-SLOW = LinkProfile(up_bits_per_s=320_000)
+BITS_PER_S = 320_000
 """Carries about 100 hosts a second, however fast the machine is, and lets heartbeats through in time."""
-DISTANT = LinkProfile(round_trip_s=0.2)
+ROUND_TRIP_S = 0.1
 """Holds back the configuration, which takes a round trip for each packet, more than the copy of the message log."""
 
 
@@ -45,13 +44,6 @@ class LateGroup(Cluster):
         """Add names to `@readers`. Each is an entry, which costs less than a host and leaves the log as it is."""
         self.admin.groups.add("readers", [f"reader-{number}" for number in range(count)])
 
-    def links_to(self, station: Station) -> list[Proxy]:
-        return [proxy for (_, target), proxy in self.links.of_stations.items() if target == station.id]
-
-    def throttle(self, station: Station, profile: LinkProfile | None) -> None:
-        for proxy in self.links_to(station):
-            proxy.shape(profile)
-
     @contextmanager
     def missed_by(self, station: Station, how: str) -> Iterator[None]:
         """Keep the block's changes from a station. Afterwards it is linked again, and receives them slowly.
@@ -64,16 +56,15 @@ class LateGroup(Cluster):
             station.stop()
         until(lambda: station.id not in self.stations[0].linked_peers(), f"{station.id} is unlinked")
         yield
-        self.throttle(station, SLOW)
-        for proxy in self.links.select(station.id, None):
-            proxy.heal()
+        throttle(self, station, bits_per_s=BITS_PER_S)
+        reconnect(self, station)
         self._link(station, how)
 
     def join_slowly(self, how: str = "join") -> Station:
         """Join and start the spare station, which receives slowly. With `how` as `killed`, it crashes meanwhile."""
         station = self.join(self.stations[0])
         assert station.has_joined(TIMEOUT_S)
-        self.throttle(station, DISTANT)
+        throttle(self, station, ROUND_TRIP_S)
         self._link(station, how)
         return station
 

@@ -11,6 +11,7 @@ from examples.support.commands import station_command
 from roamcast.mh_agent import Agent, Message, generate_keys
 from roamcast.mss_station.testing.group import wait_attached
 from roamcast.mss_station.testing.waiting import poll
+from tests.support.incoming_links import hold, reconnect, throttle
 from tests.support.late_stations import LateGroup, repeated
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -99,7 +100,7 @@ def test_a_repeated_enrolment_at_a_returning_station_keeps_the_host_and_its_mess
         second = enrol_at(s2)
         assert [each.host for each in second] == [each.host for each in first]
 
-        group.throttle(s2, None)
+        throttle(group, s2)
         wait_attached(backend, "s2")
         assert {backend.send(name, "second").wait(TIMEOUT_S) for name in PHONES} == {"stored"}
         for name, enrolment in zip(PHONES, second, strict=True):
@@ -176,11 +177,9 @@ def test_a_new_station_is_not_ready_while_its_transfer_pauses(tmp_path, how):
         hosts = hosts_at(group.station("s1"))
         new = group.join_slowly(how)
         until(lambda: new.serves() or len(hosts_at(new)) > 50, "the transfer is under way")
-        for proxy in group.links_to(new):
-            proxy.blackhole()
+        hold(group, new)
         if not poll(lambda: is_ready(new), HOLD_S):
-            group.throttle(new, None)
-            for proxy in group.links_to(new):
-                proxy.heal()
+            throttle(group, new)
+            reconnect(group, new)
             until(lambda: is_ready(new), "the station is ready")
         assert hosts_at(new) == hosts
