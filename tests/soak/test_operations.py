@@ -131,6 +131,8 @@ def test_a_downtime_excuses_only_commands_at_that_station(history, station, by_c
 def test_the_messages_of_a_sender_must_keep_their_order(history):
     history.deliveries.append(history.deliveries.pop(2))
     assert kinds(history) == {"out of order"}
+    history.sent[2].state = "abandoned"
+    assert not kinds(history)
 
 
 def test_a_new_device_may_repeat_a_message_once(history):

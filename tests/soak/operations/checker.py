@@ -147,7 +147,7 @@ def _order(history: History) -> Iterator[Finding]:
         if (device := devices.get((host, number))) is not None:
             yield Finding("duplicate", witness, "device replaced" if device != delivery.device else None)
         elif number < newest.get((host, sent.sender), 0):
-            yield Finding("out of order", witness)
+            yield Finding("out of order", witness, "device replaced" if sent.state == "abandoned" else None)
         else:
             newest[host, sent.sender] = number
         devices[host, number] = delivery.device

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
 from examples.support.cluster import Station
-from examples.support.link_profiles import LinkProfile
 from roamcast.mss_station.testing import wait_for
 from roamcast.mss_station.testing.waiting import poll
 from tests.soak.operations import workload
@@ -16,6 +15,7 @@ from tests.soak.operations.group import PATIENCE_S, count_entries, is_ready
 from tests.soak.operations.history import Readiness
 from tests.soak.operations.scenario import ABSENCES, Episode
 from tests.soak.operations.stage import Stage
+from tests.support.incoming_links import hold, reconnect, throttle
 
 SLEEPERS = 8
 VISIT_S = 1.0
@@ -42,7 +42,7 @@ def _return(stage: Stage, episode: Episode) -> None:
         workload.withdraw(stage, others)
         stage.operator.sync(others)
         workload.write_to(stage, newcomers)
-        group.throttle(station, LinkProfile(round_trip_s=rng.uniform(0.1, 0.4), up_bits_per_s=600_000))
+        throttle(group, station, rng.uniform(0.05, 0.2), bits_per_s=500_000)
     stage.show(f"{station.id} is back")
     if episode.cause in ("stop", "kill"):
         stage.meanwhile(_watch_readiness, stage, station, {*stage.crowd, *newcomers}, False)
@@ -52,7 +52,7 @@ def _return(stage: Stage, episode: Episode) -> None:
         stage.finish_steps()
     for name in newcomers:
         stage.fleet.open(rng.choice(group.members), name, [workload.ALERTS])
-    group.throttle(station, None)
+    throttle(group, station)
 
 
 @contextmanager
@@ -68,7 +68,7 @@ def _absent(stage: Stage, station: Station, cause: str) -> Iterator[None]:
         group.cut(station.id, silent=cause == "silence")
         yield
         group.wait_linked(station, False)
-        group.reconnect(station)
+        reconnect(group, station)
         group.wait_linked(station)
 
 
@@ -78,7 +78,7 @@ def _join(stage: Stage, episode: Episode) -> None:
     sleepers = rng.sample(fleet.phones, SLEEPERS)
     fleet.put_to_sleep(sleepers, old)
     new = stage.operator.join(sponsor)
-    group.throttle(new, LinkProfile(round_trip_s=rng.uniform(0.05, 0.2)))
+    throttle(group, new, rng.uniform(0.03, 0.12))
     new.start()
     stage.show(f"{new.id} has joined at {sponsor.id}")
     stage.meanwhile(_watch_readiness, stage, new, set(stage.crowd), True)
@@ -92,7 +92,7 @@ def _join(stage: Stage, episode: Episode) -> None:
     if episode.cause == "replace":
         group.wait_retired(old)
         stage.show(f"{old.id} has exited")
-    group.throttle(new, None)
+    throttle(group, new)
     if len(group.members) < 3:  # a host that knew only the former stations could be stranded
         fleet.refresh_credentials([*BACKENDS, *fleet.phones], new)
 
@@ -121,10 +121,9 @@ def _upset(stage: Stage, station: Station, upset: str) -> None:
     if upset == "hold":
         stage.show(f"holding the data to {station.id}")
         with history.isolation():
-            for proxy in group.links_to(station):
-                proxy.blackhole()
+            hold(group, station)
             time.sleep(HOLD_S)
-            group.reconnect(station)
+            reconnect(group, station)
             group.wait_linked(station)
     elif upset != "none":
         peers = group.peers_of(station)

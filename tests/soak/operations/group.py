@@ -11,11 +11,9 @@ from typing import Any
 import httpx
 
 from examples.support.cluster import Cluster, Station
-from examples.support.link_profiles import LinkProfile
 from examples.support.ports import free_port
 from roamcast.mss_station import ControlError
 from roamcast.mss_station.testing import GroupError, wait_for
-from roamcast.mss_station.testing.fault_proxy import Proxy
 from roamcast.mss_station.testing.waiting import poll
 from tests.soak.operations.code import Code
 from tests.soak.operations.history import History, Span
@@ -100,6 +98,9 @@ class Group(Cluster):
     def has_left(self, station: Station) -> bool:
         return station in self.leaving and station.process.poll() == 0
 
+    def peers_of(self, station: Station) -> list[Station]:
+        return [each for each in self.members if each is not station and not self.has_left(each)]
+
     # ---- HTTP ----
 
     def ask(self, station: Station, method: str, path: str, body: object = None) -> httpx.Response:
@@ -120,23 +121,6 @@ class Group(Cluster):
         if not responses[-1].is_success:
             raise GroupError(f"GET {path} at {station.id}: {responses[-1].text}")
         return responses[-1].json()
-
-    # ---- links ----
-
-    def peers_of(self, station: Station) -> list[Station]:
-        return [each for each in self.members if each is not station and not self.has_left(each)]
-
-    def links_to(self, station: Station) -> list[Proxy]:
-        return [proxy for (_, target), proxy in self.links.of_stations.items() if target == station.id]
-
-    def throttle(self, station: Station, profile: LinkProfile | None) -> None:
-        for proxy in self.links_to(station):
-            proxy.shape(profile)
-
-    def reconnect(self, station: Station) -> None:
-        """Undo `cut`, without waiting."""
-        for proxy in self.links.select(station.id, None):
-            proxy.heal()
 
     # ---- waiting ----
 

@@ -24,6 +24,7 @@ from tests.soak.operations.operator import Operator
 from tests.soak.operations.requests import Requests
 from tests.soak.operations.scenario import ABSENCES, Scenario
 from tests.soak.operations.stage import Stage
+from tests.support.incoming_links import reconnect, throttle
 
 SIGN_UP_S = 0.4
 THREADS = 32
@@ -97,8 +98,8 @@ def _take_inventories(stage: Stage) -> None:
     group = stage.group
     for station in group.members:
         station.retired = group.has_left(station)
-        group.throttle(station, None)
-        group.reconnect(station)
+        throttle(group, station)
+        reconnect(group, station)
     group.wait_all_ready()
     stage.operator.sync(group.members)
     for station in group.members:
