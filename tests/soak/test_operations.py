@@ -49,6 +49,7 @@ def test_ten_seeds_have_every_kind_of_episode():
     assert {scenario.stations for scenario in scenarios} == {1, 3}
     assert {episode.cause for episode in episodes} == {*ABSENCES, "join", "replace"}
     assert {episode.upset for episode in episodes} == set(UPSETS)
+    assert any(episode.inherits for episode in episodes)
 
 
 def test_a_good_history_needs_no_excuse(history):
@@ -124,7 +125,7 @@ def test_a_station_may_lack_only_a_recent_host_and_only_without_a_peer(history, 
 @pytest.mark.parametrize(("station", "by_command"), [("s1", True), ("s2", False), ("s2", True)])
 def test_a_downtime_excuses_only_commands_at_that_station(history, station, by_command):
     history.downtimes["s2"] = [NOW]
-    history.answers.append(Answer("ada", station, NOW, by_command, refusal="no such host"))
+    history.answers.append(Answer("ada", station, NOW, by_command, number=9))
     assert (not kinds(history)) == (station == "s2" and by_command)
 
 

@@ -76,9 +76,9 @@ def _answers(history: History) -> Iterator[Finding]:
     for answer in history.answers:
         witness = f"{answer.host} at {answer.station}, {answer.span}"
         if answer.refusal:
-            yield Finding("refused change", f"{witness}: {answer.refusal}", _answered_alone(history, answer))
+            yield Finding("refused change", f"{witness}: {answer.refusal}", _cut_off(history, answer.host, answer.span))
         elif numbers.setdefault(answer.host, answer.number) != answer.number:
-            yield Finding("second host number", witness, _answered_alone(history, answer))
+            yield Finding("second host number", witness, _enrolled_alone(history, answer))
     for station, inventory in history.inventories.items():
         for name, number in numbers.items():
             if name in inventory.hosts and inventory.hosts[name]["number"] != number:
@@ -213,7 +213,7 @@ def _cut_off(history: History, host: str | None, span: Span) -> str | None:
     return "no peer" if _is_recent(history, host, span) and any(map(span.overlaps, history.isolations)) else None
 
 
-def _answered_alone(history: History, answer: Answer) -> str | None:
+def _enrolled_alone(history: History, answer: Answer) -> str | None:
     """A command also works on the store of a stopped station, which can ask no peer."""
     was_down = any(map(answer.span.overlaps, history.downtimes.get(answer.station, ())))
     if answer.by_command and was_down and _is_recent(history, answer.host, answer.span):

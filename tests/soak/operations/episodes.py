@@ -42,14 +42,17 @@ def _return(stage: Stage, episode: Episode) -> None:
         workload.withdraw(stage, others)
         stage.operator.sync(others)
         workload.write_to(stage, newcomers)
-        throttle(group, station, rng.uniform(0.05, 0.2), bits_per_s=500_000)
+        throttle(group, station, rng.uniform(0.05, 0.2), bits_per_s=800_000)
     stage.show(f"{station.id} is back")
     if episode.cause in ("stop", "kill"):
         stage.meanwhile(_watch_readiness, stage, station, {*stage.crowd, *newcomers}, False)
+    if episode.inherits:
+        stage.meanwhile(_retire, stage, rng.choice(group.members), rng.choice(others), station)
     with stage.repeating(workload.visits(stage, station, newcomers), VISIT_S):
         workload.besiege(stage, station, newcomers)
         _upset(stage, station, episode.upset)
         stage.finish_steps()
+    _wait_for_retirements(stage)
     for name in newcomers:
         stage.fleet.open(rng.choice(group.members), name, [workload.ALERTS])
     throttle(group, station)
@@ -83,18 +86,26 @@ def _join(stage: Stage, episode: Episode) -> None:
     stage.show(f"{new.id} has joined at {sponsor.id}")
     stage.meanwhile(_watch_readiness, stage, new, set(stage.crowd), True)
     if episode.cause == "replace":
-        stage.show(f"retiring {old.id}")
-        stage.meanwhile(stage.operator.retire, sponsor, old, new)
+        stage.meanwhile(_retire, stage, sponsor, old, new)
     with stage.repeating(workload.visits(stage, new, sleepers[:2]), VISIT_S):
         workload.besiege(stage, new, sleepers[:2])
         _upset(stage, new, episode.upset)
         stage.finish_steps()
-    if episode.cause == "replace":
-        group.wait_retired(old)
-        stage.show(f"{old.id} has exited")
+    _wait_for_retirements(stage)
     throttle(group, new)
     if len(group.members) < 3:  # a host that knew only the former stations could be stranded
         fleet.refresh_credentials([*BACKENDS, *fleet.phones], new)
+
+
+def _retire(stage: Stage, at: Station, station: Station, successor: Station) -> None:
+    stage.operator.retire(at, station, successor)
+    stage.show(f"{at.id} has accepted that {station.id} retires in favour of {successor.id}")
+
+
+def _wait_for_retirements(stage: Stage) -> None:
+    for station in stage.group.leaving.intersection(stage.group.members):
+        stage.group.wait_retired(station)
+        stage.show(f"{station.id} has exited")
 
 
 def _watch_readiness(stage: Stage, station: Station, due: set[str], is_new: bool) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 ABSENCES = ("stop", "kill", "partition", "silence")
 """The ways in which a station misses changes."""
@@ -18,9 +18,11 @@ class Episode:
     cause: str
     """One of `ABSENCES`, `join`, or `replace` for a join and a retirement with the new station as the successor."""
     upset: str = "none"
+    inherits: bool = False
+    """Whether a returning station is made the successor of a peer at once, which leaves two stations."""
 
     def __str__(self) -> str:
-        return self.cause if self.upset == "none" else f"{self.cause} with {self.upset}"
+        return self.cause + " and succession" * self.inherits + f" with {self.upset}" * (self.upset != "none")
 
 
 @dataclass(frozen=True)
@@ -44,7 +46,9 @@ class Scenario:
         else:
             causes = rng.sample(["replace", *rng.sample(ABSENCES, 3)], 4)
         upsets = rng.sample(("none", *UPSETS), len(causes))
-        return cls(seed, 1 if is_lone else 3, tuple(map(Episode, causes, upsets)))
+        *episodes, last = map(Episode, causes, upsets)
+        last = replace(last, inherits=last.cause in ABSENCES and rng.random() < 0.6)
+        return cls(seed, 1 if is_lone else 3, (*episodes, last))
 
     def __str__(self) -> str:
         return f"{self.stations} station{'s' * (self.stations > 1)}; {', '.join(map(str, self.episodes))}"
