@@ -18,6 +18,7 @@ from roamcast.mss_station.admin.replication import Replication
 from roamcast.mss_station.admin.retirement import Retirement
 from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import SETTINGS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreNotCommitted
@@ -121,10 +122,11 @@ class CommandHandlers:
         client.answer({"ok": True})
 
     def _change(self, handler: Handler, client: Client, request: Json) -> None:
-        """Make a change. It waits for the catch-up, because most changes rewrite a list or look for a name."""
+        """Make a change. It waits for the catch-up, except for a setting, whose value depends on no other entry."""
         check_writable(self._engine)
         self._handover.check_open()
-        self._catching_up.check_caught_up()
+        if not (request["command"] == "config set" and str(request["key"]).startswith(SETTINGS)):
+            self._catching_up.check_caught_up()
         answer_when_durable(self._engine, client, self._marked(handler, request))
 
     def _revoke(self, handler: Handler, client: Client, request: Json) -> None:

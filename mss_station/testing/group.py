@@ -21,6 +21,7 @@ from roamcast.mss_station.admin.entries import as_names
 from roamcast.mss_station.config.schema import LOGS
 from roamcast.mss_station.config.settings import PUBLISH_PEERS
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.files import write_new
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
@@ -184,6 +185,10 @@ class LocalGroup:
         wait_for(self._are_linked, "the stations to link")
         if self._wait_replicated():
             self._wait_replicated()  # for the entries that stations write in response
+        wait_for(self._have_caught_up, "the stations to catch up")
+
+    def _have_caught_up(self) -> bool:
+        return all(station.admin.health().reason is not Reason.CATCHING_UP for station in dict(self._connected_pairs()))
 
     def _members(self) -> Sequence[LocalStation]:
         return self.stations
