@@ -97,7 +97,7 @@ class Inventory:
     groups: dict[str, set[str]]
     receivers: dict[str, set[str]]
     admitted: list[str] = field(default_factory=list)
-    """The hosts that could attach there with an erased or replaced key."""
+    """The hosts whose erased or replaced key has passed its handshake."""
 
 
 @dataclass

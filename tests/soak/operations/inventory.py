@@ -53,7 +53,7 @@ def _admitted(stage: Stage, station: Station, keys: Iterator[tuple[str, str]]) -
             agents.append(agent := Agent(credential.text(), state=None))
             stack.callback(agent.close, 0)
         wait_for(lambda: all(map(_has_answer, agents)), f"{station.id} to judge the withdrawn keys")
-        return [agent.name for agent in agents if agent.status["state"] == "open"]
+        return [agent.name for agent in agents if not agent.status["key_refused"]]
 
 
 def _has_answer(agent: Agent) -> bool:

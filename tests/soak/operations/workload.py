@@ -19,6 +19,8 @@ MOVING = ("news", "weather")
 OFFERS = "offers"
 """A topic for `@premium`, which loses members."""
 NEWCOMERS = 5
+NAMES_MAX = 1_000
+"""In one request over HTTP."""
 
 
 def vault(episode: int) -> str:
@@ -35,6 +37,9 @@ def populate(stage: Stage) -> None:
         operator.enrol(first, name, "backend")
     stage.crowd += [f"crowd-{number}" for number in range(scenario.crowd)]
     operator.enrol_many(first, stage.crowd + phones)
+    if len(members) == 1:  # the configuration then takes clearly longer to move than the message log
+        for start in range(0, scenario.crowd, NAMES_MAX):
+            operator.add_members(first, "customers", stage.crowd[start : start + NAMES_MAX])
     operator.erase(first, *stage.take_from_crowd(scenario.crowd // 30))
     operator.add_members(first, "premium", phones[::2])
     operator.add_topic(first, OFFERS, "@premium")
