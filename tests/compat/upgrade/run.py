@@ -169,7 +169,7 @@ def draw_upgrade(seed: int, overrides: Mapping[str, Any]) -> Options:
     """Return the options of the scenario `failover`, without live messages and clusters, which leave nothing stored."""
     rng = stream(seed, "upgrade options")
     fixed = {"live": 0, "live_steps": 0, "clusters": False, "gateways_count": 0, "layouts_count": 0}
-    fixed["family"] = 0  # the release has no topic families
+    fixed["family"] = fixed["catch_up"] = 0  # the release has neither topic families nor end marks
     chosen = {"failover": rng.random() < 0.5, "failover_late": True, "old_agents": 1.0}
     return draw("failover", seed, {**fixed, **chosen, **overrides})
 
