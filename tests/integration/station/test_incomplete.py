@@ -9,6 +9,7 @@ from roamcast.mh_agent import Agent, Discontinuity, generate_keys
 from roamcast.mss_station import cli
 from roamcast.mss_station.errors import NotNow
 from tests.integration.station.test_catching_up import events_before_the_end, is_ready
+from tests.support.incoming_links import throttle
 from tests.support.late_stations import LateGroup
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -36,7 +37,7 @@ def test_a_station_whose_transfer_is_cut_short_serves_warns_and_takes_changes(tm
         assert cli.main(["backup", str(s2.directory), str(tmp_path / "s2.backup")]) == 0
         assert "only a part of the changes from s1" in capsys.readouterr().err
 
-        group.throttle(s2, None)
+        throttle(group, s2)
         s1.start()
         until(lambda: not s2.status()["catch_up"]["incomplete"], "the transfer is over")
         assert len(s2.admin.groups.get("readers").hosts) == 2_000 and "config_incomplete" not in problems(s2)
