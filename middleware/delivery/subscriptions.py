@@ -252,6 +252,10 @@ class Subscriptions:
         if self.station.catch_up.has_peers and ((subs := self._denied_subs(record)) or record.host_id in self._to_end):
             self.denials.add(record.host_id[0], subs)
             self._update_pause(record)
+        elif record.host_id[0] in self.denials:  # the permission has arrived since, perhaps while the host was away
+            self.denials.withdraw(record.host_id[0])
+            for each in self.station.records_of(record.host_id[0]):
+                self._update_pause(each)
 
     def end_check(self) -> None:
         """End the subscriptions that are still denied after a check, and resume the other streams."""

@@ -128,6 +128,17 @@ def test_a_quota_refuses_nothing_until_the_station_has_caught_up(net, crowd):
     assert a.got == [b"refused"]
 
 
+def test_a_host_whose_permission_arrived_while_it_slept_needs_no_check(net, crowd):
+    a = crowd[0]
+    subscribe(net, a)
+    a.cut()
+    set_state(net, 1, CatchUpState(has_peers=True, is_incomplete=True))
+    configure(net, 1, deny=[a])
+    configure(net, 1)
+    a.arrive(1)
+    assert net.cores[1].hosts_with_denials == 0
+
+
 def test_a_check_does_not_cover_a_later_denial(net, crowd):
     a, b, _, _ = crowd
     set_state(net, 1, SETTLED)
