@@ -1,4 +1,4 @@
-"""Whether this node has caught up with its peers (docs/internals/catching-up.md).
+"""A node's progress in catching up with its peers (docs/internals/catching-up.md).
 
 This module decides when a round with a peer is needed (`end_marks`), and what its end proves (`completeness`). The node
 is *behind* a peer until a round has ended that began after the start, the last new link, the last gap in the peer's

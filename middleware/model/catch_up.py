@@ -1,4 +1,4 @@
-"""How far a station can rely on its copy of the configuration (docs/internals/catching-up.md)."""
+"""The completeness of a station's copy of the configuration (docs/internals/catching-up.md)."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ from roamcast.transport.identity.toml_files import NAME
 Step = Callable[[], None]
 
 REPLY_WITHIN: Final = 10 * SECOND
-"""The longest time that a client waits for one inquiry. If a peer has not answered by then, nothing is enrolled."""
+"""The longest wait for one inquiry. Without an answer to the first, nothing is enrolled; after the write, it stays."""
 
 
 class _Waiting(NamedTuple):

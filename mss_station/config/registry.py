@@ -117,7 +117,7 @@ class Directory(Protocol):
     """The queries that a station makes about its group. Keys are CURVE public keys in Z85."""
 
     catch_up: CatchUpState
-    """How far the answers can be relied on."""
+    """The completeness of the entries behind the answers."""
 
     def stations(self) -> list[StationInfo]:
         """Return the active peers, sorted by slot."""

@@ -102,9 +102,9 @@ class ConfigReplicator:
         self._node = make_node(own, image, signer)
         self._state: tuple[tuple[bool, ...], CatchUpState] | None = None
         """The last result of `state`, with the facts from which it was built."""
-        registry.catch_up = self.state(is_linked=False)
         self._was_behind = False
         """Whether the node was behind when the registry was last updated, or has been since."""
+        registry.catch_up = self.state(is_linked=False)
         self._has_input = False
         """Whether the node has been given work since it was last flushed."""
         self.are_changes_local = False

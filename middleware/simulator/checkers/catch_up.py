@@ -37,7 +37,7 @@ class CatchUpChecker:
         """By node, and then by peer and ticket: what the peer had when the ask was first sent."""
         self._offers: dict[int, tuple[int, Snapshot]] = {}
         self._pasts: dict[tuple[str, Version], Snapshot] = {}
-        """What the author of each entry had when it wrote; nothing if it was incomplete."""
+        """The store of each entry's author at the time of the write; empty if it was incomplete."""
         self._unchecked: dict[int, list[Entry]] = {}
         self._dropped: dict[str, None] = {}
         self._has_removal = False

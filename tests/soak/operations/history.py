@@ -1,4 +1,4 @@
-"""What the script did, and what operators and applications saw. Times are seconds since the start of the run."""
+"""The script's actions, and operators' and applications' views. Times are seconds since the start of the run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a seed decides: the first size of the group, and the episodes."""
+"""The choices of a seed: the first size of the group, and the episodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the steps of a run share, and the threads in which some of them run."""
+"""The state that the steps of a run share, and the threads in which some of them run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a station's core decides, and what it postpones, while its configuration may lack entries."""
+"""The decisions that a station's core makes or postpones while its configuration may lack entries."""
 
 from __future__ import annotations
 
