@@ -7,7 +7,6 @@ import json
 import os
 import textwrap
 from collections.abc import Sequence
-from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -33,7 +32,7 @@ def add_parsers(commands: Commands) -> None:
         "Say what stands between a group and production.",
         "The command checks permissions, quotas, failover, copies, relays and the limit on open files, and prints "
         "each finding with the commands that fix it. It changes nothing. The exit code is 1 if there is a finding "
-        "that is not accepted, and 3 if the station or the database does not answer.",
+        "that is not accepted, and 3 if the station or the database does not answer. Advice does not change it.",
         example="/var/lib/s1 --token-file /etc/roamcast/tokens --accept open-topic:news",
     ).add_argument
     add(
@@ -75,12 +74,17 @@ def doctor(options: argparse.Namespace) -> Result:
     warn_if_incomplete(options.dir)
     found, unchecked = _examine(options)
     accepted = [each for each in found if each.check in options.accept or each.name in options.accept]
-    findings = [each for each in found if each not in accepted]
+    findings = [each for each in found if each not in accepted and not each.is_advice]
+    advice = [each for each in found if each not in accepted and each.is_advice]
     code = ExitCode.PROBLEM_FOUND if findings else ExitCode.OK
     if options.json:
         report = {"ok": not findings, "findings": findings, "accepted": accepted, "not_checked": unchecked}
-        return Result(json.dumps(report, indent=1, default=asdict), code)
-    return Result(_format(findings, accepted, unchecked), code)
+        return Result(json.dumps(report | {"advice": advice}, indent=1, default=_as_json), code)
+    return Result(_format(findings, advice, accepted, unchecked), code)
+
+
+def _as_json(finding: Finding) -> dict[str, object]:
+    return {"check": finding.check, "text": finding.text, "fix": finding.fix, "subject": finding.subject}
 
 
 def _examine(options: argparse.Namespace) -> tuple[list[Finding], dict[str, str]]:
@@ -112,11 +116,14 @@ def _examine(options: argparse.Namespace) -> tuple[list[Finding], dict[str, str]
     return findings, unchecked
 
 
-def _format(findings: Sequence[Finding], accepted: Sequence[Finding], unchecked: dict[str, str]) -> str:
+def _format(
+    findings: Sequence[Finding], advice: Sequence[Finding], accepted: Sequence[Finding], unchecked: dict[str, str]
+) -> str:
     lines = []
-    for each in findings:
+    for each in (*findings, *advice):
+        title = f"advice: {each.name}" if each.is_advice else each.name
         text = textwrap.wrap(each.text, HELP_WIDTH - 2, break_long_words=False, break_on_hyphens=False)
-        lines += [each.name, *(f"  {line}" for line in text), *(f"    {command}" for command in each.fix), ""]
+        lines += [title, *(f"  {line}" for line in text), *(f"    {command}" for command in each.fix), ""]
     lines += [f"accepted: {each.name}" for each in accepted]
     lines += [f"not checked: {part} ({remedy})" for part, remedy in unchecked.items()]
     lines.append(counted(len(findings), "finding") if findings else "no findings")

@@ -32,6 +32,7 @@ class Check(StrEnum):
     SUPERUSER = "superuser"
     ASYNCHRONOUS_REPLICA = "asynchronous-replica"
     ASYNCHRONOUS_COMMIT = "asynchronous-commit"
+    SENDER_HOLDS = "sender-holds"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +46,8 @@ class Finding:
     """Shell commands, in order."""
     subject: str = ""
     """The topic, token or file, for a check that can have several findings."""
+    is_advice: bool = False
+    """True if it is only printed. Scripts rely on the exit code, so a new check of an existing setup is advice."""
 
     @property
     def name(self) -> str:
