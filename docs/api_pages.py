@@ -118,7 +118,7 @@ def admin_page() -> Iterator[str]:
     yield from each(STATION, "Status Health")
     yield "## Enrolment"
     yield from describe(f"{STATION}.admin.hosts.Hosts")
-    yield from each(STATION, "Host Enrolment NewHost read_host_list BatchResult Refreshed Waiting")
+    yield from each(STATION, "Host Enrolment NewHost read_host_list BatchResult Refreshed Waiting ErasedHosts")
     yield "## Host groups and topics"
     yield from describe(f"{STATION}.admin.groups.Groups")
     yield from describe(f"{STATION}.Group")

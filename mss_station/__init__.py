@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from roamcast.mss_station.admin.entries import Change, ConfigEntry, Write
     from roamcast.mss_station.admin.groups import Group
     from roamcast.mss_station.admin.host_list import read_host_list
-    from roamcast.mss_station.admin.hosts import Enrolment, Host, Refreshed, Waiting
+    from roamcast.mss_station.admin.hosts import Enrolment, ErasedHosts, Host, Refreshed, Waiting
     from roamcast.mss_station.admin.settings import Setting
     from roamcast.mss_station.admin.topics import Topic, TopicActivity
     from roamcast.mss_station.mail.api import MailLoss, StationMessage
@@ -49,7 +49,7 @@ else:
         "admin.entries": ("Change", "ConfigEntry", "Write"),
         "admin.groups": ("Group",),
         "admin.host_list": ("read_host_list",),
-        "admin.hosts": ("Enrolment", "Host", "Refreshed", "Waiting"),
+        "admin.hosts": ("Enrolment", "ErasedHosts", "Host", "Refreshed", "Waiting"),
         "admin.settings": ("Setting",),
         "admin.topics": ("Topic", "TopicActivity"),
         "mail.api": ("MailLoss", "StationMessage"),
@@ -80,6 +80,7 @@ __all__ = [
     "ControlError",
     "Enrolment",
     "Waiting",
+    "ErasedHosts",
     "Error",
     "Group",
     "Health",

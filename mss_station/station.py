@@ -49,6 +49,7 @@ from roamcast.mss_station.services.catching_up import CatchingUp
 from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.eraser import Eraser
+from roamcast.mss_station.services.forgetter import Forgetter
 from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
@@ -496,6 +497,7 @@ class Station:
             sets_log_level=self._log_level,
         )
         Eraser(registry=registry, engine=engine, store=state.store)
+        Forgetter(slot=own.slot, registry=registry, engine=engine, metrics=metrics)
 
         keys = KeyInstaller(local=local, listeners=listeners, dialer=dialer, log=log, own_record=own_record)
         rotation = KeyRotation(

@@ -10,7 +10,8 @@ hosts AS (
     SELECT h.*, c.client
     FROM {{ ref('restated_hosts') }} h
     LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
--- A host that only lost stations have seen may have vanished with them.
+-- A host that only lost stations have seen may have vanished with them. One whose revocation is logged may have been
+-- forgotten (`forget-after`); no message is owed to it.
 histories AS (
     SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
         bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
@@ -33,6 +34,7 @@ differences AS (
     WHERE if(h.host IS NULL,
         coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0)
                 <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
+            AND coalesce(k.what, 0) <> {{ LEFT }}
             AND (k.has_survived OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
         (h.client IS NULL AND h.incarnation <> 0) OR h.what > coalesce(k.what, 0))
     UNION ALL

@@ -217,6 +217,11 @@ class Expiry:
             station.persist(PutHost(station.hosts[number]))
         self.end_membership(number, Refused("revoked", "this host was revoked"))
 
+    def forget(self, number: int) -> None:
+        """Drop the timers of a forgotten host."""
+        self._orphaned_at.pop(number, None)
+        self.takeovers.forget(number)
+
     def end_membership(self, number: int, reason: Refused) -> None:
         """Delete the records and retained messages of a host that has left or was revoked, and send it `reason`."""
         self.station.registry.changed[number] = None

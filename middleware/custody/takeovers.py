@@ -45,6 +45,11 @@ class Takeovers:
             return False
         return until is not None
 
+    def forget(self, number: int) -> None:
+        """Drop the count and the suspension of a forgotten host."""
+        self._counts.pop(number, None)
+        self._suspended.pop(number, None)
+
     def refuse(self, channel: Channel) -> None:
         """Send WAIT to a device whose identity is suspended."""
         reason = "two devices use this identity in turn: enrol one of them under a name of its own"

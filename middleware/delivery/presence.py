@@ -85,6 +85,12 @@ class Presence:
         if row.host not in self._due and (not self._is_attached(row.host) if is_own else self._stands_in_for(row.slot)):
             self._schedule(row.host, station.now + station.settings.presence_grace)
 
+    def forget(self, host: int) -> None:
+        """Stop checking a forgotten host."""
+        self._due.pop(host, None)
+        for hosts in self._online_at.values():
+            hosts.pop(host, None)
+
     def bound_again(self, session: HostSession, order: int) -> None:
         """Follow a second entry that binds the session's incarnation, so that the session outranks the earlier ones."""
         if session.order < order:

@@ -122,11 +122,11 @@ class LanNode:
 
     # ---- local updates ----
 
-    def put(self, key: str, value: bytes | None, *, yields: bool = False) -> Version:
+    def put(self, key: str, value: bytes | None, *, yields: bool = False, amends: bool = False) -> Version:
         """Set `key` to `value`, or delete it if `value` is None.
 
         With `yields`, the entry loses against every ordinary entry of the key, even an earlier one, provided that this
-        node has none yet.
+        node has none yet. With `amends`, it directly follows the stored entry, and so loses against a concurrent one.
 
         Returns:
             The version of the new entry.
@@ -139,6 +139,8 @@ class LanNode:
         held = replica.entries.get(key)
         holders = frozenset({self._own}) if value is None else frozenset()
         version = self._yielding_version(held) if yields else self._version(held)
+        if amends and held is not None:
+            version = self._version_after(held)
         entry = Entry(key, version, value, held.version if held else None, holders=holders)
         entry = replace(entry, signature=self._sign(entry))
         replica.store(entry)
@@ -156,6 +158,9 @@ class LanNode:
         wall = self._replica.wall
         if held is None or wall > held.version.time:
             return Version(wall, 0, self._own, self._boot)
+        return self._version_after(held)
+
+    def _version_after(self, held: Entry) -> Version:
         return Version(held.version.time, held.version.count + 1, self._own, self._boot)
 
     def _yielding_version(self, held: Entry | None) -> Version:
@@ -190,6 +195,28 @@ class LanNode:
         self._freshness.declare()
         self._replica.commit()
 
+    # ---- the history of deleted keys ----
+
+    def search_purged(self, is_wanted: Callable[[str], bool]) -> list[str]:
+        """Return the wanted keys whose tombstones this node has purged, and watch for them in the peers' packets."""
+        keys = list(filter(is_wanted, self._replica.image.purged()))
+        self._replica.unmentioned = set(keys)
+        return keys
+
+    def drop_history(self, keys: Iterable[str]) -> list[str]:
+        """Delete the history of those `keys` that no peer has any more, and return them.
+
+        A mutual round with every peer must have begun after `search_purged`, and ended. A peer with one of the
+        tombstones has listed it in that round. Without the history, this node would fetch it again as a new one.
+        """
+        replica = self._replica
+        dropped = [key for key in keys if key in replica.unmentioned]
+        for key in dropped:
+            replica.unmentioned.remove(key)
+            replica.drop_history(key)
+        replica.commit()
+        return dropped
+
     # ---- peers ----
 
     def receive(self, peer: str, packet: LanPacket) -> None:
@@ -219,6 +246,8 @@ class LanNode:
         session.clock = packet.wall - replica.now
         session.reports_stale = packet.stale
         self._sessions.resume(session, bool(packet.sums))
+        if replica.unmentioned:
+            replica.unmentioned -= {*(entry.key for entry in packet.entries), *(key for key, _, _ in packet.versions)}
         merging.merge_entries(peer, session, packet.entries)
         if replica.removed:
             self._stop_after_removal(peer)

@@ -13,6 +13,7 @@ from roamcast.middleware.lan_update.digest import Digest
 from roamcast.middleware.lan_update.effects import Changed, Dropped, LanEffect, LanPersist
 from roamcast.middleware.model.config_records import (
     DropEntry,
+    DropHistory,
     Entry,
     LanImage,
     LanWrite,
@@ -47,6 +48,8 @@ class Replica:
         self.digest = Digest()
         self.tombstones: dict[str, None] = {}
         """The keys whose entry is a tombstone."""
+        self.unmentioned: set[str] = set()
+        """The purged keys that no peer has sent or listed since `LanNode.search_purged`."""
         self.members: dict[str, Member] = {}
         """All current and removed members, by id."""
         self.peers: tuple[str, ...] = ()
@@ -114,6 +117,10 @@ class Replica:
         self.tombstones.pop(key, None)
         self._notifications.append(Dropped(key))
 
+    def drop_history(self, key: str) -> None:
+        """Delete the history of a key that has no entry."""
+        self._write(DropHistory(key))
+
     def set_aside(self, entry: Entry) -> None:
         """Move an entry to lost+found."""
         self._write(PutFound(entry, self.wall))
@@ -166,6 +173,7 @@ class Replica:
 
     def _index(self, entry: Entry) -> None:
         self.digest.put(entry)
+        self.unmentioned.discard(entry.key)
         if entry.value is None:
             self.tombstones[entry.key] = None
         else:

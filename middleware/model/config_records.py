@@ -164,7 +164,14 @@ class PutHistory:
     """The newer, concurrent version that overwrote this one without having seen it; otherwise None."""
 
 
-LanWrite = PutEntry | DropEntry | PutAlive | PutIncomplete | PutFound | PutHistory
+@dataclass(slots=True, frozen=True)
+class DropHistory:
+    """Delete all history lines of a key whose tombstone every member has purged."""
+
+    key: str
+
+
+LanWrite = PutEntry | DropEntry | PutAlive | PutIncomplete | PutFound | PutHistory | DropHistory
 
 HISTORY_MAX = 50
 """The history lines kept per key. The oldest versions are deleted first."""
@@ -196,6 +203,11 @@ class LanImage:
         entry = self.entries[key]
         return {entry.version: PutHistory(entry, self.learned[key])}
 
+    def purged(self) -> list[str]:
+        """Return the deleted keys of which only history lines remain."""
+        absent = ((key, lines) for key, lines in self.history.items() if key not in self.entries)
+        return [key for key, lines in absent if lines[max(lines)].entry.value is None]
+
     def _expand(self, key: str) -> None:
         if key in self.learned:
             self.history[key] = self.lines(key)
@@ -222,6 +234,9 @@ class LanImage:
                 lines[entry.version] = write
                 for version in sorted(lines)[: max(0, len(lines) - HISTORY_MAX)]:
                     del lines[version]
+            case DropHistory(key):
+                self._expand(key)
+                self.history.pop(key, None)
 
     def forget(self, key: str) -> None:
         """Drop the history lines of `key` that the protocol does not need. Operators read the rest from the store.

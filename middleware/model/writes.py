@@ -324,6 +324,20 @@ class PutHost:
 
 
 @dataclass(slots=True, frozen=True)
+class DropHost:
+    """Delete the membership entry and the replicated state of a forgotten host."""
+
+    number: int
+
+
+@dataclass(slots=True, frozen=True)
+class PutHighestForgotten:
+    """Replace `DurableState.highest_forgotten`."""
+
+    number: int
+
+
+@dataclass(slots=True, frozen=True)
 class PutStart:
     """Store the station's start count. It must be durable before the process sends its first `Link`."""
 
@@ -394,6 +408,8 @@ Write = (
     | PutHeld
     | DropHeld
     | PutHost
+    | DropHost
+    | PutHighestForgotten
     | PutStart
     | PutClock
     | PutClockLag
@@ -461,6 +477,8 @@ class DurableState:
     """The duplicates whose first entry may still exist, by their own id."""
     backlog: Backlog = field(default_factory=MemoryBacklog)
     """The backlog. In a state that was loaded from a store, it reads that store."""
+    highest_forgotten: int = 0
+    """The highest number of a forgotten host that this station has enrolled. New hosts get higher ones."""
 
     def apply(self, writes: tuple[Write, ...]) -> None:
         """Apply the writes of one `Persist`, in order. A write that does not fit the state is a bug and raises."""
@@ -526,6 +544,11 @@ class DurableState:
                     self.spools.pop(key, None)
             case PutHost(entry):
                 self.hosts[entry.number] = entry
+            case DropHost(number):
+                self.hosts.pop(number, None)
+                self.host_states.pop(number, None)
+            case PutHighestForgotten(number):
+                self.highest_forgotten = number
             case PutStart(starts):
                 self.starts = starts
             case PutClockLag(lag):

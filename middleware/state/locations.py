@@ -69,6 +69,10 @@ class HostLocations:
         """Record that `host` is at station `slot` now, even if earlier evidence has a higher clock."""
         self._last_seen[host] = (max(hlc, self._last_seen.get(host, (0, 0))[0]), slot)
 
+    def forget(self, host: int) -> None:
+        """Drop the estimate for a forgotten host."""
+        self._last_seen.pop(host, None)
+
     def targets(self, row: Row, settings: Settings, view: View) -> frozenset[int] | None:
         """Return the peers that receive the body together with the new entry `row`, or None for all peers."""
         # Only direct messages (`Kind.MAIL`) have a single recipient, so only they can be header-only.

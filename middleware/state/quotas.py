@@ -67,6 +67,10 @@ class Quotas:
 
     # ---- slowing ----
 
+    def forget(self, host: int) -> None:
+        """Drop the account of a forgotten host."""
+        self._paid_at.pop(host, None)
+
     def paid_at(self, host: int) -> int:
         """Return the time from which the host may send a whole burst again."""
         return self._paid_at.get(host, (0, ""))[0]

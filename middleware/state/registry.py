@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
 from dataclasses import replace
 
 from roamcast.middleware.model.host_state import HostState, Stage
@@ -85,6 +86,14 @@ class Registry:
                 if not self.subscribers[topic]:
                     del self.subscribers[topic]
         return PutHostState(state)
+
+    def forget(self, hosts: Set[int]) -> None:
+        """Remove hosts from memory."""
+        for host in sorted(hosts):
+            self.put(HostState(host))  # this takes it out of the indexes
+            del self.states[host], self.changed_at[host]
+        for host_id in [host_id for host_id in self.delivered if host_id[0] in hosts]:
+            del self.delivered[host_id]
 
     def with_number(self, state: HostState, incarnation: int, number: int = 0) -> HostState:
         """Return `state` with the incarnation's highest delivered sequence number, raised to at least `number`."""

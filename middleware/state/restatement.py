@@ -43,6 +43,8 @@ class Restatement:
             if _is_migrating(station, self._hosts[0]):
                 return events
             host = self._hosts.popleft()
+            if host not in station.registry.states:  # it was forgotten since the first step
+                continue
             events += _membership(station, station.registry.state(host))
             events += _sessions(station, host)
             if len(events) >= size:

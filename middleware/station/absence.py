@@ -102,6 +102,18 @@ class Absence:
         return False
 
 
+@dataclass(frozen=True, slots=True)
+class LastSeen:
+    """The result of `Absences.last_seen`."""
+
+    at: int
+    """The UTC time of the last contact that this station knows of, or of a later expiry."""
+    known_at: int
+    """The slot of the only station that knows the true time, because an idle session leaves no trace in the log."""
+    is_orphan: bool
+    """Whether the host's station is lost, so that the host may have been attached until then."""
+
+
 class Absences:
     """The queries about absent hosts. The result of `StationCore.absences`. Times are monotonic microseconds."""
 
@@ -158,6 +170,23 @@ class Absences:
         if record is not None and record.channel is not None:
             return wall, station.own
         return (state.since, state.home) if state.epoch else (0, 0)
+
+    def is_informed(self) -> bool:
+        """Return whether this station has delivered every entry that it has heard of, and all removals are final."""
+        station = self._station
+        return (
+            station.has_delivered(tuple(station.fifo.known)) and station.view.closed.keys() == station.view.final.keys()
+        )
+
+    def last_seen(self, host: int, wall: int) -> LastSeen:
+        """Return the last sign of life of a host, including one that has expired, has left or has never attached."""
+        station = self._station
+        state = station.registry.state(host)
+        records = station.records_of(host)
+        is_active = any(record.channel is not None or record.moved_to is not None for record in records)
+        at = wall if is_active else max([state.since, *(record.away_since for record in records)])
+        known_at = station.view.successor_of(state.home) or min(station.view.living)
+        return LastSeen(at, known_at, is_orphan=not station.view.successor_of(state.home))
 
     def is_responsible(self, host: int, now: int) -> bool:
         """Return whether it is this station's task to report the host's absence.

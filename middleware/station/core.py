@@ -62,6 +62,7 @@ from roamcast.middleware.state.stream_state import StreamState
 from roamcast.middleware.station.absence import Absences
 from roamcast.middleware.station.control_entries import ControlEntries
 from roamcast.middleware.station.delivery import Delivery
+from roamcast.middleware.station.forgetting import Forgetting, LogBarrier
 from roamcast.middleware.station.status import CoreStatus
 from roamcast.middleware.station.topology import Topology
 
@@ -132,6 +133,8 @@ class StationCore:
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
         self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control)
+        caches = (self.expiry.forget, self.presence.forget, self.quotas.forget, station.locations.forget)
+        self.forgetting = Forgetting(station, image.highest_forgotten, caches)
         self.reservation = Reservation(station, dict(image.reserved))
         self.sponsor = Sponsor(station)
         self.joining_station = JoiningStation(station, bool(image.rows)) if station.view.sponsor else None
@@ -368,6 +371,17 @@ class StationCore:
         if (emptied := without_subscriptions(state)) != state:
             station.persist(station.registry.put(emptied))
         self.erase_retained(PRESENCE | number)
+
+    def forget(self, numbers: Collection[int]) -> None:
+        """Delete all state of revoked hosts. A `begin_barrier` after their revocation everywhere must have passed."""
+        if self.joining_station is None:
+            for number in numbers:
+                self.expiry.revoke(number)  # a station that has just joined may never have seen the revocation
+        self.forgetting.forget(set(numbers))
+
+    def begin_barrier(self) -> LogBarrier | None:
+        """Begin to wait until all stations have delivered all existing entries. Return None if that cannot begin."""
+        return LogBarrier(self.station) if self.station.may_write else None
 
     def erase_retained(self, topic: int) -> None:
         """Delete a topic's retained message at this station, without telling subscribers."""
@@ -685,6 +699,15 @@ class StationCore:
         """Return every host number that this station knows to be in use, possibly with duplicates."""
         station = self.station
         return [*station.hosts, *station.names, *(number for number, _ in station.records)]
+
+    @property
+    def highest_forgotten(self) -> int:
+        """The highest number of a forgotten host that this station has enrolled, or 0."""
+        return self.forgetting.highest
+
+    def unneeded_hosts(self, numbers: Collection[int]) -> set[int]:
+        """Return those of the revoked hosts `numbers` whose names no other host depends on."""
+        return self.forgetting.unneeded(numbers)
 
     def has_left(self, number: int) -> bool:
         """Return whether the host is known to have left or to have been revoked."""

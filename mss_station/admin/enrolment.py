@@ -108,7 +108,7 @@ class Enroller:
             self._counted = core
             own = (number for number in core.host_numbers() if number >> 32 == self._slot)
             self._highest = max(own, default=self._slot << 32)
-        return max(self._highest, self._registry.highest_host_number(self._slot)) + 1
+        return max(self._highest, core.highest_forgotten, self._registry.highest_host_number(self._slot)) + 1
 
 
 def _check_serving(core: StationCore) -> None:

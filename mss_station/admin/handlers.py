@@ -25,6 +25,7 @@ from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, Store
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
+from roamcast.mss_station.services.absent import AbsentHosts
 from roamcast.mss_station.services.catching_up import CatchingUp
 from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
@@ -76,6 +77,8 @@ class CommandHandlers:
         self._started_at = engine.clock.now()
         enrol = partial(self._marked, changes.pop("hosts enrol-many"))
         races = EnrolmentRaces(registry, engine, self._core_for_enrolment, enrol, self._attempt)
+        self._absent = AbsentHosts(slot, registry, engine)
+        changes["hosts erase-absent"] = partial(self._erase_absent, updates)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
             "caught up": self._report_caught_up,
@@ -90,6 +93,7 @@ class CommandHandlers:
             **status.commands,
             **mail.commands,
             **waiting.commands,
+            **self._absent.commands,
         }
 
     def handle(self, client: Client, request: Json) -> None:
@@ -136,6 +140,11 @@ class CommandHandlers:
         except NotFound:
             self._catching_up.check_caught_up()
             raise
+
+    def _erase_absent(self, updates: Updates, request: Json) -> Json:
+        names = self._absent.still_absent(map(str, request["names"]), int(request["absent"]))
+        updates.erase_hosts(names)
+        return {"names": names}
 
     def _marked(self, handler: Handler, request: Json) -> Json:
         writes = self._replication.writes

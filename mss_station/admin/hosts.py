@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from pathlib import Path
+from typing import Final, NoReturn
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.answers import check_answer
@@ -21,11 +23,14 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import absence_checked, host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
-from roamcast.mss_station.errors import NameTaken, OutcomeUnknown, SchemaError
+from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, UsageError
 from roamcast.mss_station.store import read_expired, read_keys_after
 from roamcast.mss_station.system.control import Json, ask
 
 PathLike = str | os.PathLike[str]
+
+ABSENCE_MIN: Final = timedelta(days=1)
+"""The shortest absence for which hosts can be erased. Somebody who types 6m means months, and not minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +79,20 @@ class Waiting:
     name: str
     direct: bool
     """Whether a direct message is among them, and not only broadcasts or topic messages."""
+
+
+@dataclass(frozen=True, slots=True)
+class ErasedHosts:
+    """The result of `Hosts.erase_absent`."""
+
+    names: tuple[str, ...]
+    """The sorted names of the hosts that were erased, or would be without `dry_run`."""
+    elsewhere: tuple[str, ...]
+    """The ids of the other stations that may have such hosts."""
+    warnings: tuple[str, ...] = ()
+    """The same remarks as those of `Hosts.erase`."""
+    single_copy: bool = False
+    """Whether the group keeps two copies, but no other station has confirmed the change yet."""
 
 
 class Hosts:
@@ -262,7 +281,9 @@ class Hosts:
         return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), station.warnings, station.single_copy)
 
     def revoke(self, names: str | Iterable[str]) -> Change:
-        """Revoke one or many hosts permanently, and discard their waiting messages. The names cannot be used again.
+        """Revoke one or many hosts permanently, and discard their waiting messages.
+
+        The names cannot be used again, unless the setting `forget-after` frees them.
 
         Returns:
             A result whose `single_copy` and `warnings` tell if no other station has the revocation yet.
@@ -277,8 +298,8 @@ class Hosts:
         """Revoke one or many hosts, and delete their memberships, presence, retained messages and waiting messages.
 
         The call can be repeated, and accepts revoked hosts. It returns when the erasure is durable; each station then
-        deletes the data by itself. Names, numbers and public keys remain, and so do the messages that other hosts have
-        yet to receive.
+        deletes the data by itself. Names, numbers and public keys remain until `forget-after` has passed. The messages
+        that other hosts have yet to receive remain too.
 
         Returns:
             A result whose `single_copy` and `warnings` tell if no other station has the erasure yet. The warnings also
@@ -289,11 +310,41 @@ class Hosts:
         """
         with absence_checked(self._path):
             change = self._end(as_names(names), "hosts erase", "erased")
-        outdated = [
+        return Change(warnings=change.warnings + self._erasure_warnings(), single_copy=change.single_copy)
+
+    def erase_absent(self, absent: timedelta, *, dry_run: bool = False) -> ErasedHosts:
+        """Erase the hosts that were last at this station, and have been absent for at least the given time.
+
+        Only a host's last station knows when it was last connected, so make this call at every station. The time counts
+        from the end of the last session, or from a later enrolment, rekey or expiry. Revoked hosts are left out.
+
+        Args:
+            absent: The time, of at least one day.
+            dry_run: Only return the names.
+
+        Raises:
+            UsageError: The time is too short.
+            NotNow: A station is down or catching up, or this station's clock has just jumped.
+        """
+        if absent < ABSENCE_MIN:
+            raise UsageError(
+                f"an absence of {absent} is too short to erase a host; give at least one day, such as 180d"
+            )
+        duration = {"absent": absent // timedelta(microseconds=1)}
+        with session(self._path, "some of the hosts may be erased; run the same command again") as station:
+            found = station.request({"command": "hosts absent", **duration}, _refuse_stopped)
+            names = found["names"]
+            if not dry_run:
+                requests = ({"command": "hosts erase-absent", "names": batch, **duration} for batch in batches(names))
+                names = [name for request in requests for name in station.request(request, _refuse_stopped)["names"]]
+        warnings = station.warnings + self._erasure_warnings()
+        return ErasedHosts(tuple(names), tuple(found["elsewhere"]), warnings, station.single_copy)
+
+    def _erasure_warnings(self) -> tuple[str, ...]:
+        return tuple(
             f"station {id} runs an older release: it only revokes, and deletes the rest when it is upgraded"
             for id in read_part(self._path, [schema.STATIONS]).stations_below(2)
-        ]
-        return Change(warnings=(*change.warnings, *outdated), single_copy=change.single_copy)
+        )
 
     def _end(self, wanted: Sequence[str], command: str, outcome: str) -> Change:
         if len(wanted) > BATCH:  # the station checks only one request at a time
@@ -344,6 +395,10 @@ class Hosts:
                 path.unlink(missing_ok=True)
             raise
         return answer, station
+
+
+def _refuse_stopped() -> NoReturn:
+    raise NotNow("a stopped station cannot know which hosts are absent; start it")
 
 
 def _host(record: HostRecord, *, revoked: bool = False, erased: bool = False) -> Host:

@@ -48,7 +48,7 @@ def create_first_store(path: Path, wall: int, *, failover: bool = False, profile
     values = {schema.FAILOVER_KEY: schema.setting_value("on")} if failover else {}
     if profile is not None:
         values[group_key(BACKEND)] = names_value([BACKEND])
-        for name, text in profile.settings.items():
+        for name, text in {**profile.settings, **profile.for_new_groups}.items():
             values[schema.setting_key(name)] = schema.setting_value(SETTINGS[name].read(text))
     entries = [own_entry(path, wall), *(signed_entry(path, info, key, value, wall) for key, value in values.items())]
     with DirectoryLock(path):

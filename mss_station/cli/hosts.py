@@ -6,8 +6,9 @@ import argparse
 import json
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import asdict
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -21,6 +22,7 @@ from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt
 from roamcast.mss_station.cli.output import counted, format_table
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import UsageError
+from roamcast.transport.values import read_count, read_duration
 
 STANDARD_STREAM: Final = Path("-")
 TERMINAL_PROGRESS_S: Final = 0.2
@@ -88,10 +90,26 @@ def add_parsers(commands: Commands) -> None:
         erase,
         "Revoke a host and delete its data.",
         "Each station deletes the host's memberships, presence, retained messages and waiting messages when it "
-        "receives the erasure. The name stays taken. The command can be repeated, and accepts a revoked host.",
+        "receives the erasure. The name stays taken until the host is forgotten (settings/forget-after). The command "
+        "can be repeated, and accepts a revoked host.",
         example="/var/lib/s1 ann",
     )
     _add_name_or_file(parser, "Erase")
+    parser.add_argument(
+        "--absent",
+        type=_absence,
+        metavar="DURATION",
+        help="Erase and list the hosts that were last at this station, and have been absent for this time, such as "
+        "180d. Run the command at every station, while all are running.",
+    )
+    parser.add_argument("--dry-run", action="store_true", help="With --absent, only list the hosts.")
+
+
+def _absence(text: str) -> timedelta:
+    if read_count(text) is None and (duration := read_duration(text)) is not None:
+        with suppress(OverflowError):
+            return timedelta(microseconds=duration)
+    raise argparse.ArgumentTypeError(f"{text!r} is not a duration; give it in days, such as 180d")
 
 
 def _add_name_or_file(parser: argparse.ArgumentParser, verb: str) -> None:
@@ -302,7 +320,11 @@ def revoke(options: argparse.Namespace) -> str:
 
 @reports_interrupt
 def erase(options: argparse.Namespace) -> str:
-    """Erase a host, or those in a file."""
+    """Erase a host, those in a file, or those that are absent."""
+    if options.absent is not None:
+        return _erase_absent(options)
+    if options.dry_run:
+        raise UsageError("--dry-run needs --absent; nothing was erased")
     names = _name_or_names(options)
     change = admin_for_change(options.dir).hosts.erase(names)
     warn(change.warnings)
@@ -310,6 +332,21 @@ def erase(options: argparse.Namespace) -> str:
         return json.dumps({"erased": names, "single_copy": change.single_copy})
     subject = f"host {names}" if options.file is None else counted(len(names), "host")
     return f"erased {subject}; each station deletes the data when it receives the erasure"
+
+
+def _erase_absent(options: argparse.Namespace) -> str:
+    """Return only the names, so that a script can pass them on. The summary goes to standard error."""
+    if options.name is not None or options.file is not None:
+        raise UsageError("--absent selects the hosts itself, so give neither a name nor --file")
+    result = admin_for_change(options.dir).hosts.erase_absent(options.absent, dry_run=options.dry_run)
+    warn(result.warnings)
+    if options.json:
+        report = {"erased": result.names, "dry_run": options.dry_run, "elsewhere": result.elsewhere}
+        return json.dumps(report | {"single_copy": result.single_copy})
+    others = f"; for the hosts of {', '.join(result.elsewhere)}, run the command there" if result.elsewhere else ""
+    verb = "would erase" if options.dry_run else "erased"
+    print(f"{verb} {counted(len(result.names), 'host')} of this station{others}", file=sys.stderr)
+    return "\n".join(result.names)
 
 
 def _name_or_names(options: argparse.Namespace) -> str | list[str]:

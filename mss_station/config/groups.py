@@ -86,6 +86,7 @@ class GroupRegistry:
             self._groups_of[host] = groups
         else:
             self._unknown.discard(host)
+            self._hosts.unlisted.discard(host)
         if (record := self._hosts.live.get(host)) is not None:
             self._departed.add(record.number)
             if group.numbers is not None:

@@ -62,7 +62,8 @@ class HostUpdates:
             raise already_enrolled(record.name)
         if rivals := registry.rivals(record):
             raise SchemaError(f"the number or key of {record.name!r} belongs to {rivals[0].name!r}")
-        if registry.is_withdrawn(record.key):
+        is_forgotten = schema.key_hash(record.key) in registry.deleted_hosts.hashes
+        if registry.is_withdrawn(record.key) or (is_forgotten and registry.host(record.key) is None):
             raise SchemaError(f"the key of {record.name!r} was revoked or replaced, and stays invalid; use a new key")
 
     def publish(self, record: HostRecord) -> Version:
@@ -104,8 +105,10 @@ class HostUpdates:
         for name in names:
             if (record := registry.named(name) or registry.revoked_host(name)) is not None:
                 keys += [schema.revocation_key(name, record.key), schema.erasure_key(name)]
-            elif name not in registry.erased:
+            elif not registry.is_revoked(name):
                 raise no_host(name)
+            elif schema.erasure_key(name) not in self._entries():  # a forgotten host may have retained messages
+                keys.append(schema.erasure_key(name))
         for key in keys:
             if self._value(key) is None:
                 self._put(key, schema.revocation_value())

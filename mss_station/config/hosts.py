@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TypeVar
 
-from roamcast.mss_station.config.schema import HostRecord, host_key, key_hash
+from roamcast.mss_station.config.schema import HOSTS, MARKS, HostRecord, host_key, host_of, key_hash, withdrawn_hash
 
 K = TypeVar("K")
 
@@ -147,6 +147,18 @@ class HostRegistry:
         spellings = (name.lower(), *self._spellings.get(name.lower(), ()))
         return sorted(other for other in spellings if other != name and other in self._records)
 
+    def record(self, name: str) -> HostRecord | None:
+        """Return the record of `name`, whether it is live, revoked or shadowed."""
+        return self._records.get(name)
+
+    def is_shared(self, name: str, digests: Iterable[str]) -> bool:
+        """Return whether another name has, or has had, the number or key of host `name`, or one of `digests`."""
+        record = self._records.get(name)
+        names: set[str] = set() if record is None else set(self._claims[record.number])
+        for digest in (*digests, *(() if record is None else [key_hash(record.key)])):
+            names.update(*(index.get(digest, ()) for index in (self._claims, self._revoked, self._replaced_keys)))
+        return not names <= {name}
+
     def rivals(self, record: HostRecord) -> list[HostRecord]:
         """Return the live and revoked hosts of other names that have the number or the key of `record`."""
         names = {name for claim in _claims(record) for name in self._claims.get(claim, ())} - {record.name}
@@ -203,6 +215,29 @@ class HostRegistry:
             return []
         replaced = before.number != record.number and before.number not in self._claims
         return [HostRevoked(before) if replaced else HostShut(before)]
+
+
+class DeletedHosts:
+    """The names and keys of forgotten hosts, for as long as a station may have the tombstones of their entries.
+
+    They cannot be enrolled until then. A station that got the new record before the tombstone of an old revocation
+    would revoke the new host, and the tombstone of the old record would win against a new record that yields.
+    """
+
+    def __init__(self, purged: Iterable[str]) -> None:
+        self.names: dict[str, tuple[str, ...]] = {}
+        """The deleted configuration keys, by host name."""
+        self.hashes: dict[str, tuple[str, ...]] = {}
+        """The same by the hash of a public key."""
+        for key in purged:
+            self.put(key, True)
+
+    def put(self, key: str, is_deleted: bool) -> None:
+        """Note whether the newest known version of a configuration key is a tombstone."""
+        if (is_deleted or self.names) and key.startswith((HOSTS, *MARKS)):
+            _index(self.names, host_of(key), key, is_deleted)
+            if (digest := withdrawn_hash(key)) is not None:
+                _index(self.hashes, digest, key, is_deleted)
 
 
 def _index(index: dict[K, tuple[str, ...]], key: K, value: str, is_present: bool) -> None:

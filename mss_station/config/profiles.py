@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
@@ -21,6 +21,8 @@ class Profile:
     """Description for operators, in complete sentences."""
     settings: Mapping[str, str]
     """The values as `config set` takes them. They are written in this order, which never shuts the backend out."""
+    for_new_groups: Mapping[str, str] = field(default_factory=dict)
+    """Further values, which `config apply` leaves alone because an existing application may not expect them."""
 
 
 _BACKENDS: Final = GROUP_PREFIX + BACKEND
@@ -44,6 +46,7 @@ OPEN_SIGNUP: Final = Profile(
         "sender-backlog-max": "8MiB",
         "retained-bytes-max": "256MiB",
     },
+    {"forget-after": "30d"},
 )
 
 PROFILES: Final = {profile.name: profile for profile in (OPEN_SIGNUP,)}

@@ -24,7 +24,7 @@ from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.clusters import ClusterRegistry
 from roamcast.mss_station.config.groups import HostSet
 from roamcast.mss_station.config.host_lists import senders_of
-from roamcast.mss_station.config.hosts import Fault, HostChange, HostRegistry
+from roamcast.mss_station.config.hosts import DeletedHosts, Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.name_index import NameIndex
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
@@ -90,6 +90,13 @@ class HostErased:
 
 
 @dataclass(frozen=True, slots=True)
+class HostForgotten:
+    """The record of the revoked host `number` is deleted."""
+
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class EnrolmentSuperseded:
     """The host number `number` has lost `name` to another enrolment, and its waiting messages were discarded."""
 
@@ -101,6 +108,7 @@ Change = (
     HostChange
     | EnrolmentSuperseded
     | HostErased
+    | HostForgotten
     | StationsChanged
     | MembersChanged
     | OwnChanged
@@ -166,9 +174,16 @@ class ConfigRegistry:
         own: This station, which is never listed among its peers.
         entries: The entries in its store, by key.
         former: The names of current and deleted topics in the store's history, by number.
+        purged: The deleted keys of which only history lines remain.
     """
 
-    def __init__(self, own: StationInfo, entries: Mapping[str, Entry], former: Mapping[int, str] | None = None) -> None:
+    def __init__(
+        self,
+        own: StationInfo,
+        entries: Mapping[str, Entry],
+        former: Mapping[int, str] | None = None,
+        purged: Iterable[str] = (),
+    ) -> None:
         self._own = own
         self._encoded: dict[str, bytes] = {}
         """The encoded value of each entry, by key."""
@@ -197,6 +212,7 @@ class ConfigRegistry:
         """The names in each setting that lists hosts."""
         self.superseded: set[tuple[str, int]] = set()
         """The name and number of each `EnrolmentSuperseded`."""
+        self.deleted_hosts = DeletedHosts(purged)
         self._load(entries)
 
     # ---- updates ----
@@ -216,6 +232,8 @@ class ConfigRegistry:
         by_prefix: dict[str, list[Entry]] = {prefix: [] for prefix in loaders}
         others: list[Entry] = []
         for key, entry in entries.items():
+            if entry.value is None:
+                self.deleted_hosts.put(key, True)
             by_prefix.get(key[: key.find("/") + 1], others).append(entry)
         for prefix, load in loaders.items():
             for entry in by_prefix[prefix]:
@@ -231,9 +249,10 @@ class ConfigRegistry:
         for entry in others:
             self.apply(entry)
 
-    def reload(self, entries: Mapping[str, Entry]) -> list[Change]:
+    def reload(self, entries: Mapping[str, Entry], purged: Iterable[str] = ()) -> list[Change]:
         """Replace the whole configuration with `entries`, and return the changes."""
         changes: list[Change] = []
+        self.deleted_hosts = DeletedHosts(purged)
         for key in [key for key in self._encoded if key not in entries]:
             changes += self.drop(key)
         for entry in entries.values():
@@ -244,8 +263,9 @@ class ConfigRegistry:
         """Apply the new entry of a key, and return the changes."""
         key = entry.key
         value = entry.value
+        self.deleted_hosts.put(key, value is None)
         if value is None:
-            return self.drop(key)
+            return self._forget_host(key) if key.startswith(schema.HOSTS) else self.drop(key)
         if self._encoded.get(key) == value:
             return []
         self._encoded[key] = value
@@ -311,6 +331,15 @@ class ConfigRegistry:
         name = sys.intern(key.removeprefix(schema.HOSTS))
         return changes + self._with_topics(self._hosts.put(name, record)) + self._if_erased(name)
 
+    def _forget_host(self, key: str) -> list[Change]:
+        record = self._hosts.record(key.removeprefix(schema.HOSTS))
+        changes = self.drop(key)
+        if record is None or self._hosts.rivals(record):
+            return changes
+        if not self.topic_registry.host_groups.groups_of(record.name):
+            self._hosts.unlisted.discard(record.name)
+        return [*changes, HostForgotten(record.number)]
+
     def _apply_erasure(self, key: str, value: bytes | None) -> list[Change]:
         name = sys.intern(key.removeprefix(schema.ERASED))
         return self._with_topics(self._hosts.erase(name, value is not None)) + self._if_erased(name)
@@ -362,8 +391,15 @@ class ConfigRegistry:
         return len(self._hosts.live)
 
     def is_revoked(self, name: str) -> bool:
-        """Return whether the host with this name is revoked."""
-        return name in self._hosts.out or name in self._hosts.erased
+        """Return whether the host with this name is revoked, or is forgotten and its name is not free yet."""
+        hosts = self._hosts
+        return (
+            name in hosts.out or name in hosts.erased or (name in self.deleted_hosts.names and name not in hosts.live)
+        )
+
+    def shares_identity(self, name: str, digests: Iterable[str]) -> bool:
+        """Return whether another name has, or has had, the number or key of host `name`, or one of these key hashes."""
+        return self._hosts.is_shared(name, digests)
 
     @property
     def erased(self) -> Set[str]:

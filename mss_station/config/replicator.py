@@ -174,8 +174,8 @@ class ConfigReplicator:
         """All entries by key. A tombstone has the value None."""
         return self._node.entries
 
-    def put(self, key: str, value: bytes | None) -> Version:
-        """Write an entry in the open tick. None deletes it.
+    def put(self, key: str, value: bytes | None, *, amends: bool = False) -> Version:
+        """Write an entry in the open tick. None deletes it. With `amends`, any concurrent write wins.
 
         An incomplete station, or one that peers do not answer, cannot know their hosts, so its enrolments yield to
         theirs. A new key for such a host yields too, or it would bring back a number that has lost elsewhere.
@@ -186,10 +186,19 @@ class ConfigReplicator:
         is_cut_off = self.inquiries.is_in_minority(self._node.peers()) or self.inquiries.has_stalled_peer
         is_doubtful = is_cut_off or self._registry.catch_up.is_incomplete
         yields = (is_doubtful and assumes_absence(key, value)) or (key.startswith(schema.HOSTS) and key in self.entries)
-        version = self._node.put(key, value, yields=yields)
+        version = self._node.put(key, value, yields=yields, amends=amends)
         self._has_input = True
         self.confirmations.stage(key, version)
         return version
+
+    def search_purged(self, is_wanted: Callable[[str], bool]) -> list[str]:
+        """Call `LanNode.search_purged`."""
+        return self._node.search_purged(is_wanted)
+
+    def drop_history(self, keys: Iterable[str]) -> None:
+        """Call `LanNode.drop_history` in the open tick. This frees the names and keys of forgotten hosts."""
+        for key in self._node.drop_history(keys):
+            self._registry.deleted_hosts.put(key, False)
 
     def resend(self, peer: str, keys: Iterable[str]) -> None:
         """Send entries to a peer again in the open tick, so that it confirms them."""
@@ -362,7 +371,7 @@ class ConfigReplicator:
         self.confirmations.roll_back()
         for peer in self._node.peers():
             self.inquiries.start_over(peer)
-        self._notify(self._registry.reload(image.lan.entries), rolled_back=True)
+        self._notify(self._registry.reload(image.lan.entries, image.lan.purged()), rolled_back=True)
 
     def next_deadline(self) -> int | None:
         """Return the time of the node's next timer: 0 for at once, None for none."""

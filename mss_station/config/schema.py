@@ -2,13 +2,15 @@
 
     stations/<id>                 slot, generation, hosts, stations, keys, signing, state, heir, released, host-key
     hosts/<name>                  number, key, slot, rekeys
-    revoked/<name>/<key hash>     empty; the key itself is the revocation, and is never deleted
-    replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid; never deleted
-    erased/<name>                 empty; revokes the name whatever its key, and has its data deleted; never deleted
-    superseded/<name>/<number>    empty; a second enrolment of the name has lost, with messages; never deleted
+    revoked/<name>/<key hash>     empty; the key itself is the revocation
+    replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid
+    erased/<name>                 empty; revokes the name whatever its key, and has its data deleted
+    superseded/<name>/<number>    empty; a second enrolment of the name has lost, with messages
     settings/<name>               value (see settings.py)
     topics/..., groups/...        see topic_schema.py
     logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash
+
+The four kinds of empty entry are a host's *marks*. They and its record are deleted only when the host is forgotten.
 
 A key with any other prefix may belong to another release: it is stored and relayed, but cannot be written by hand.
 Unknown fields of a station's map are preserved when other fields change.
@@ -39,6 +41,7 @@ REVOKED: Final = "revoked/"
 REPLACED: Final = "replaced/"
 ERASED: Final = "erased/"
 SUPERSEDED: Final = "superseded/"
+MARKS: Final = (REVOKED, REPLACED, ERASED, SUPERSEDED)
 SETTINGS: Final = "settings/"
 FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
@@ -175,6 +178,16 @@ def is_log_head(key: str) -> bool:
 def erasure_key(name: str) -> str:
     """Return the key which records that host `name` is erased."""
     return ERASED + name
+
+
+def host_of(key: str) -> str:
+    """Return the host's name in the key of a record or a mark."""
+    return key.split("/")[1]
+
+
+def withdrawn_hash(key: str) -> str | None:
+    """Return the key hash in a revocation or a replacement, or None for any other key."""
+    return key.rpartition("/")[2] if key.startswith((REVOKED, REPLACED)) else None
 
 
 def key_hash(key: str) -> str:

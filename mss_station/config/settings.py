@@ -49,6 +49,8 @@ FAILOVER_MISSED_HEARTBEATS: Final = 3
 """With failover on, a peer is down after this many heartbeats. Send windows and gateways wait for it until then."""
 FAILOVER_STATIONS_MIN: Final = 3
 """The smallest group that can lose a station and still store two copies."""
+FORGETTING_LINK: Final = 3
+"""The minor version of the station link from which a station can forget hosts. An older one would reuse numbers."""
 AT_ONCE: Final = "takes effect at each station as soon as it arrives there"
 AT_START: Final = "takes effect at the next start of each station, unless its station.toml overrides it"
 
@@ -186,6 +188,7 @@ OPTIONAL_LIMITS: Final = (
     "sender-backlog-max",
     "retained-bytes-max",
     "ping-idle-max",
+    "forget-after",
 )
 """The settings that 0, or the word off, turns off."""
 
@@ -320,6 +323,15 @@ SETTINGS: Final = {
             SECOND,
             YEAR,
         ),
+        Setting(
+            "forget-after",
+            Kind.DURATION,
+            "Time after which a revoked or erased host is deleted from the stations. Its name and key can be enrolled "
+            "again 30 days later. With 0, such hosts are kept for ever.",
+            0,
+            30 * DAY,
+            10 * YEAR,
+        ),
         _core(
             "retain-bytes",
             Kind.BYTES,
@@ -381,7 +393,8 @@ SETTINGS: Final = {
         _core(
             "clock-settle",
             Kind.DURATION,
-            "Uptime that must pass after a jump of the wall clock before absent hosts can expire.",
+            "Uptime that must pass after a jump of the wall clock before absent hosts can expire. It is also the "
+            "interval at which a station looks for hosts to forget.",
             SECOND,
             YEAR,
         ),
@@ -545,6 +558,8 @@ def defaults(values: Mapping[str, Plain]) -> dict[str, Plain]:
 
 def link_needed(name: str, value: Plain) -> int:
     """Return the minor version of the station link that all stations need before a setting may have this value."""
+    if name == "forget-after" and value:
+        return FORGETTING_LINK
     return 2 if (name == "topic-default" and value != "*") or (name, value) == ("spool-bytes-max", 0) else 0
 
 

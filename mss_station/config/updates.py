@@ -82,8 +82,12 @@ class Updates:
 
     def erase_hosts(self, names: Sequence[str]) -> None:
         """Mark hosts as erased, and remove them from all host groups and permission lists (`hosts erase`)."""
-        lists = {key for name in names for key in self._registry.topic_registry.lists_about(name)}
         self.hosts.erase(names)
+        self.unlist_hosts(names)
+
+    def unlist_hosts(self, names: Sequence[str]) -> None:
+        """Remove host names from all host groups and permission lists."""
+        lists = {key for name in names for key in self._registry.topic_registry.lists_about(name)}
         for name in names:
             self.groups.delete_entries_of(name)
         for key in sorted(lists):

@@ -66,7 +66,7 @@ def open_store(path: Path, config: StationConfig) -> Iterator[Opened]:
 
 def _load(path: Path, config: StationConfig, store: Store) -> Opened:
     image = store.load()
-    registry = ConfigRegistry(config.info, image.lan.entries, past_topics(path))
+    registry = ConfigRegistry(config.info, image.lan.entries, past_topics(path), image.lan.purged())
     if config.durability is None:
         store.set_durability(cast(Durability, group_setting(registry, "durability")))
     return Opened(store, image, registry)

@@ -13,6 +13,7 @@ from typing import Final
 
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.rows import MessageId
+from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_updates import HostUpdates
 from roamcast.mss_station.config.hosts import HostRevoked
@@ -54,7 +55,12 @@ class Eraser:
         self._names.clear()
         self._topics.clear()
         self._senders.clear()  # a rolled-back tick frees its message ids
-        self._erase(sorted(self._registry.erased))
+        forgotten = filter(self._is_erased, self._registry.deleted_hosts.names)
+        self._erase(sorted({*self._registry.erased, *forgotten}))
+
+    def _is_erased(self, name: str) -> bool:
+        """Count a deleted mark too. A station that was down can get it soon after the erasure, during its search."""
+        return schema.erasure_key(name) in self._engine.replicator.entries
 
     def _apply(self, changes: list[Change], rolled_back: bool) -> None:
         if rolled_back:
@@ -88,7 +94,8 @@ class Eraser:
     def _search(self) -> None:
         """Continue the search for retained messages of erased hosts, or begin one that is due."""
         engine = self._engine
-        if not self._registry.erased or (not self._topics and self._searched == engine.core.retained_of_nameless):
+        has_hosts = self._registry.erased or self._registry.deleted_hosts.names
+        if not has_hosts or (not self._topics and self._searched == engine.core.retained_of_nameless):
             return
         engine.open_tick()
         if not self._topics:
@@ -110,6 +117,6 @@ class Eraser:
                 return 0
             self._senders[topic] = id, decode_item(payload).sender
             cost = max(len(payload), READ_BYTES_MIN)
-        if self._senders[topic][1] in self._registry.erased:
+        if self._is_erased(self._senders[topic][1]):
             self._engine.core.erase_retained(topic)
         return cost

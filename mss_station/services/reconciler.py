@@ -10,6 +10,7 @@ from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import (
     Change,
     ConfigRegistry,
+    HostForgotten,
     LayoutChanged,
     MembersChanged,
     OwnChanged,
@@ -81,6 +82,8 @@ class Reconciler:
             self._faults_changed = True
         if rolled_back:
             return
+        if forgotten := [change.number for change in changes if isinstance(change, HostForgotten)]:
+            self._engine.core.forget(forgotten)
         if MembersChanged() in changes:
             self._membership.update_core()
         if TopicsChanged() in changes:

@@ -28,7 +28,8 @@ class SupersededEnrolments:
 
     def _start(self) -> None:
         for name, number in sorted(self._registry.superseded):
-            self._engine.core.note_superseded(name, number)
+            if not self._registry.is_revoked(name):
+                self._engine.core.note_superseded(name, number)
 
     def _apply(self, changes: list[Change], rolled_back: bool) -> None:
         if rolled_back:
@@ -38,7 +39,7 @@ class SupersededEnrolments:
             match change:
                 case HostRevoked(loser) if self._registry.named(loser.name) and core.may_have_backlog(loser.number):
                     self._unwritten.append(schema.superseded_key(loser.name, loser.number))
-                case EnrolmentSuperseded(name, number):
+                case EnrolmentSuperseded(name, number) if not self._registry.is_revoked(name):
                     core.note_superseded(name, number)
         self._write()
 

@@ -104,7 +104,9 @@ class Wakeups:
         absences = self._engine.core.absences()
         hosts = list(islice(self._turn, HOSTS_PER_ROUND))
         if not hosts:
-            self._turn = iter(absences.hosts())
+            known = absences.hosts()  # without the forgotten ones
+            self._reports = {host: self._reports[host] for host in known if host in self._reports}
+            self._turn = iter(known)
             hosts = list(islice(self._turn, HOSTS_PER_ROUND))
         self._round.extend(dict.fromkeys([*absences.addressees(self._round_position), *hosts]))
         self._round_position = absences.last_position

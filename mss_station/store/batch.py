@@ -19,6 +19,7 @@ from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.backlog import BacklogEntry, Duplicate, PutBacklog, TrimBacklog
 from roamcast.middleware.model.config_records import (
     DropEntry,
+    DropHistory,
     LanWrite,
     PutAlive,
     PutEntry,
@@ -32,6 +33,7 @@ from roamcast.middleware.model.rows import STATION_KINDS, MessageId, SpoolItem
 from roamcast.middleware.model.writes import (
     DropDuplicates,
     DropHeld,
+    DropHost,
     DropLast,
     DropRecord,
     DropRows,
@@ -44,6 +46,7 @@ from roamcast.middleware.model.writes import (
     PutClockLag,
     PutDuplicate,
     PutHeld,
+    PutHighestForgotten,
     PutHost,
     PutHostState,
     PutItems,
@@ -120,7 +123,9 @@ class Batch:
         "_bodies",
         "_clock_lag",
         "_duplicates",
+        "_forgotten",
         "_held",
+        "_highest_forgotten",
         "_hlc",
         "_host_states",
         "_hosts",
@@ -156,6 +161,8 @@ class Batch:
         self._duplicates: dict[MessageId, Duplicate | None] = {}
         self._held: dict[RecordKey, tuple[int, RecordImage] | None] = {}
         self._hosts: dict[int, HostEntry] = {}
+        self._forgotten: list[tuple[int]] = []
+        self._highest_forgotten: int | None = None
         self._spool: list[SpoolWrite] = []
         self._items: dict[MessageId, SpoolItem | None] = {}
         self._values: dict[int, LastValue | None] = {}
@@ -186,6 +193,11 @@ class Batch:
             self._write_items(connection)
         if self._trims:
             trim_queues(connection, self._trims)
+        if self._forgotten:
+            connection.executemany("DELETE FROM host WHERE number = ?", self._forgotten)
+            connection.executemany("DELETE FROM host_state WHERE number = ?", self._forgotten)
+        if self._highest_forgotten is not None:
+            connection.execute("UPDATE self SET highest_forgotten = ?", (self._highest_forgotten,))
         if self._host_states:
             write_host_states(connection, self._host_states.values())
         if self._duplicates:
@@ -372,6 +384,14 @@ class Batch:
     def _put_host(self, write: PutHost) -> None:
         self._hosts[write.entry.number] = write.entry
 
+    def _drop_host(self, write: DropHost) -> None:
+        self._hosts.pop(write.number, None)
+        self._host_states.pop(write.number, None)
+        self._forgotten.append((write.number,))
+
+    def _put_highest_forgotten(self, write: PutHighestForgotten) -> None:
+        self._highest_forgotten = write.number
+
     def _put_start(self, write: PutStart) -> None:
         self._starts = write.starts
 
@@ -418,6 +438,8 @@ GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutLast: Batch._put_last,
     DropLast: Batch._drop_last,
     PutHost: Batch._put_host,
+    DropHost: Batch._drop_host,
+    PutHighestForgotten: Batch._put_highest_forgotten,
     PutStart: Batch._put_start,
     PutClock: Batch._put_clock,
     PutClockLag: Batch._put_clock_lag,
@@ -433,6 +455,7 @@ GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutIncomplete: Batch._lan_write,
     PutFound: Batch._lan_write,
     PutHistory: Batch._lan_write,
+    DropHistory: Batch._lan_write,
     **dict.fromkeys(MAIL_WRITES, Batch._mail_write),
     PutTail: Batch._tail_write,
     DropTail: Batch._tail_write,

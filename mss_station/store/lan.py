@@ -17,6 +17,7 @@ from roamcast.middleware.model.config_records import (
     FOUND_MAX,
     HISTORY_MAX,
     DropEntry,
+    DropHistory,
     Entry,
     LanWrite,
     PutAlive,
@@ -55,7 +56,7 @@ SINCE: Final = "WHERE key = ? AND time >= ?"
 def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> None:
     """Execute configuration writes inside the caller's transaction. Raises sqlite3.Error."""
     entries: dict[str, Entry | None] = {}
-    history: dict[tuple[str, Version], PutHistory] = {}
+    history: dict[str, dict[Version, PutHistory]] = {}
     found: list[PutFound] = []
     for write in writes:
         match write:
@@ -70,7 +71,10 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
             case PutFound():
                 found.append(write)
             case PutHistory(entry):
-                history[entry.key, entry.version] = write
+                history.setdefault(entry.key, {})[entry.version] = write
+            case DropHistory(key):
+                history.pop(key, None)
+                connection.execute("DELETE FROM lan_history WHERE key = ?", (key,))
     connection.executemany(DROP_ENTRY, [(key,) for key, entry in entries.items() if entry is None])
     connection.executemany(
         PUT_ENTRY, [with_checksum(*_entry_columns(entry)) for entry in entries.values() if entry is not None]
@@ -81,8 +85,9 @@ def write_lan(connection: sqlite3.Connection, writes: Sequence[LanWrite]) -> Non
         )
         connection.execute(PRUNE_FOUND)
     if history:
-        connection.executemany(PUT_HISTORY, [_history_columns(record) for record in history.values()])
-        connection.executemany(PRUNE_HISTORY, [(key,) for key in dict.fromkeys(key for key, _ in history)])
+        lines = (line for versions in history.values() for line in versions.values())
+        connection.executemany(PUT_HISTORY, list(map(_history_columns, lines)))
+        connection.executemany(PRUNE_HISTORY, [(key,) for key in history])
 
 
 def load_incomplete(connection: sqlite3.Connection) -> frozenset[str]:

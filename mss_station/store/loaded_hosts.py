@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from roamcast.middleware.model.host_state import HostState
-from roamcast.middleware.model.writes import DropSnapshot, HostEntry, PutHost, PutHostState
+from roamcast.middleware.model.writes import DropHost, DropSnapshot, HostEntry, PutHost, PutHostState
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.batch import StoreWrite
 from roamcast.mss_station.store.replicated import load_host_states
@@ -42,6 +42,8 @@ class LoadedHosts:
                     self._stale.add(write.state.number)
                 case PutHost():
                     self._stale.add(write.entry.number)
+                case DropHost():
+                    self._stale.add(write.number)
                 case DropSnapshot():
                     self._stale.update(self.states, self.entries)
 

@@ -31,8 +31,8 @@ def load_state(
         sqlite3.Error, ValueError, struct.error: The store is corrupt.
     """
     state = DurableState(backlog=backlog)
-    state.starts, state.last_position, state.hlc, state.clock_lag = connection.execute(
-        "SELECT starts, last_position, hlc, clock_lag FROM self"
+    state.starts, state.last_position, state.hlc, state.clock_lag, state.highest_forgotten = connection.execute(
+        "SELECT starts, last_position, hlc, clock_lag, highest_forgotten FROM self"
     ).fetchone()
     for slot, *counters in connection.execute("SELECT slot, stored, delivered, floor, settled FROM stream"):
         state.streams[slot] = Stream(*counters)

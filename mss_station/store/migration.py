@@ -93,11 +93,13 @@ def _from_5(connection: sqlite3.Connection) -> None:
 
 
 def _from_6(connection: sqlite3.Connection) -> None:
-    """Add the partial transfers. A station that has joined, but has never been up to date, is in its first one.
+    """Add the partial transfers, and the highest number of a forgotten host.
 
-    The exception is one that has received hosts or topics, but less than a full packet: that transfer is over.
+    A station that has joined, but has never been up to date, is in its first transfer. The exception is one that has
+    received hosts or topics, but less than a full packet: that transfer is over.
     """
     connection.execute("ALTER TABLE self ADD COLUMN incomplete TEXT NOT NULL DEFAULT ''")
+    connection.execute("ALTER TABLE self ADD COLUMN highest_forgotten INTEGER NOT NULL DEFAULT 0")
     connection.execute(
         "UPDATE self SET incomplete = station_id WHERE alive = 0 AND slot > 1 AND NOT"
         " (SELECT count(*) < 100 AND total(key GLOB 'hosts/*' OR key GLOB 'topics/*') FROM lan_entry)"

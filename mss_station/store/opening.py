@@ -209,7 +209,7 @@ def create(path: Path, identity: StationIdentity) -> None:
         connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
         connection.executescript(f"BEGIN;\n{SCHEMA}\nCOMMIT;")
         row = (identity.station_id, identity.slot, signed(identity.generation))
-        connection.execute("INSERT INTO self VALUES (1, ?, ?, ?, 0, 0, 0, 0, 0, '')", row)
+        connection.execute("INSERT INTO self VALUES (1, ?, ?, ?, 0, 0, 0, 0, 0, '', 0)", row)
         connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
         connection.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
         connection.execute("PRAGMA journal_mode = WAL")

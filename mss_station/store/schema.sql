@@ -16,7 +16,8 @@ CREATE TABLE self (
     hlc INTEGER NOT NULL,
     alive INTEGER NOT NULL,             -- local time at which the configuration was last known to be up to date
     clock_lag INTEGER NOT NULL DEFAULT 0,  -- microseconds behind the fastest peer's clock
-    incomplete TEXT NOT NULL DEFAULT ''    -- ids of the stations whose configuration has partly arrived, with spaces
+    incomplete TEXT NOT NULL DEFAULT '',   -- ids of the stations whose configuration has partly arrived, with spaces
+    highest_forgotten INTEGER NOT NULL DEFAULT 0  -- among the host numbers that this station has assigned
 );
 
 -- Per origin, the highest message number stored, delivered, removed from the log, and delivered at every station.

@@ -129,6 +129,20 @@ def test_a_downtime_excuses_only_commands_at_that_station(history, station, by_c
     assert (not kinds(history)) == (station == "s2" and by_command)
 
 
+def test_an_erased_host_must_be_gone_after_its_time_and_not_before(history):
+    eve = history.inventories["s1"].hosts.pop("eve")
+    assert kinds(history) == {"lost host"}
+    history.accounts["eve"].is_forgotten = True
+    assert not kinds(history)
+    history.inventories["s1"].hosts["eve"] = eve
+    assert kinds(history) == {"host not forgotten"}
+
+
+def test_no_two_hosts_may_get_the_same_number(history):
+    history.answers.append(Answer("new", "s1", LATER, number=1))
+    assert kinds(history) == {"reused host number"}
+
+
 def test_the_messages_of_a_sender_must_keep_their_order(history):
     history.deliveries.append(history.deliveries.pop(2))
     assert kinds(history) == {"out of order"}

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 
 from roamcast.middleware.model.config_records import (
     DropEntry,
+    DropHistory,
     Entry,
     LanImage,
     LanPacket,
@@ -261,6 +262,8 @@ def line_of(write: LanWrite) -> str:
             return f"found {_brief(entry)}"
         case DropEntry(key):
             return f"drop {key}"
+        case DropHistory(key):
+            return f"drop history {key}"
         case PutIncomplete(sources):
             return " ".join(("incomplete", *sorted(sources)))
         case PutAlive(wall):

@@ -50,7 +50,10 @@ def _configurations(history: History) -> Iterator[Finding]:
 
 def _hosts(history: History, station: str, inventory: Inventory) -> Iterator[Finding]:
     for name, account in history.accounts.items():
-        if (host := inventory.hosts.get(name)) is None:
+        if account.is_forgotten:
+            if name in inventory.hosts:
+                yield Finding("host not forgotten", f"{name} at {station}")
+        elif (host := inventory.hosts.get(name)) is None:
             yield Finding("lost host", f"{name} at {station}")
         elif account.erasure:
             if account.erasure.end < NEVER and not (host["erased"] and host["revoked"]):
@@ -79,6 +82,10 @@ def _answers(history: History) -> Iterator[Finding]:
             yield Finding("refused change", f"{witness}: {answer.refusal}", _cut_off(history, answer.host, answer.span))
         elif numbers.setdefault(answer.host, answer.number) != answer.number:
             yield Finding("second host number", witness, _enrolled_alone(history, answer))
+    owners: dict[int, str] = {}
+    for name, number in numbers.items():
+        if owners.setdefault(number, name) != name:
+            yield Finding("reused host number", f"{owners[number]} and {name}")
     for station, inventory in history.inventories.items():
         for name, number in numbers.items():
             if name in inventory.hosts and inventory.hosts[name]["number"] != number:

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import IO
@@ -27,6 +27,8 @@ class Code:
 
     def __init__(self, root: Path | None = None) -> None:
         self._root = root
+        self.prepare: Callable[[], None] | None = None
+        """A function that each new process calls first."""
         self._server = ForkServer(__name__, *(f"roamcast.mss_station.{name}" for name in PRELOADED))
         with patch.object(sys, "path", [str(root), *sys.path] if root else sys.path):  # the server copies the path
             self.check("--version")
@@ -73,9 +75,11 @@ class Code:
     def _fork(self, arguments: Sequence[str], output: IO, errors: IO, environment: Mapping[str, str]) -> Forked:
         with open(os.devnull, "rb") as nothing:
             streams = (nothing.fileno(), output.fileno(), errors.fileno())
-            return Forked(self._server, partial(_main, self._root, list(arguments)), streams, environment)
+            return Forked(self._server, partial(_main, self._root, self.prepare, list(arguments)), streams, environment)
 
 
-def _main(root: Path | None, arguments: list[str]) -> int:
+def _main(root: Path | None, prepare: Callable[[], None] | None, arguments: list[str]) -> int:
     assert root is None or Path(cli.__file__).is_relative_to(root), f"the code comes from {cli.__file__}"
+    if prepare is not None:
+        prepare()
     return cli.main(arguments)

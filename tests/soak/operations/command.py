@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 from roamcast.mss_station.testing import GroupError
@@ -18,7 +19,7 @@ def soak_operations(first: int, count: int | None, seconds: float, keep: bool, s
     options = "--operations" + (f" --stations-from {shlex.quote(source)}" if source else "")
 
     def play(seed: int, home: Path) -> list[str]:
-        announce(seed, scenario := Scenario.of(seed), options)
+        announce(seed, scenario := replace(Scenario.of(seed), forgets=source != "0.4.0"), options)
         return run(scenario, home, code)
 
     with tempfile.TemporaryDirectory(prefix="roamcast-code-") as scratch:

@@ -16,8 +16,11 @@ from tests.soak.operations.history import Readiness
 from tests.soak.operations.scenario import ABSENCES, Episode
 from tests.soak.operations.stage import Stage
 from tests.support.incoming_links import hold, reconnect, throttle
+from tests.support.passing_days import MONTH, SETTINGS, query, wait_deleted, wait_without_trace
 
 SLEEPERS = 8
+FORGOTTEN = 1_200
+"""Enough hosts for several steps of deletion."""
 VISIT_S = 1.0
 HOLD_S = 5.0
 PART_S = 30.0
@@ -95,6 +98,31 @@ def _join(stage: Stage, episode: Episode) -> None:
     throttle(group, new)
     if len(group.members) < 3:  # a host that knew only the former stations could be stranded
         fleet.refresh_credentials([*BACKENDS, *fleet.phones], new)
+
+
+def forget(stage: Stage) -> None:
+    """Let two months pass under traffic, and kill a station while the erased hosts are being deleted."""
+    group, operator, rng = stage.group, stage.operator, stage.rng
+    operator.configure(rng.choice(group.members), "away-max", SETTINGS["away-max"])
+    operator.erase(rng.choice(group.members), rng.choice(stage.fleet.phones), *stage.take_from_crowd(FORGOTTEN))
+    operator.sync(group.members)
+    erased = [name for name, account in stage.history.accounts.items() if account.erasure]
+    victim = rng.choice(group.members)
+    group.calendar.advance(MONTH, group.members)
+    operator.configure(victim, "clock-settle", SETTINGS["clock-settle"])  # until now, the jump has held up forgetting
+    deleted = "SELECT key FROM lan_entry WHERE key GLOB 'hosts/*' AND value IS NULL"
+    wait_for(lambda: query(victim, deleted), "the first deletions", PATIENCE_S)
+    stage.show(f"killing {victim.id}")
+    with stage.history.isolation() if len(group.members) < 3 else nullcontext():
+        group.take_down(victim)
+        group.bring_up(victim)
+        group.wait_linked(victim)
+    wait_deleted(group.members, erased)
+    group.calendar.advance(MONTH, group.members)
+    wait_without_trace(group.members, erased)
+    for name in erased:
+        stage.history.accounts[name].is_forgotten = True
+    stage.show(f"{len(erased):,} hosts are forgotten")
 
 
 def _retire(stage: Stage, at: Station, station: Station, successor: Station) -> None:

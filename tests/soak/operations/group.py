@@ -19,6 +19,7 @@ from tests.soak.operations.code import Code
 from tests.soak.operations.history import History, Span
 from tests.soak.small.group import expect
 from tests.support.apis import ADMIN, write_tokens
+from tests.support.passing_days import Calendar
 
 DOWN_AFTER_S = 3
 PATIENCE_S = 120
@@ -30,6 +31,8 @@ class Group(Cluster):
 
     def __init__(self, home: Path, later: int, code: Code, history: History) -> None:
         self.code = code
+        self.calendar = Calendar(home / "calendar")
+        code.prepare = self.calendar.follow
         self._history = history
         self._urls: dict[Station, str] = {}
         self.leaving: set[Station] = set()

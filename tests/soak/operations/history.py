@@ -31,6 +31,8 @@ class Account:
     enrolled_at: float
     former_keys: list[str] = field(default_factory=list)
     erasure: Span | None = None
+    is_forgotten: bool = False
+    """Whether the time to forget the erased host has passed."""
 
 
 @dataclass

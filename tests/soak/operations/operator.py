@@ -116,6 +116,9 @@ class Operator:
 
     # ---- stations ----
 
+    def configure(self, at: Station, setting: str, value: str) -> None:
+        self._make(at, Request("config set", [f"settings/{setting}", value]))
+
     def join(self, sponsor: Station) -> Station:
         return self._group.add(self._make(sponsor, Request("invite", path="/invitations", body={}))["token"])
 

@@ -89,6 +89,9 @@ def _play(stage: Stage) -> None:
                 stage.episode = number
                 stage.show(f"-- {episode}")
                 episodes.play(stage, episode)
+            if stage.scenario.forgets:
+                stage.show("-- forgetting")
+                episodes.forget(stage)
         stage.show("-- draining")
         stage.fleet.drain()
 

@@ -36,6 +36,8 @@ class Scenario:
     """The hosts with an agent at the start, besides the backends. Each absence adds some."""
     burst: int = 400
     """The hosts that sign up during each absence."""
+    forgets: bool = False
+    """Whether two months pass at the end, in which the stations forget the erased hosts."""
 
     @classmethod
     def of(cls, seed: int) -> Scenario:
@@ -48,7 +50,7 @@ class Scenario:
         upsets = rng.sample(("none", *UPSETS), len(causes))
         *episodes, last = map(Episode, causes, upsets)
         last = replace(last, inherits=last.cause in ABSENCES and rng.random() < 0.6)
-        return cls(seed, 1 if is_lone else 3, (*episodes, last))
+        return cls(seed, 1 if is_lone else 3, (*episodes, last), forgets=True)
 
     def __str__(self) -> str:
         return f"{self.stations} station{'s' * (self.stations > 1)}; {', '.join(map(str, self.episodes))}"

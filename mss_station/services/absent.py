@@ -1,0 +1,84 @@
+"""The search for hosts that have been absent for a long time, on behalf of `hosts erase --absent`.
+
+A host can stay attached for months without a trace in the log. So each station judges only the hosts whose last
+session or enrolment was there, and names the stations at which others may be absent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+from typing import Final
+
+from roamcast.middleware.station.absence import LastSeen
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import HostRecord
+from roamcast.mss_station.errors import NotNow, StationStarting
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.control_server import Client
+from roamcast.mss_station.system.scans import Scans
+
+SLICE_HOSTS: Final = 500
+
+
+class AbsentHosts:
+    """The service that lists these hosts, and checks them again in the tick that erases them."""
+
+    def __init__(self, slot: int, registry: ConfigRegistry, engine: Engine) -> None:
+        self._slot = slot
+        self._registry = registry
+        self._engine = engine
+        self._scans = Scans(engine.loop)
+        self._started_at = 0
+        self.commands: dict[str, Callable[[Client, Json], None]] = {"hosts absent": self._start_scan}
+        """The control requests that this class answers."""
+        engine.on_first_tick(self._start)
+
+    def _start(self) -> None:
+        self._started_at = self._engine.core.clock_jumped_at
+
+    def still_absent(self, names: Iterable[str], duration: int) -> list[str]:
+        """Return those of `names` that are enrolled, and have been absent for `duration` microseconds."""
+        since = self._start_of(duration)
+        seen = {host.name: self._last_seen(host) for host in map(self._registry.named, names) if host is not None}
+        return [name for name, last in seen.items() if last.known_at == self._slot and last.at <= since]
+
+    def _start_of(self, duration: int) -> int:
+        """Return the UTC time `duration` ago. Raises NotNow if this station could take a present host for absent."""
+        engine = self._engine
+        engine.open_tick()  # only a tick notices a jump of the clock
+        now, jumped_at = engine.clock.now(), engine.core.clock_jumped_at
+        if down := [peer.id for peer in self._registry.stations() if not engine.is_reachable(peer.slot)]:
+            raise StationStarting(
+                f"absent hosts may have moved to {', '.join(down)}, which this station cannot reach; start it, or "
+                "declare it lost"
+            )
+        if engine.core.is_joining or not (self._registry.catch_up.is_settled and engine.core.absences().is_informed()):
+            raise StationStarting("this station is catching up, and may not know where all hosts are; try again")
+        if jumped_at > self._started_at and now - jumped_at < engine.settings.clock_settle:
+            raise NotNow("this station's clock has jumped; check it, and try again after settings/clock-settle")
+        return engine.clock.wall() - duration
+
+    def _last_seen(self, host: HostRecord) -> LastSeen:
+        """Count a new key as a sign of life, and assume that the hosts of lost stations stayed until the last loss."""
+        last = self._engine.core.absences().last_seen(host.number, self._engine.clock.wall())
+        keys = [schema.host_key(host.name)]
+        if last.is_orphan:
+            keys += [schema.station_key(each.id) for each in self._registry.ended() if each.state == schema.LOST]
+        entries = self._engine.replicator.entries
+        return replace(last, at=max([last.at, *(entries[key].version.written_at for key in keys if key in entries)]))
+
+    def _start_scan(self, client: Client, request: Json) -> None:
+        self._scans.add(client, self._scan(client, self._start_of(int(request["absent"]))))
+
+    def _scan(self, client: Client, since: int) -> Iterator[None]:
+        names: dict[int, list[str]] = {}
+        for count, number in enumerate(self._engine.core.absences().hosts(), 1):
+            if (host := self._registry.numbered(number)) is not None and (last := self._last_seen(host)).at <= since:
+                names.setdefault(last.known_at, []).append(host.name)
+            if not count % SLICE_HOSTS:
+                yield
+        elsewhere = [peer.id for peer in self._registry.stations() if peer.slot in names]
+        client.answer({"ok": True, "names": sorted(names.get(self._slot, ())), "elsewhere": elsewhere})
