@@ -136,6 +136,7 @@ nav:
           - internals/causal-unicast.md
           - internals/lan-update.md
           - internals/catching-up.md
+          - internals/forgetting.md
       - internals/kotlin-agent.md
       - internals/audit.md
       - internals/testing.md

@@ -69,6 +69,11 @@ class RollbackEvidence:
         """Note that the host has had a session since the start."""
         self._served.add(host)
 
+    def forget(self, host: int) -> None:
+        """Drop the notes about a forgotten host."""
+        self._served.discard(host)
+        self._claimed_at.pop(host, None)
+
     def proof(self, session: HostSession) -> bytes:
         """Return a proof for the next frame of a session; empty if the agent has the newest or cannot use one."""
         position = self._station.table.last_position

@@ -133,8 +133,8 @@ class StationCore:
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
         self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control)
-        caches = (self.expiry.forget, self.presence.forget, self.quotas.forget, station.locations.forget)
-        self.forgetting = Forgetting(station, image.highest_forgotten, caches)
+        caches = (self.expiry, self.presence, self.quotas, self.sessions.evidence, station.locations)
+        self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
         self.reservation = Reservation(station, dict(image.reserved))
         self.sponsor = Sponsor(station)
         self.joining_station = JoiningStation(station, bool(image.rows)) if station.view.sponsor else None

@@ -78,8 +78,8 @@ def add_parsers(commands: Commands) -> None:
         "revoke",
         revoke,
         "Revoke a host permanently.",
-        "Each station ends the host's session when it receives the revocation. The name cannot be enrolled again; to "
-        "keep it for another device, use `hosts rekey`.",
+        "Each station ends the host's session when it receives the revocation. The name cannot be enrolled again until "
+        "the host is forgotten (settings/forget-after); to keep it for another device, use `hosts rekey`.",
         example="/var/lib/s1 ann",
     )
     _add_name_or_file(parser, "Revoke")

@@ -33,6 +33,8 @@ class Check(StrEnum):
     ASYNCHRONOUS_REPLICA = "asynchronous-replica"
     ASYNCHRONOUS_COMMIT = "asynchronous-commit"
     SENDER_HOLDS = "sender-holds"
+    RECIPIENT_BACKLOG = "recipient-backlog"
+    FORGETTING = "forgetting"
 
 
 @dataclass(frozen=True, slots=True)

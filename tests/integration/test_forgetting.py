@@ -11,7 +11,7 @@ import pytest
 from examples.support.commands import station_command
 from roamcast.analytics.command import Audit, Request
 from roamcast.analytics.storage.outputs import open_output
-from roamcast.mh_agent import Agent, generate_keys
+from roamcast.mh_agent import Agent
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station import HostRevoked, NotNow, UsageError
 from roamcast.mss_station.admin import client
@@ -76,6 +76,7 @@ def test_a_forgotten_host_leaves_no_trace_no_rights_and_no_number_to_the_next_ow
         stored(office.send("ada", "new"))
         ada = group.agent("ada")  # the old device, with its old state
         assert bodies(ada) == [b"new"]
+        ada.resume()
         assert {ada.subscribe("secret").wait(TIMEOUT_S), ada.broadcast("all").wait(TIMEOUT_S)} == {"refused"}
         stored(ada.send("sleeper", "after the enrolment"))
         assert bodies(group.agent("sleeper")) == [b"before the revocation", b"after the enrolment"]
@@ -101,7 +102,8 @@ def test_forgetting_waits_for_a_station_that_is_down_and_for_a_subscriber(tmp_pa
         assert_refused(group.credential("ada"))
         assert "watched" in names_at(s1)
         stored(office.unsubscribe("pos.watched"))
-        bodies(office)
+        assert bodies(office) == []
+        office.resume()
         wait_deleted(group.stations, ["watched"])
 
         s3.stop()  # with the tombstones, which would win against an enrolment that yields
@@ -112,9 +114,7 @@ def test_forgetting_waits_for_a_station_that_is_down_and_for_a_subscriber(tmp_pa
             s1.admin.hosts.enrol("ada")
         group.start()
         wait_without_trace(group.stations, ["watched", "ada"])
-        keys = generate_keys()
-        credential = s3.admin.hosts.enrol("ada", public_key=keys.public).credential
-        with Agent(credential, secret=keys.secret, state=None) as ada:
+        with Agent(s3.admin.hosts.enrol("ada").credential, state=None) as ada:
             stored(ada.send("office", "back"))
         assert bodies(office) == [b"back"]
 

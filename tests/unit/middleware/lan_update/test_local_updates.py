@@ -78,3 +78,17 @@ def test_next_deadline_is_none_before_the_start(lan):
     image = lan.images["a"]
     node = LanNode("a", image, 1, lan.settings, lambda key, value: None, lambda entry: b"", lambda entry, entries: True)
     assert node.next_deadline() is None
+
+
+@pytest.mark.parametrize("concurrent", [None, b"ada bob cy"])
+def test_an_amendment_replaces_its_entry_but_loses_against_an_earlier_concurrent_write(lan, concurrent):
+    lan.put("c", "k", b"ada bob")
+    lan.run(lan.settings.packet_timeout)
+    lan.cut("b")
+    if concurrent:
+        lan.put("a", "k", concurrent)
+    lan.run(lan.settings.packet_timeout)
+    lan.act("b", lambda node: node.put("k", b"bob", amends=True))
+    lan.cut()
+    lan.run(2 * lan.settings.exchange_interval)
+    assert lan.all_get("k") == [concurrent or b"bob"] * 3

@@ -192,3 +192,34 @@ def test_a_key_may_be_set_again_before_and_after_the_purge(lan):
     lan.put("a", "k", b"again")
     lan.deliver()
     assert lan.all_get("k") == [b"again"] * 3
+
+
+def drop_history(lan, name):
+    keys = lan.up[name].search_purged(lambda key: True)
+    ticket = lan.act(name, lambda node: node.catch_up.offer())
+    lan.deliver()
+    assert not lan.up[name].catch_up.lacking(ticket)
+    return lan.act(name, lambda node: node.drop_history(keys))
+
+
+def test_the_history_of_a_key_goes_only_when_no_member_has_its_tombstone(lan):
+    lan.put("a", "k", None)
+    lan.run(2 * lan.settings.exchange_interval)
+    lan.leap(lan.settings.purge_after - 10 * lan.settings.exchange_interval)
+    lan.stop("c")
+    lan.run(12 * lan.settings.exchange_interval)
+    lan.start("c")
+    assert drop_history(lan, "a") == [] and ["k" in lan.images[name].entries for name in "abc"] == [False, False, True]
+    lan.run(2 * lan.settings.exchange_interval)
+    assert [drop_history(lan, name) for name in "abc"] == [["k"]] * 3
+    lan.restart("a", "b", "c")
+    lan.run(lan.settings.exchange_interval)
+    assert not any("k" in image.entries or image.lines("k") for image in lan.images.values())
+
+
+def test_a_key_that_is_written_again_during_the_search_keeps_its_history(lan):
+    lan.put("a", "k", None)
+    lan.purge()
+    assert lan.up["a"].search_purged(lambda key: True) == ["k"]
+    lan.put("a", "k", b"again")
+    assert lan.act("a", lambda node: node.drop_history(["k"])) == []

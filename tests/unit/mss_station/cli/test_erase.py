@@ -9,6 +9,7 @@ import pytest
 from roamcast.mss_station import Admin
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.store import read_lan
+from tests.support.forking import run_forked
 from tests.unit.mss_station.cli.test_topics import Operator
 
 
@@ -66,3 +67,19 @@ def test_compact_keeps_the_content(operator, capsys):
     assert read_lan(operator.path) == before
     assert main(["compact", str(operator.path.parent)]) == 2
     assert "not a station directory" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ("--absent 6m", "at least one day"),
+        ("--absent 180", "such as 180d"),
+        ("--absent 99999999999999d", "such as 180d"),
+        ("ann --absent 180d", "neither a name nor --file"),
+        ("ann --dry-run", "needs --absent"),
+    ],
+)
+def test_a_doubtful_selection_erases_nobody(operator, options, cause):
+    done = run_forked("mss-station", "hosts", "erase", operator.path, *options.split())
+    assert done.returncode == 2 and cause in done.stderr
+    assert not any(host["erased"] for host in operator.json("hosts list"))

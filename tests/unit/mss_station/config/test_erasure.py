@@ -8,7 +8,7 @@ import pytest
 
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.hosts import HostRevoked
-from roamcast.mss_station.config.registry import HostErased
+from roamcast.mss_station.config.registry import HostErased, HostForgotten
 from tests.unit.mss_station.config.test_registry import KEYS, entry, host, registry_of, revoked
 
 
@@ -25,3 +25,28 @@ def test_no_key_of_an_erased_name_is_ever_admitted(number):
                 assert registry.is_revoked("ann") and not any(map(registry.host, KEYS))
                 assert HostErased("ann") in changes or arriving.key.startswith(schema.REVOKED)
         assert ended == {record.number for record in records}
+
+
+def test_a_forgotten_name_stays_barred_when_its_tombstones_are_purged():
+    record, written = host("ann", 1, KEYS[1])
+    registry = registry_of(written, mark := revoked("ann", KEYS[1]))
+    assert registry.apply(entry(written.key, None)) == [HostForgotten(record.number)]
+    assert registry.apply(entry(mark.key, None)) == registry.drop(written.key) == registry.drop(mark.key) == []
+    assert registry.is_revoked("ann") and registry.revoked() == []
+    registry.reload({}, purged=[mark.key])
+    assert registry.is_revoked("ann")
+    anew, written = host("ann", 2, KEYS[1])  # by a station that has dropped its history sooner
+    registry.apply(written)
+    assert not registry.is_revoked("ann") and registry.host(KEYS[1]) == anew
+
+
+def test_a_record_that_is_only_set_aside_is_not_forgotten():
+    record, written = host("ann", 1, KEYS[1])
+    assert HostForgotten(record.number) not in registry_of(written).drop(written.key)
+
+
+def test_a_revocation_that_also_bars_another_name_is_shared():
+    registry = registry_of(host("ann", 1, KEYS[1])[1], revoked("ann", KEYS[1]))
+    assert not registry.shares_identity("ann", [schema.key_hash(KEYS[1])])
+    registry.apply(host("bob", 2, KEYS[1])[1])
+    assert registry.shares_identity("ann", [])

@@ -11,6 +11,7 @@ from typing import Any
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogEntry, Duplicate, PutBacklog, TrimBacklog
 from roamcast.middleware.model.config_records import (
     DropEntry,
+    DropHistory,
     Entry,
     PutAlive,
     PutEntry,
@@ -26,6 +27,7 @@ from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import (
     DropDuplicates,
     DropHeld,
+    DropHost,
     DropLast,
     DropRecord,
     DropRows,
@@ -40,6 +42,7 @@ from roamcast.middleware.model.writes import (
     PutClockLag,
     PutDuplicate,
     PutHeld,
+    PutHighestForgotten,
     PutHost,
     PutHostState,
     PutItems,
@@ -131,6 +134,7 @@ class Workload:
             self.spool_move,
             self.drop_items,
             *(self.put_items,) * 2,
+            self.forget,
             *(self.put_last,) * 2,
             self.drop_last,
             self.put_host,
@@ -341,6 +345,10 @@ class Workload:
             self.rng, HostEntry, number=self.rng.randrange(5), incarnation=self.rng.getrandbits(64), replaced=replaced
         )
         return PutHost(entry)
+
+    def forget(self) -> Write:
+        number = self.rng.randrange(5)
+        return self.rng.choice((DropHost(number), PutHighestForgotten(number), DropHistory(LAN_KEYS[1])))
 
     def put_start(self) -> Write:
         return PutStart(self.image.starts + 1)
