@@ -23,7 +23,7 @@ from tests.support.waiting import until
 OFFSET = struct.Struct("q")
 MONTH = 31
 """In days: longer than `forget-after`, and than tombstones are kept."""
-SETTINGS = {"forget-after": "30d", "clock-settle": "1s", "away-max": "366d"}
+SETTINGS = {"forget-after": "30d", "clock-settle": "1s", "away-max": "366d", "logs-keep": "366d"}
 PATIENCE_S = 300
 
 
