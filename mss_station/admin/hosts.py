@@ -312,7 +312,9 @@ class Hosts:
             change = self._end(as_names(names), "hosts erase", "erased")
         return Change(warnings=change.warnings + self._erasure_warnings(), single_copy=change.single_copy)
 
-    def erase_absent(self, absent: timedelta, *, dry_run: bool = False) -> ErasedHosts:
+    def erase_absent(
+        self, absent: timedelta, *, dry_run: bool = False, on_erased: Callable[[str], None] | None = None
+    ) -> ErasedHosts:
         """Erase the hosts that were last at this station, and have been absent for at least the given time.
 
         Only a host's last station knows when it was last connected, so make this call at every station. The time counts
@@ -321,22 +323,28 @@ class Hosts:
         Args:
             absent: The time, of at least one day.
             dry_run: Only return the names.
+            on_erased: Called with each name once its erasure is durable. Hosts are erased in batches, so some can be
+                erased before an error, and a repeated call does not return those.
 
         Raises:
             UsageError: The time is too short.
-            NotNow: A station is down or catching up, or this station's clock has just jumped.
+            NotNow: A station is down or catching up, or this one has started or its clock has jumped within
+                `clock-settle`.
         """
         if absent < ABSENCE_MIN:
             raise UsageError(
                 f"an absence of {absent} is too short to erase a host; give at least one day, such as 180d"
             )
         duration = {"absent": absent // timedelta(microseconds=1)}
-        with session(self._path, "some of the hosts may be erased; run the same command again") as station:
+        with session(self._path, "more hosts may be erased; see `hosts list`, and run the command again") as station:
             found = station.request({"command": "hosts absent", **duration}, _refuse_stopped)
-            names = found["names"]
-            if not dry_run:
-                requests = ({"command": "hosts erase-absent", "names": batch, **duration} for batch in batches(names))
-                names = [name for request in requests for name in station.request(request, _refuse_stopped)["names"]]
+            names = found["names"] if dry_run else []
+            for batch in () if dry_run else batches(found["names"]):
+                request = {"command": "hosts erase-absent", "names": batch, **duration}
+                for name in station.request(request, _refuse_stopped)["names"]:
+                    names.append(name)
+                    if on_erased is not None:
+                        on_erased(name)
         warnings = station.warnings + self._erasure_warnings()
         return ErasedHosts(tuple(names), tuple(found["elsewhere"]), warnings, station.single_copy)
 

@@ -15,14 +15,14 @@ from roamcast.mss_station.config.stored import read_incomplete_warning
 from roamcast.mss_station.errors import OutcomeUnknown, UsageError
 from roamcast.transport.plain_text import printable
 
-Action = Callable[[argparse.Namespace], str]
+Action = Callable[[argparse.Namespace], str | int]
 
 
 def reports_interrupt(action: Action) -> Action:
     """Make a command explain the state of its change if the user interrupts it."""
 
     @wraps(action)
-    def run(options: argparse.Namespace) -> str:
+    def run(options: argparse.Namespace) -> str | int:
         try:
             return action(options)
         except KeyboardInterrupt as interrupt:

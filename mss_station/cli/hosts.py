@@ -19,7 +19,7 @@ from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.admin.hosts import Enrolment
 from roamcast.mss_station.cli.arguments import KEY_OPTION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
-from roamcast.mss_station.cli.output import counted, format_table
+from roamcast.mss_station.cli.output import ExitCode, counted, format_table
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.values import read_count, read_duration
@@ -319,7 +319,7 @@ def revoke(options: argparse.Namespace) -> str:
 
 
 @reports_interrupt
-def erase(options: argparse.Namespace) -> str:
+def erase(options: argparse.Namespace) -> str | int:
     """Erase a host, those in a file, or those that are absent."""
     if options.absent is not None:
         return _erase_absent(options)
@@ -334,11 +334,12 @@ def erase(options: argparse.Namespace) -> str:
     return f"erased {subject}; each station deletes the data when it receives the erasure"
 
 
-def _erase_absent(options: argparse.Namespace) -> str:
-    """Return only the names, so that a script can pass them on. The summary goes to standard error."""
+def _erase_absent(options: argparse.Namespace) -> str | int:
+    """Print each name at once, so that an interruption loses none. The summary goes to standard error."""
     if options.name is not None or options.file is not None:
         raise UsageError("--absent selects the hosts itself, so give neither a name nor --file")
-    result = admin_for_change(options.dir).hosts.erase_absent(options.absent, dry_run=options.dry_run)
+    show = partial(print, file=sys.stderr if options.json else sys.stdout, flush=True)
+    result = admin_for_change(options.dir).hosts.erase_absent(options.absent, dry_run=options.dry_run, on_erased=show)
     warn(result.warnings)
     if options.json:
         report = {"erased": result.names, "dry_run": options.dry_run, "elsewhere": result.elsewhere}
@@ -346,7 +347,7 @@ def _erase_absent(options: argparse.Namespace) -> str:
     others = f"; for the hosts of {', '.join(result.elsewhere)}, run the command there" if result.elsewhere else ""
     verb = "would erase" if options.dry_run else "erased"
     print(f"{verb} {counted(len(result.names), 'host')} of this station{others}", file=sys.stderr)
-    return "\n".join(result.names)
+    return "\n".join(result.names) if options.dry_run and result.names else ExitCode.OK
 
 
 def _name_or_names(options: argparse.Namespace) -> str | list[str]:

@@ -13,6 +13,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.clusters import check_members
 from roamcast.mss_station.config.group_updates import GroupUpdates
+from roamcast.mss_station.config.host_lists import NOBODY, read_hosts
 from roamcast.mss_station.config.host_updates import HostUpdates
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import SETTINGS, Plain, check_pairs, link_needed, setting
@@ -95,6 +96,16 @@ class Updates:
                 listed = frozenset(read_names(key, self._value(key) or b""))
                 if not listed.isdisjoint(names):
                     self._put(key, names_value(sorted(listed.difference(names))))
+
+    def unlist_in_settings(self, names: Sequence[str]) -> None:
+        """Remove host names from the settings. This reads the entries, because the registry can lack this tick's."""
+        for name in self._registry.host_lists:
+            key = schema.setting_key(name)
+            with suppress(SchemaError):  # a default names no host
+                listed = read_hosts(name, str(schema.read_setting(key, self._value(key) or b"")))
+                remaining = [host for host in listed if host not in names]
+                if len(remaining) < len(listed):
+                    self._put(key, schema.setting_value(" ".join(remaining) or NOBODY))
 
     def _value(self, key: str) -> bytes | None:
         entry = self._entries().get(key)

@@ -10,12 +10,14 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.absence import LastSeen
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.errors import NotNow, StationStarting
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.system.clock import utc_text
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.control_server import Client
 from roamcast.mss_station.system.scans import Scans
@@ -31,25 +33,29 @@ class AbsentHosts:
         self._registry = registry
         self._engine = engine
         self._scans = Scans(engine.loop)
-        self._started_at = 0
         self.commands: dict[str, Callable[[Client, Json], None]] = {"hosts absent": self._start_scan}
         """The control requests that this class answers."""
-        engine.on_first_tick(self._start)
-
-    def _start(self) -> None:
-        self._started_at = self._engine.core.clock_jumped_at
 
     def still_absent(self, names: Iterable[str], duration: int) -> list[str]:
         """Return those of `names` that are enrolled, and have been absent for `duration` microseconds."""
+        self._check_clock()
         since = self._start_of(duration)
         seen = {host.name: self._last_seen(host) for host in map(self._registry.named, names) if host is not None}
         return [name for name, last in seen.items() if last.known_at == self._slot and last.at <= since]
 
+    def _check_clock(self) -> None:
+        """Wait as an expiry does. A clock that is months ahead makes every host without a session look absent."""
+        engine = self._engine
+        engine.open_tick()  # only a tick notices a jump
+        if (left := engine.core.clock_jumped_at + engine.settings.clock_settle - engine.clock.now()) > 0:
+            raise NotNow(
+                "this station has started, or its clock has jumped, less than settings/clock-settle ago; check that "
+                f"it is {utc_text(engine.clock.wall())} UTC, and try again in {left // SECOND + 1} s"
+            )
+
     def _start_of(self, duration: int) -> int:
         """Return the UTC time `duration` ago. Raises NotNow if this station could take a present host for absent."""
         engine = self._engine
-        engine.open_tick()  # only a tick notices a jump of the clock
-        now, jumped_at = engine.clock.now(), engine.core.clock_jumped_at
         if down := [peer.id for peer in self._registry.stations() if not engine.is_reachable(peer.slot)]:
             raise StationStarting(
                 f"absent hosts may have moved to {', '.join(down)}, which this station cannot reach; start it, or "
@@ -57,8 +63,6 @@ class AbsentHosts:
             )
         if engine.core.is_joining or not (self._registry.catch_up.is_settled and engine.core.absences().is_informed()):
             raise StationStarting("this station is catching up, and may not know where all hosts are; try again")
-        if jumped_at > self._started_at and now - jumped_at < engine.settings.clock_settle:
-            raise NotNow("this station's clock has jumped; check it, and try again after settings/clock-settle")
         return engine.clock.wall() - duration
 
     def _last_seen(self, host: HostRecord) -> LastSeen:

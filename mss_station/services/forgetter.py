@@ -13,10 +13,9 @@ from typing import Final
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.effects import Notice
 from roamcast.mss_station.config import schema
-from roamcast.mss_station.config.host_lists import NOBODY
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, MembersChanged, SettingsChanged
 from roamcast.mss_station.config.settings import FORGETTING_LINK
-from roamcast.mss_station.config.topic_schema import GROUPS, value_in
+from roamcast.mss_station.config.topic_schema import GROUPS, some_names, value_in
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.metrics import Metrics
@@ -25,6 +24,7 @@ SETTING: Final = "forget-after"
 HOSTS_PER_STEP: Final = 500
 HISTORIES_PER_STEP: Final = 2_000
 KEYS_PER_STEP: Final = 20_000
+KEPT: Final = "another host subscribes to one of their own topics, or shares their key, or they are not offline yet"
 
 Marks = dict[str, list[str]]
 """The keys of each host's marks, by name."""
@@ -119,9 +119,12 @@ class Forgetter:
                         recent.add(schema.host_of(key))
             yield
         due: Marks = {}
-        for names in _slices([name for name in marks if name not in recent], HISTORIES_PER_STEP):
+        old = [name for name in marks if name not in recent]
+        for names in _slices(old, HISTORIES_PER_STEP):
             due |= {name: marks[name] for name in self._forgettable(names, marks)}
             yield
+        if kept := [name for name in old if name not in due and self._registry.revoked_host(name)]:
+            self._metrics.notice(Notice("info", "hosts_not_forgotten", {"hosts": some_names(kept), "cause": KEPT}))
         return due
 
     def _forgettable(self, names: Sequence[str], marks: Marks) -> list[str]:
@@ -168,10 +171,7 @@ class Forgetter:
     def _delete_records(self, names: list[str]) -> list[str]:
         """Delete the hosts' records, and remove them from all lists, so that the next owner of a name has no rights."""
         self._lists.unlist_hosts(names)
-        for setting, listed in self._registry.host_lists.items():
-            if not set(listed).isdisjoint(names):
-                remaining = " ".join(name for name in listed if name not in names) or NOBODY
-                self._amend(schema.setting_key(setting), schema.setting_value(remaining))
+        self._lists.unlist_in_settings(names)
         for name in filter(self._has_record, names):
             self._replicator.put(schema.host_key(name), None)
         return names

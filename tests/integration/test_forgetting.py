@@ -100,7 +100,7 @@ def test_forgetting_waits_for_a_station_that_is_down_and_for_a_subscriber(tmp_pa
         group.start()
         wait_deleted(group.stations, ["ada"])
         assert_refused(group.credential("ada"))
-        assert "watched" in names_at(s1)
+        assert "watched" in names_at(s1) and "hosts_not_forgotten: hosts=watched" in s1.output()
         stored(office.unsubscribe("pos.watched"))
         assert bodies(office) == []
         office.resume()
@@ -162,8 +162,8 @@ def test_the_history_levels_off_under_churn(tmp_path):
     assert last["rows of the history"] == base["rows of the history"]
 
 
-def erase_absent(station, *options):
-    return json.loads(station_command("hosts", "erase", station.directory, "--absent", "15d", "--json", *options))
+def run_erase(station, *options):
+    return run_forked("mss-station", "hosts", "erase", station.directory, "--absent", "15d", *options)
 
 
 def test_only_the_hosts_that_were_absent_all_the_time_are_erased(tmp_path, monkeypatch):
@@ -179,6 +179,7 @@ def test_only_the_hosts_that_were_absent_all_the_time_are_erased(tmp_path, monke
         until(lambda: query(s1, homes).count(s2.slot) == 2, "s1 knows of the sessions at s2")
 
         group.pass_days(20)
+        s1.restart()
         with pytest.raises(NotNow, match="clock has jumped"):
             s1.admin.hosts.erase_absent(timedelta(days=15))
         s1.admin.settings.set("clock-settle", "1s")
@@ -187,10 +188,10 @@ def test_only_the_hosts_that_were_absent_all_the_time_are_erased(tmp_path, monke
         s2.admin.hosts.rekey("rekeyed")
         group.enrol("new", "s1")
         for station, name in ((s1, "unused"), (s2, "gone")):
-            command = ("mss-station", "hosts", "erase", station.directory, "--absent", "15d", "--dry-run")
-            assert until(lambda words=command: run_forked(*words).stdout, "the clock has settled") == f"{name}\n"
-        assert erase_absent(s1) == {"erased": ["unused"], "dry_run": False, "elsewhere": ["s2"], "single_copy": False}
-        assert erase_absent(s2)["erased"] == ["gone"] and erase_absent(s2)["erased"] == []
+            assert run_erase(station, "--dry-run").stdout == f"{name}\n"
+        report = json.loads(until(lambda: run_erase(s1, "--json").stdout, "the clock of s1 has settled"))
+        assert report == {"erased": ["unused"], "dry_run": False, "elsewhere": ["s2"], "single_copy": False}
+        assert [run_erase(s2).stdout for _ in range(2)] == ["gone\n", ""]
         group.sync()
         assert {host.name for host in s1.admin.hosts.list() if host.erased} == {"unused", "gone"}
 
@@ -203,4 +204,30 @@ def test_only_the_hosts_that_were_absent_all_the_time_are_erased(tmp_path, monke
                 with pytest.raises(NotNow, match=cause):
                     station.admin.hosts.erase_absent(timedelta(days=15))
         station_command("stations", "retire", s1.directory, "s2", "--lost")
-        assert erase_absent(s1)["erased"] == []
+        assert s1.admin.hosts.erase_absent(timedelta(days=15)).names == ()
+
+
+@pytest.mark.long
+def test_a_host_that_returns_during_the_erasure_stays_and_an_interruption_hides_no_name(tmp_path):
+    with AgeingGroup(tmp_path, 1, proxies=False) as group:
+        names, reported = [f"phone-{number:03}" for number in range(3 * client.BATCH)], []
+        group.enrol(names)
+        group.pass_days(20)
+        returning = names.pop(client.BATCH)
+
+        def interfere(name):
+            reported.append(name)
+            if name == names[0]:
+                group.agent(returning)
+            elif name == names[client.BATCH]:
+                group.station("s1").stop()
+
+        def attempt():
+            with pytest.raises(NotNow):
+                group.admin.hosts.erase_absent(timedelta(days=15), on_erased=interfere)
+            return reported
+
+        until(attempt, "the clock has settled")
+        assert (
+            reported == [host.name for host in group.admin.hosts.list() if host.erased] == names[: 2 * client.BATCH - 1]
+        )

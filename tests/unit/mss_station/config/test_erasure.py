@@ -9,7 +9,8 @@ import pytest
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.hosts import HostRevoked
 from roamcast.mss_station.config.registry import HostErased, HostForgotten
-from tests.unit.mss_station.config.test_registry import KEYS, entry, host, registry_of, revoked
+from roamcast.mss_station.config.updates import Updates
+from tests.unit.mss_station.config.test_registry import KEYS, entry, host, registry_of, revoked, set_to
 
 
 @pytest.mark.parametrize("number", [1, 2], ids=["rekeyed", "enrolled again"])
@@ -38,6 +39,17 @@ def test_a_forgotten_name_stays_barred_when_its_tombstones_are_purged():
     anew, written = host("ann", 2, KEYS[1])  # by a station that has dropped its history sooner
     registry.apply(written)
     assert not registry.is_revoked("ann") and registry.host(KEYS[1]) == anew
+
+
+def test_a_name_is_removed_from_the_setting_that_has_arrived_in_the_same_tick():
+    registry = registry_of(set_to("may-broadcast", "ann bob"), set_to("quota-exempt", "ann"))
+    arrived = [set_to("may-broadcast", "ann cy"), entry("settings/quota-exempt", None), set_to("topic-default", "ann")]
+    written = {}
+    Updates(registry, lambda: {each.key: each for each in arrived}, written.setdefault, tuple).unlist_in_settings(
+        ["ann"]
+    )
+    values = {key: schema.read_setting(key, value) for key, value in written.items()}
+    assert values == {"settings/may-broadcast": "cy", "settings/topic-default": "nobody"}
 
 
 def test_a_record_that_is_only_set_aside_is_not_forgotten():
