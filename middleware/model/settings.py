@@ -86,6 +86,8 @@ class Settings:
     """The same limit in body bytes per second."""
     sender_backlog_max: int = 0
     """The payload size of one host's messages that may wait for recipients or stations; 0 for no limit."""
+    recipient_backlog_max: int = 0
+    """The payload size of one host's backlog beyond which direct messages to it are refused; 0 for no limit."""
     retained_bytes_max: int = 0
     """The payload size of the retained messages of all topics; 0 for no limit."""
     away_max: int = 30 * DAY

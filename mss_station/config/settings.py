@@ -184,6 +184,7 @@ OPTIONAL_LIMITS: Final = (
     "sender-rate",
     "sender-byte-rate",
     "sender-backlog-max",
+    "recipient-backlog-max",
     "retained-bytes-max",
     "ping-idle-max",
 )
@@ -282,6 +283,13 @@ SETTINGS: Final = {
             "Maximum size of one host's messages that wait for a recipient or a station. Further ones are refused. "
             "Keep it well below spool-bytes-max, so that no sender can make a recipient expire. With 0, there is no "
             "limit.",
+            0,
+        ),
+        _core(
+            "recipient-backlog-max",
+            Kind.BYTES,
+            "Size of one host's backlog beyond which further direct messages to it are refused. No stored message is "
+            "discarded. With 0, there is no limit.",
             0,
         ),
         _core(
