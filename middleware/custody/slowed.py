@@ -1,4 +1,4 @@
-"""The messages of senders that a quota slows down.
+"""The messages of senders that a quota slows down, or that a hold stops.
 
 They wait in memory, in order and unacknowledged, while the session's other frames pass. The agent keeps them in its
 outbox, so nothing is lost with the session or the station. Messages for which there is no room are ignored, and are
@@ -17,7 +17,7 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Data, Leave, Progress, TopicData, Wait
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, Kind
 from roamcast.middleware.model.settings import MIB, MS, SECOND
-from roamcast.middleware.state.quotas import BURST, Quotas
+from roamcast.middleware.state.quotas import BURST, HELD, HOLD, Quotas
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
 
@@ -29,6 +29,8 @@ MESSAGE_OVERHEAD = 256
 MESSAGES_PER_TICK = 512
 INTERVAL = 50 * MS
 """The shortest time between two turns of a session, which lets its messages share commits."""
+HELD_INTERVAL = 500 * MS
+"""The same during a hold, which can last long and concern many sessions."""
 KEEPALIVE = 2 * SECOND
 """The silence after which the agent is told that its messages are not stuck. It reports a stall after 3 s."""
 
@@ -40,7 +42,7 @@ class _Queue:
     session: HostSession
     next_number: int
     setting: str
-    """The setting that causes the delay."""
+    """The setting that causes the delay, or `HOLD`."""
     answered_at: int
     messages: deque[Data | TopicData] = field(default_factory=deque)
     size: int = 0
@@ -147,7 +149,7 @@ class SlowedSenders:
         station = self.station
         session = queue.session
         paid_at = self._quotas.paid_at(session.host_id[0])
-        wait = Wait(f"this host is slowed down by settings/{queue.setting}", 0, 0)
+        wait = Wait(HELD if queue.setting == HOLD else f"this host is slowed down by settings/{queue.setting}", 0, 0)
         # A whole outbox is requested only when a whole burst of it can be accepted.
         if queue.messages or (queue.has_overflowed and paid_at > station.now):
             self._quotas.report(session.host_id[0], "slowed", queue.setting)
@@ -164,7 +166,8 @@ class SlowedSenders:
             self._accept(session, queue.leave)
 
     def _schedule(self, queue: _Queue, due: int) -> None:
-        due = max(self.station.now + INTERVAL, min(due, queue.answered_at + KEEPALIVE))
+        interval = HELD_INTERVAL if queue.setting == HOLD else INTERVAL
+        due = max(self.station.now + interval, min(due, queue.answered_at + KEEPALIVE))
         heappush(self._turns, (due, next(self._order), queue))
 
     def _cause_of_delay(self, session: HostSession, frame: Data | TopicData) -> str | None:

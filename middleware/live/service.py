@@ -40,7 +40,7 @@ from roamcast.middleware.model.payloads import counted_size
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import MS, Settings
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
-from roamcast.middleware.state.quotas import Quotas
+from roamcast.middleware.state.quotas import HELD, HOLD, Quotas
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState, not_a_member
 
@@ -222,6 +222,9 @@ class Live:
 
     def _charge(self, host: int, size: int) -> tuple[str, str] | None:
         """Count a message against the sender's rates, or return its refusal: a live message cannot wait."""
+        if self._quotas.is_held(host):
+            self._quotas.report(host, "refused", HOLD)
+            return "rate", HELD
         if (setting := self._quotas.exceeded_rate(host)) is not None:
             self._quotas.report(host, "refused", setting)
             return "rate", f"this host sends too much (settings/{setting})"

@@ -1,4 +1,4 @@
-"""The rights of senders, and the bytes that each has in a part of the log."""
+"""The rights of senders, and the bytes that each sender or recipient has in a part of the log."""
 
 from __future__ import annotations
 
@@ -35,6 +35,10 @@ class Senders:
         """Return whether `host` is free of all quotas."""
         return self.exempt is None or host in self.exempt
 
+    def has_backlog_limit(self, host: int) -> bool:
+        """Return whether `recipient_backlog_max` applies. At a backend, it would let some hosts shut out the rest."""
+        return not self.is_exempt(host) and (self.open_recipients is None or host not in self.open_recipients)
+
 
 class SenderBytes:
     """The payload bytes of the messages and of the refusals among some log entries, by sender.
@@ -61,3 +65,22 @@ class SenderBytes:
             self.by_host[row.host] = left
         elif row.kind is Kind.REFUSED and (left := self.refusals.pop(row.host, 0) - row.size):
             self.refusals[row.host] = left
+
+
+class RecipientBytes:
+    """The payload bytes of the direct messages among some log entries, by recipient."""
+
+    def __init__(self, rows: Iterable[Row]) -> None:
+        self.by_host: dict[int, int] = {}
+        for row in rows:
+            self.add(row)
+
+    def add(self, row: Row) -> None:
+        """Count an entry."""
+        if row.kind is Kind.MAIL:
+            self.by_host[row.addressee] = self.by_host.get(row.addressee, 0) + row.size
+
+    def remove(self, row: Row) -> None:
+        """Stop counting an entry that was added."""
+        if row.kind is Kind.MAIL and (left := self.by_host.pop(row.addressee, 0) - row.size):
+            self.by_host[row.addressee] = left

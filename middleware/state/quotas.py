@@ -6,17 +6,22 @@ disagree about a message, even while their configurations or counts differ.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from roamcast.middleware.model.host_frames import Data, TopicData
 from roamcast.middleware.model.rows import MESSAGE_KINDS, HostId, Item, Kind
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.state.station import StationState
+from roamcast.middleware.state.unread import Unread
 
 BURST = SECOND
 """The time's worth of its rates that an idle sender may use at once."""
 REFUSAL_BYTES_MIN = 64 << 10
 """The size of unread refusals that a sender may have, however small `sender_backlog_max` is."""
+HOLD = "hold"
+"""The name that stands in place of a setting's when a hold is the cause."""
+HELD = "this host is held back until the backend has handled its earlier messages"
 REPORTED_FOR = 60 * SECOND
 REPORTED_MAX = 100
 """The status lists the senders that were limited most recently, within `REPORTED_FOR`."""
@@ -44,7 +49,10 @@ class Quotas:
     def __init__(self, station: StationState) -> None:
         self.station = station
         self.is_on = False
-        """Whether a quota can slow a sender down."""
+        """Whether a quota or a hold can delay or refuse a message."""
+        self._holds: dict[int, int] = {}
+        """By host, the time at which its hold ends."""
+        self._unread = Unread(station)
         self._paid_at: dict[int, tuple[int, str]] = {}
         """By host: the time by which its rates cover all that it has sent, and the setting that last charged it."""
         self._retaining: dict[int, tuple[int, int]] = {}
@@ -61,11 +69,22 @@ class Quotas:
         self._settings = settings
         if (before.sender_rate, before.sender_byte_rate) != (settings.sender_rate, settings.sender_byte_rate):
             self._paid_at.clear()
-        self.is_on = bool(settings.sender_rate or settings.sender_byte_rate or settings.sender_backlog_max)
+        has_rates = settings.sender_rate or settings.sender_byte_rate
+        self.is_on = bool(has_rates or settings.sender_backlog_max or settings.recipient_backlog_max or self._holds)
+        station.table.count_recipients(settings.recipient_backlog_max > 0)
         station.table.count_senders(settings.sender_backlog_max > 0)
         station.queues.count_senders(settings.sender_backlog_max > 0)
 
+    def set_holds(self, ends: Mapping[int, int]) -> None:
+        """Replace the holds by these, each with the time at which it ends."""
+        self._holds = dict(ends)
+        self.configure()
+
     # ---- slowing ----
+
+    def is_held(self, host: int) -> bool:
+        """Return whether a hold stops the host's messages."""
+        return host in self._holds and self._holds[host] > self.station.now and not self._is_exempt(host)
 
     def paid_at(self, host: int) -> int:
         """Return the time from which the host may send a whole burst again."""
@@ -91,6 +110,8 @@ class Quotas:
         Entries in the message table may have been received already, so they cause no refusal. The message waits until
         a collection has deleted them, or has moved them to the backlog.
         """
+        if kind in MESSAGE_KINDS and self.is_held(host):
+            return HOLD
         if (setting := self.exceeded_rate(host)) is not None:
             return setting
         limit = self._settings.sender_backlog_max
@@ -138,6 +159,8 @@ class Quotas:
         """Check the quotas for the entry that this station is about to write for `frame`."""
         station = self.station
         host, size = sender[0], len(frame.body)
+        if kind is Kind.MAIL and (refusal := self._full_recipient(addressee)) is not None:
+            return self._exceeded(host, refusal)
         if kind not in MESSAGE_KINDS or self._is_exempt(host):
             return None
         limit = self._settings.sender_backlog_max
@@ -163,6 +186,14 @@ class Quotas:
                 text = f"over quota: the retained messages of all topics would exceed {limit} bytes"
                 return self._exceeded(host, Refusal("retained-bytes-max", text))
         return None
+
+    def _full_recipient(self, host: int) -> Refusal | None:
+        """Check the backlog of a direct message's recipient. No sender is exempt from this."""
+        station, limit = self.station, self._settings.recipient_backlog_max
+        if not (limit and station.topics.senders.has_backlog_limit(host) and self._unread.exceeds(host, limit)):
+            return None
+        station.notice("warning", "recipient-full", host=station.name_of(host))
+        return Refusal("recipient-backlog-max", f"over quota: the recipient has more than {limit} bytes to read")
 
     def _reserve_retained(self, topic: int, n: int, size: int) -> bool:
         """Count the retained message `n` until it is delivered, if it fits or is no larger than the last."""

@@ -423,6 +423,10 @@ class StationCore:
         self.quotas.configure()
         self.live.configure()
 
+    def set_holds(self, ends: Mapping[int, int]) -> None:
+        """Make the messages of these hosts wait, each until the given monotonic time, and release all others."""
+        self.quotas.set_holds(ends)
+
     def set_layout(self, layout: Layout) -> None:
         """Replace the cluster layout. The caller has validated `layout`."""
         self.station.fifo.set_layout(layout)
