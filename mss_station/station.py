@@ -49,6 +49,7 @@ from roamcast.mss_station.services.catching_up import CatchingUp
 from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.eraser import Eraser
+from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
@@ -510,6 +511,7 @@ class Station:
         stack.callback(rotation.close)
         loop.every_second(lambda: rotation.poll(loop.clock.now()))
 
+        holds = Holds(own=own.id, registry=registry, engine=engine)
         waiting = WaitingHosts(engine, state.store.load_item)
         wakeups = self._start_wakeups(stack, engine, waiting)
 
@@ -542,6 +544,7 @@ class Station:
             sections={
                 "catch_up": catching_up.status,
                 "clusters": clusters.status,
+                "holds": holds.status,
                 "invitations": state.invitations.status,
                 "newcomers": sponsor.status,
                 "mail": mail.status,
@@ -563,6 +566,7 @@ class Station:
             waiting=waiting,
             catching_up=catching_up,
             handover=handover,
+            holds=holds,
         )
 
     def _start_wakeups(self, stack: ExitStack, engine: Engine, waiting: WaitingHosts) -> Wakeups | None:

@@ -27,6 +27,7 @@ from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
 from roamcast.mss_station.services.catching_up import CatchingUp
 from roamcast.mss_station.services.config_handover import ConfigHandover
+from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.waiting import WaitingHosts
@@ -61,6 +62,7 @@ class CommandHandlers:
         waiting: WaitingHosts,
         catching_up: CatchingUp,
         handover: ConfigHandover,
+        holds: Holds,
     ) -> None:
         self._catching_up = catching_up
         self._handover = handover
@@ -82,6 +84,7 @@ class CommandHandlers:
             "hosts revoke": partial(self._revoke, changes.pop("hosts revoke")),
             "config confirmed": self._replication.report,
             "hosts enrol-many": races.handle,
+            "hosts hold": partial(self._change, holds.change),
             "declare-fresh": self._declare_fresh,
             "stations retire": self._retire,
             "invite": self._invite,

@@ -1,4 +1,4 @@
-"""The requests of `mss-station up` to the HTTP APIs of its peers. They use no proxy, and follow no redirect."""
+"""The requests of `mss-station up` and the bridge to HTTP APIs. They use no proxy, and follow no redirect."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class NoAnswer(Error):
     """An API has not given the answer. The message starts with its URL."""
 
 
-def peer_url(typed: str) -> str:
+def peer_url(typed: str, subject: str = "each peer") -> str:
     """Return the normal form of an API's URL. Raises UsageError, which does not quote a password."""
     try:
         parts = urlsplit(typed)
@@ -35,7 +35,7 @@ def peer_url(typed: str) -> str:
             return f"{parts.scheme}://{parts.netloc.lower()}{parts.path.rstrip('/')}"
     except ValueError:
         pass
-    raise UsageError("each peer must be the URL of a station's API, such as https://s1.example.org:8081")
+    raise UsageError(f"{subject} must be the URL of a station's API, such as https://s1.example.org:8081")
 
 
 class PeerApis:
@@ -49,11 +49,8 @@ class PeerApis:
         tokens = [token for token in read_tokens(token_file) if token.scope is Scope.ADMIN]
         if not tokens:
             raise KeyFileError(f"{token_file} has no token with the scope admin, which invitations need")
-        self._headers = {"Authorization": f"Bearer {tokens[0].secret}", "Content-Type": "application/json"}
-        try:
-            self._tls = ssl.create_default_context(cafile=ca_file)
-        except OSError as error:
-            raise KeyFileError(f"{ca_file} must be a readable certificate in PEM format ({error.strerror})") from None
+        remedy = "give all stations and APIs the same admin token"
+        self._ask = ApiClient(tokens[0].secret, ca_file, TIMEOUT_S, remedy).ask
 
     def state(self, url: str) -> DirectoryState:
         """Return the state of a peer's directory. Raises NoAnswer."""
@@ -70,13 +67,27 @@ class PeerApis:
         """Return an invitation token of a peer. Raises NoAnswer."""
         return str(self._ask(url, "POST", "/v1/invitations", json.dumps({"valid": INVITATION_VALID})).get("token"))
 
-    def _ask(self, url: str, method: str, path: str, body: str | None = None) -> dict[str, Any]:
+
+class ApiClient:
+    """Requests with one token. `if_refused` is the remedy for an API that refuses it. Raises KeyFileError."""
+
+    def __init__(self, token: str, ca_file: Path | None, timeout_s: float, if_refused: str) -> None:
+        self._timeout_s = timeout_s
+        self._if_refused = if_refused
+        self._headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        try:
+            self._tls = ssl.create_default_context(cafile=ca_file)
+        except OSError as error:
+            raise KeyFileError(f"{ca_file} must be a readable certificate in PEM format ({error.strerror})") from None
+
+    def ask(self, url: str, method: str, path: str, body: str | None = None) -> dict[str, Any]:
+        """Return the answer of the API at `url`. Raises NoAnswer."""
         parts = urlsplit(url)
         try:
             if parts.scheme == "https":
-                connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=TIMEOUT_S, context=self._tls)
+                connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=self._timeout_s, context=self._tls)
             else:
-                connection = HTTPConnection(parts.netloc, timeout=TIMEOUT_S)
+                connection = HTTPConnection(parts.netloc, timeout=self._timeout_s)
             with closing(connection):
                 connection.request(method, parts.path + path, body, self._headers)
                 response = connection.getresponse()
@@ -90,7 +101,7 @@ class PeerApis:
         except (ValueError, RecursionError):
             answer = None
         if response.status in (401, 403):
-            raise NoAnswer(f"{url} refuses the token; give all stations and APIs the same admin token")
+            raise NoAnswer(f"{url} refuses the token; {self._if_refused}")
         if not isinstance(answer, dict):
             raise NoAnswer(f"{url} answers {response.status}, and not as the API of a station")
         if response.status >= 300:

@@ -1,6 +1,6 @@
 """The token file of the HTTP API, which `mss-station api` and `mss-station up` read.
 
-Each line is `TOKEN [admin|enrol] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]`.
+Each line is `TOKEN [admin|enrol|hold] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]`.
 Errors name the line and never quote it.
 """
 
@@ -21,7 +21,7 @@ from roamcast.transport.values import read_token
 
 SECRET: Final = re.compile(r"(?=.{16,512}$)[A-Za-z0-9._~+/-]+=*")
 """A bearer token as RFC 6750 defines it, of a length that cannot be guessed."""
-LINE_FORM: Final = "TOKEN [admin|enrol] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]"
+LINE_FORM: Final = "TOKEN [admin|enrol|hold] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]"
 
 
 class Scope(StrEnum):
@@ -29,6 +29,7 @@ class Scope(StrEnum):
 
     ADMIN = "admin"
     ENROL = "enrol"
+    HOLD = "hold"
 
 
 class Right(StrEnum):
@@ -97,11 +98,15 @@ def _token(words: list[str], label: str) -> ApiToken:
     scope = Scope.ADMIN
     if rest and "=" not in rest[0]:
         if (name := rest.pop(0).lower().replace("enroll", "enrol")) not in tuple(Scope):
-            raise ValueError(f"the scope must be admin or enrol; a line is {LINE_FORM}")
+            raise ValueError(f"the scope must be hold, admin or enrol; a line is {LINE_FORM}")
         scope = Scope(name)
     options = {key.lower(): value for key, _, value in (word.partition("=") for word in rest)}
     if len(options) < len(rest) or options.keys() - {"groups", "prefix", "may", "label"}:
         raise ValueError(f"a line must be {LINE_FORM}")
+    if scope is Scope.HOLD and options.keys() - {"label"}:
+        raise ValueError(
+            "a hold token takes no option but label=; settings/quota-exempt lists the hosts it cannot hold"
+        )
     groups = frozenset(name.removeprefix(GROUP_PREFIX) for name in options.get("groups", "").split(",") if name)
     label = options.get("label", label)
     if not all(NAME.fullmatch(name) for name in (label, *groups)):

@@ -34,8 +34,9 @@ def add_parsers(commands: Commands) -> None:
         type=Path,
         required=True,
         metavar="FILE",
-        help="Bearer tokens, one per line: `TOKEN [admin]` or `TOKEN enrol groups=GROUP,... [prefix=TEXT] "
-        "[may=revoke,erase]`, and optionally `label=LABEL` for the log. Changes take effect within a second.",
+        help="Bearer tokens, one per line: `TOKEN [admin]`, `TOKEN hold` or `TOKEN enrol groups=GROUP,... "
+        "[prefix=TEXT] [may=revoke,erase]`, and optionally `label=LABEL` for the log. Changes take effect within a "
+        "second.",
     )
     parser.add_argument(
         "--certificate", type=Path, metavar="FILE", help="Serve TLS with this certificate chain, in PEM format."

@@ -36,6 +36,8 @@ def host_lines(status: Json) -> Iterator[str]:
         yield f"expired hosts, whose messages are discarded until they return: {_some(expired, totals['expired'])}"
     if attaching := [attempt["host"] for attempt in status["pending"]]:
         yield f"hosts that wait for a session: {_some(attaching, totals['attaching'])}"
+    if (holds := status.get("holds")) and holds["count"]:
+        yield f"senders held back for a backend: {_some(holds['hosts'], holds['count'])}"
     if limited := [_limit_text(sender) for sender in status["limited_senders"]]:
         yield f"senders limited in the last minute: {_some(limited, len(limited))}"
 
@@ -69,6 +71,8 @@ def format_host(status: Json) -> str:
     lines = [f"host {host['name']}: {'attached here' if status['attached'] else state}"]
     if status["expired_hosts"]:
         lines.append("expired: its messages are discarded until it returns")
+    if host["name"] in status.get("holds", {}).get("hosts", ()):
+        lines.append("held back: its messages wait until a backend has handled the earlier ones")
     lines += [_limit_text(sender) for sender in status["limited_senders"] if sender["host"] == host["name"]]
     for attempt in status["pending"]:
         lines.append(f"waits for a session; it comes from {names.get(attempt['former'], attempt['former'])}")

@@ -23,6 +23,7 @@ from roamcast.middleware.model.topics import Topics
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.clusters import ClusterRegistry
 from roamcast.mss_station.config.groups import HostSet
+from roamcast.mss_station.config.holds import HoldChanged, held_number, read_hold
 from roamcast.mss_station.config.host_lists import senders_of
 from roamcast.mss_station.config.hosts import Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.name_index import NameIndex
@@ -107,6 +108,7 @@ Change = (
     | SettingsChanged
     | TopicsChanged
     | LayoutChanged
+    | HoldChanged
 )
 
 
@@ -187,6 +189,8 @@ class ConfigRegistry:
         self._topics = Topics(former=former)
         self._topics_outdated = False
         self.clusters = ClusterRegistry(self._slot_of)
+        self.holds: dict[int, int] = {}
+        """The seconds of each hold, by host number."""
         self._values: dict[str, Plain] = {}
         self._settings = core_settings({})
         self._faults: dict[str, str] = {}
@@ -257,6 +261,10 @@ class ConfigRegistry:
         """Remove the entry of a key that was deleted or purged, and return the changes."""
         return [] if self._encoded.pop(key, None) is None else self._dispatch(key, None)
 
+    def has_applied(self, entry: Entry) -> bool:
+        """Return whether the registry has the value of `entry`. It gets those of a tick when that tick closes."""
+        return self._encoded.get(entry.key) == entry.value
+
     def _dispatch(self, key: str, value: bytes | None) -> list[Change]:
         handlers = {
             schema.STATIONS: self._apply_station,
@@ -268,6 +276,7 @@ class ConfigRegistry:
             schema.SETTINGS: self._apply_setting,
             topic_schema.TOPICS: self._apply_topic,
             topic_schema.GROUPS: self._apply_group,
+            schema.HOLDS: self._apply_hold,
         }
         handler = handlers.get(key[: key.find("/") + 1])
         return [] if handler is None else handler(key, value)
@@ -604,6 +613,17 @@ class ConfigRegistry:
                 before=self._topics,
             )
         return self._topics
+
+    # ---- holds ----
+
+    def _apply_hold(self, key: str, value: bytes | None) -> list[Change]:
+        changes: list[Change] = []
+        if (number := self._split(key, value, held_number, changes)) is None:
+            return changes
+        self.holds.pop(number, None)
+        if (seconds := self._read(key, value, read_hold, changes)) is not None:
+            self.holds[number] = seconds
+        return [*changes, HoldChanged(number)]
 
     # ---- faults ----
 

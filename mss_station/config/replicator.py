@@ -72,7 +72,7 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
         return verify(entry, own.group, authors[author][1])
 
     boot = secrets.randbits(64)
-    return LanNode(own.id, image, boot, LAN_SETTINGS, schema.role, signer.sign, is_signed, schema.is_log_head)
+    return LanNode(own.id, image, boot, LAN_SETTINGS, schema.role, signer.sign, is_signed, schema.stands_alone)
 
 
 def assumes_absence(key: str, value: bytes | None) -> bool:
@@ -382,5 +382,7 @@ class ConfigReplicator:
     def _report_lost_writes(self, writes: tuple[LanWrite, ...]) -> None:
         for write in writes:
             if isinstance(write, PutHistory) and write.lost_to is not None:
+                if write.entry.key.startswith(schema.HOLDS):  # several stations may delete an expired one
+                    continue
                 fields = {"key": write.entry.key, "by": write.entry.version.node, "to": write.lost_to.node}
                 self._metrics.notice(Notice("warning", "concurrent_write_lost", fields))

@@ -8,6 +8,7 @@
     superseded/<name>/<number>    empty; a second enrolment of the name has lost, with messages; never deleted
     settings/<name>               value (see settings.py)
     topics/..., groups/...        see topic_schema.py
+    holds/<host number>           seconds, at (see holds.py); deleted when it has expired
     logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash
 
 A key with any other prefix may belong to another release: it is stored and relayed, but cannot be written by hand.
@@ -42,6 +43,7 @@ SUPERSEDED: Final = "superseded/"
 SETTINGS: Final = "settings/"
 FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
+HOLDS: Final = "holds/"
 
 ACTIVE: Final = "active"
 RETIRING: Final = "retiring"
@@ -167,9 +169,9 @@ def split_superseded(key: str) -> tuple[str, int]:
     return name, int(number)
 
 
-def is_log_head(key: str) -> bool:
-    """Return whether `key` holds the head of a delivery log, on which no other entry depends."""
-    return key.startswith(LOGS)
+def stands_alone(key: str) -> bool:
+    """Return whether `key` is that of a log head or a hold, on which no other entry depends."""
+    return key.startswith((LOGS, HOLDS))
 
 
 def erasure_key(name: str) -> str:

@@ -22,7 +22,7 @@ from roamcast.mss_station import Admin
 from roamcast.mss_station.backend.api.gate import BODY_BYTES_MAX
 from roamcast.mss_station.store import read_mentions
 from roamcast.mss_station.testing import LocalGroup
-from tests.support.apis import ADMIN, LOGIN, TOKENS, ApiProcess, write_tokens
+from tests.support.apis import ADMIN, HOLD, LOGIN, TOKENS, ApiProcess, write_tokens
 from tests.support.forking import run_forked
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -143,6 +143,7 @@ def test_every_route_admits_only_its_scopes(group, api):
         "POST /v1/invitations": {"valid": "1min"},
         "GET /v1/status": None,
         "GET /v1/directory": None,
+        "POST /v1/holds": {"hosts": ["nobody"], "seconds": 1},
     }
     assert {tuple(route.split()) for route in requests} == routes(api)
     names = {"hosts": host["name"], "groups": "crew", "topics": "news", "settings": "away-max"}
@@ -152,6 +153,7 @@ def test_every_route_admits_only_its_scopes(group, api):
         before = group.admin.config.list()
         for token in (None, "x" * 20, ADMIN[:-1], ADMIN + "0", ADMIN.upper()):
             assert refusal(api.ask(method, path, body, token)) == (401, "unauthorized"), route
+        assert api.ask(method, path, body, HOLD).status_code == (200 if path == "/v1/holds" else 403), route
         if (method, template) in ENROL_ROUTES:
             api.ok(method, path, {"public_key": generate_keys().public} if body == {} else body, LOGIN)
         else:
@@ -161,7 +163,7 @@ def test_every_route_admits_only_its_scopes(group, api):
 
 
 def test_the_reference_lists_every_route_with_its_scope(api):
-    rows = re.findall(r"(?m)^\| `(\w+) (/v1/\S+)` \| (enrol|admin|`may=\w+`) \|", REFERENCE.read_text())
+    rows = re.findall(r"(?m)^\| `(\w+) (/v1/\S+)` \| (enrol|admin|hold|`may=\w+`) \|", REFERENCE.read_text())
     assert {(method, path) for method, path, _ in rows} == routes(api)
     assert {(method, path) for method, path, scope in rows if scope == "enrol"} == ENROL_ROUTES
 

@@ -15,7 +15,8 @@ from tests.support.waiting import TIMEOUT_S, until
 
 ADMIN = "admin-token-0123456789"
 LOGIN = "login-token-0123456789"
-TOKENS = f"{ADMIN} admin label=ops\n{LOGIN} enrol groups=riders,drivers label=login\n"
+HOLD = "hold-token-0123456789"
+TOKENS = f"{ADMIN} admin label=ops\n{LOGIN} enrol groups=riders,drivers label=login\n{HOLD} hold label=holds\n"
 
 
 def write_tokens(file: Path, text: str = TOKENS) -> Path:

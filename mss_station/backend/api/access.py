@@ -46,10 +46,15 @@ Caller = Annotated[ApiToken, Depends(_token)]
 Directory = Annotated[Path, Depends(_directory)]
 
 
-async def require_admin(token: Caller) -> None:
-    """Refuse any token but an admin's."""
-    if token.scope is not Scope.ADMIN:
-        raise Refusal("forbidden", f"this route needs a token with the scope admin; {token.label} has {token.scope}")
+def needs_scope(scope: Scope) -> Callable[[ApiToken], Awaitable[None]]:
+    """Return the condition that refuses a token unless it has `scope`, or is an admin's."""
+
+    async def require(token: Caller) -> None:
+        if token.scope not in (scope, Scope.ADMIN):
+            text = f"this route needs a token with the scope {scope}; {token.label} has {token.scope}"
+            raise Refusal("forbidden", text)
+
+    return require
 
 
 def needs(right: Right) -> Callable[[ApiToken], Awaitable[None]]:

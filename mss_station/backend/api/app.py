@@ -12,12 +12,18 @@ from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.backend.api import configuration, hosts, stations
-from roamcast.mss_station.backend.api.access import Directory, health_of, require_admin
+from roamcast.mss_station.admin.tokens import Scope
+from roamcast.mss_station.backend.api import configuration, holds, hosts, stations
+from roamcast.mss_station.backend.api.access import Directory, health_of, needs_scope
 from roamcast.mss_station.backend.api.gate import Gate, Keyring
 from roamcast.mss_station.backend.api.problems import RESPONSES, Refusal, answer_for
 from roamcast.transport.version import package_version
 
+_ROUTERS = {
+    Scope.ENROL: [hosts.enrolment],
+    Scope.ADMIN: [hosts.router, configuration.groups, configuration.topics, configuration.settings, stations.router],
+    Scope.HOLD: [holds.router],
+}
 _probes = APIRouter(include_in_schema=False, default_response_class=PlainTextResponse)
 
 
@@ -53,7 +59,8 @@ def create_app(directory: Path, keyring: Keyring, wait_s: float) -> ASGIApp:
         app.add_exception_handler(kind, _report)
     app.include_router(_probes)
     documented = Depends(HTTPBearer(auto_error=False))  # `Gate` checks the token
-    app.include_router(hosts.enrolment, prefix="/v1", dependencies=[documented], responses=RESPONSES)
-    for router in (hosts.router, configuration.groups, configuration.topics, configuration.settings, stations.router):
-        app.include_router(router, prefix="/v1", dependencies=[documented, Depends(require_admin)], responses=RESPONSES)
+    for scope, routers in _ROUTERS.items():
+        conditions = [documented, Depends(needs_scope(scope))]
+        for router in routers:
+            app.include_router(router, prefix="/v1", dependencies=conditions, responses=RESPONSES)
     return Gate(app, keyring)

@@ -35,6 +35,7 @@ def test_saved_forms(read, encoding, end):
         (f"admin {A}", "16 to 512"),
         (f"{A} {B}", "a line must be"),
         (f"{A} root", "admin or enrol"),
+        (f"{A} hold groups=x", "no option but label"),
         (f"{A} enrol", "must list the groups"),
         (f"{A} enrol groups=", "must list the groups"),
         (f"{A} enrol riders", "a line must be"),
