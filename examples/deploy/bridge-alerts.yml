@@ -42,6 +42,13 @@ groups:
         annotations:
           summary: "The inbox of {{ $labels.job }} is full, and messages wait at the stations. Check the workers."
 
+      - alert: RoamcastBridgeHoldsFailing
+        expr: max by (job) (roamcast_bridge_holds_failing) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The bridge of {{ $labels.job }} cannot hold back senders. Read holds_failed in its log."
+
       - alert: RoamcastBridgeRowsExpired
         expr: max by (job) (max_over_time(roamcast_bridge_inbox_expired[1h])) > 0
         labels: {severity: warning}

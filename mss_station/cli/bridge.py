@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.mss_station.cli.arguments import Commands, add_command
@@ -14,11 +14,16 @@ from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.cli.run import add_log_options, http_argument
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.identity.credential import read_credential
-from roamcast.transport.limits import TOPIC_BYTES_MAX
+from roamcast.transport.limits import INT64_MAX, TOPIC_BYTES_MAX
 from roamcast.transport.values import count_argument, read_size, seconds_argument, tidy
+
+if TYPE_CHECKING:
+    from roamcast.mss_station.backend.bridge.hold_api import HoldApi
+    from roamcast.mss_station.backend.bridge.usage import Usage
 
 VARIABLE: Final = "ROAMCAST_DATABASE"
 KEEP_S_MAX: Final = 36_500 * DAY // SECOND
+FINISHED_BYTES_WITH_HOLDS: Final = 1 << 30
 
 
 def add_parsers(commands: Commands) -> None:
@@ -62,6 +67,13 @@ def add_parsers(commands: Commands) -> None:
         help="Delete finished rows after this time (default %(default)s).",
     )
     parser.add_argument(
+        "--finished-bytes-max",
+        type=_size_argument,
+        metavar="SIZE",
+        help="Delete each table's oldest finished rows beyond this size (default 1GiB with --hold-api, and otherwise "
+        "0, no limit).",
+    )
+    parser.add_argument(
         "--inbox-max",
         type=count_argument,
         default=0,
@@ -76,6 +88,7 @@ def add_parsers(commands: Commands) -> None:
         metavar="SIZE",
         help="Likewise for the size of their bodies and headers, such as 1GiB (default 0, no limit).",
     )
+    _add_hold_options(parser)
     parser.add_argument("--migrate", action="store_true", help="Only create or migrate the schema, and exit.")
     parser.add_argument(
         "--take-over",
@@ -96,6 +109,30 @@ def add_parsers(commands: Commands) -> None:
     add_log_options(parser)
 
 
+def _add_hold_options(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add(
+        "--hold-api",
+        type=os.fsencode,  # errors quote text arguments
+        metavar="URL,...",
+        help="Hold back a sender that has filled its share of the inbox, through any of these HTTP APIs (default off).",
+    )
+    add("--hold-token-file", type=Path, metavar="FILE", help="A file with a token that has the scope hold there.")
+    add("--ca-file", type=Path, metavar="FILE", help="Trust these certificates for the APIs (default: the system's).")
+    add(
+        "--share-max",
+        type=count_argument,
+        metavar="ROWS",
+        help="One sender's share of waiting and failed rows (default 1000, or a twentieth of --inbox-max if less).",
+    )
+    add(
+        "--share-bytes-max",
+        type=_size_argument,
+        metavar="SIZE",
+        help="Likewise for their size (default 4MiB, or a twentieth of --inbox-bytes-max if less).",
+    )
+
+
 def _topic_argument(text: str) -> str:
     topic = text.strip()
     if not topic or not topic.isprintable() or len(topic.encode()) > TOPIC_BYTES_MAX:
@@ -109,6 +146,28 @@ def _size_argument(text: str) -> int:
     return size
 
 
+def _read_holds(options: argparse.Namespace) -> tuple[HoldApi, Usage] | tuple[None, None]:
+    """Return the client for holds, and a sender's share. Raises UsageError, KeyFileError."""
+    from roamcast.mss_station.admin.peer_apis import peer_url
+    from roamcast.mss_station.backend.bridge.hold_api import HoldApi
+    from roamcast.mss_station.backend.bridge.usage import Usage, share_of
+
+    if options.hold_api is None:
+        for name in ("hold_token_file", "ca_file", "share_max", "share_bytes_max"):
+            if getattr(options, name) is not None:
+                raise UsageError(f"--{name.replace('_', '-')} needs --hold-api, the URL of a station's HTTP API")
+        return None, None
+    if options.hold_token_file is None:
+        raise UsageError("--hold-api needs --hold-token-file, a file with a token that has the scope hold")
+    if not all(each is None or 0 < each <= INT64_MAX for each in (options.share_max, options.share_bytes_max)):
+        raise UsageError(f"--share-max and --share-bytes-max must be from 1 to {INT64_MAX}")
+    given = Usage(options.share_max or 0, options.share_bytes_max or 0)
+    share = share_of(given, Usage(options.inbox_max, options.inbox_bytes_max))
+    typed = os.fsdecode(options.hold_api).replace(",", " ").split() or [""]
+    urls = [peer_url(url, "each part of --hold-api") for url in typed]
+    return HoldApi(urls, options.hold_token_file, options.ca_file), share
+
+
 def bridge(options: argparse.Namespace) -> int:
     """Run the bridge until SIGTERM or SIGINT, or only migrate its schema."""
     from roamcast.mss_station.backend.bridge import process
@@ -120,6 +179,8 @@ def bridge(options: argparse.Namespace) -> int:
         raise UsageError(f"a bridge needs a database; pass --database URL, or set {VARIABLE}")
     if not 0 <= options.keep <= KEEP_S_MAX:
         raise UsageError("--keep must be from 0 to 36500d")
+    hold_api, share = _read_holds(options)
+    finished_bytes = 0 if hold_api is None else FINISHED_BYTES_WITH_HOLDS
     chosen = Options(
         file=options.credential,
         database=Database(url, options.schema),
@@ -130,6 +191,9 @@ def bridge(options: argparse.Namespace) -> int:
         session_pooler=options.session_pooler,
         inbox_max=options.inbox_max,
         inbox_bytes_max=options.inbox_bytes_max,
+        finished_bytes_max=finished_bytes if options.finished_bytes_max is None else options.finished_bytes_max,
+        hold_api=hold_api,
+        share=share,
     )
     start_logging(options.log_level, options.log_format)
     if options.migrate:

@@ -11,6 +11,7 @@ from psycopg import sql
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.backend.bridge.database import Connection, Database
+from roamcast.mss_station.backend.bridge.ownership import owner_lacks_holds
 from roamcast.mss_station.doctor.findings import Check, Finding
 
 ADMIN_NOTE: Final = "Set ADMIN_URL to a superuser's URL of this database."
@@ -37,6 +38,7 @@ def check_database(database: Database) -> list[Finding]:
                 *_check_role(connection, database.schema),
                 *_check_replicas(connection, servers),
                 *_check_commits(connection),
+                *_check_holds(connection, database),
             ]
     except psycopg.Error as error:
         raise Error(f"the database cannot be checked: {database.explain(error)}") from None
@@ -94,6 +96,21 @@ def _check_commits(connection: Connection) -> Iterator[Finding]:
     if _setting(connection, "fsync") == "off":
         text = f"The server's fsync is off, so a power loss can damage the database. {ADMIN_NOTE}"
         yield Finding(Check.ASYNCHRONOUS_COMMIT, text, _psql("ALTER SYSTEM SET fsync = on", RELOAD))
+
+
+def _check_holds(connection: Connection, database: Database) -> Iterator[Finding]:
+    if owner_lacks_holds(connection, database):
+        yield Finding(
+            Check.SENDER_HOLDS,
+            "The active bridge holds back no sender, so one host can fill the inbox. Once all APIs are upgraded, add a "
+            "token to each one's token file, here TOKENS. Then restart the bridges with `--hold-api URL,... "
+            "--hold-token-file hold-token`. In the example deployment, run `make-secrets.sh --add-holds` instead.",
+            (
+                "(umask 077; openssl rand -hex 32 > hold-token)",
+                'echo "$(cat hold-token) hold label=holds" >> "$TOKENS"',
+            ),
+            is_advice=True,
+        )
 
 
 def _setting(connection: Connection, name: str) -> str:

@@ -1,6 +1,9 @@
 """Keep the inbox's waiting rows within `--inbox-max` and `--inbox-bytes-max`.
 
 Workers only make room, so the bridge subtracts what it inserts, and counts the rows again when the room gets short.
+
+With holds, a sender counts only up to its share. The stations may have stored more before the hold began, and other
+senders' messages wait behind that, so the excess goes into a reserve. Whatever exceeds the reserve counts again.
 """
 
 from __future__ import annotations
@@ -8,15 +11,25 @@ from __future__ import annotations
 import logging
 import math
 import time
+from collections.abc import Mapping
 from typing import Final
 
 from roamcast.mh_agent import AgentSettings
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
+from roamcast.mss_station.backend.bridge.usage import NOTHING, Usage
 
 ROW_BYTES: Final = "octet_length(body) + pg_column_size(headers) + coalesce(octet_length(raw_headers), 0)"
 """The size of a row's message. It reads no large value."""
 MEASURE: Final = f"SELECT count(*), coalesce(sum({ROW_BYTES}), 0) FROM roamcast.inbox WHERE state = 'waiting'"
+BY_SENDER: Final = f"""
+SELECT sender, count(*) AS rows, sum({ROW_BYTES}) AS size FROM roamcast.inbox WHERE state = 'waiting' GROUP BY sender
+"""
+MEASURE_SHARES: Final = f"""
+SELECT CASE WHEN rows >= %s OR size >= %s THEN sender END, sum(rows)::bigint, sum(size)::bigint
+FROM ({BY_SENDER}) AS senders GROUP BY 1
+"""
+RESERVE: Final = Usage(1_000_000, 256 << 20)
 MESSAGE_BYTES_MAX: Final = AgentSettings().message_bytes_max
 MEASURE_S_MIN: Final = 0.05
 MEASURE_S_MAX: Final = 30.0
@@ -38,6 +51,11 @@ class Capacity:
         self._rows_max = options.inbox_max or math.inf
         self._bytes_max = options.inbox_bytes_max or math.inf
         self._rows_left = self._bytes_left = 0 if options.inbox_max or options.inbox_bytes_max else math.inf
+        self._share = options.share
+        self._full: set[str] = set()
+        """The senders that had filled their share at the last count."""
+        self._reserve = NOTHING
+        """The unused part of `RESERVE`."""
         self._measure_at = self._measure_s = self._log_at = 0.0
 
     def room(self, wanted: int) -> int:
@@ -46,10 +64,30 @@ class Capacity:
             self._measure()
         return math.ceil(min(wanted, self._fitting))
 
-    def use(self, rows: int, size: int) -> None:
-        """Note that rows of `size` bytes were inserted."""
-        self._rows_left -= rows
-        self._bytes_left -= size
+    def use(self, added: Mapping[str, Usage]) -> None:
+        """Note the rows that were inserted, by sender."""
+        for sender, usage in added.items():
+            counted = self._beyond_reserve(usage) if sender in self._full else usage
+            self._rows_left -= counted.rows
+            self._bytes_left -= counted.size
+
+    def _beyond_reserve(self, excess: Usage) -> Usage:
+        """Put `excess` into the reserve, and return the part that does not fit."""
+        rest, self._reserve = excess - self._reserve, self._reserve - excess
+        return rest
+
+    def _count(self) -> Usage:
+        """Return the waiting rows that count against the limits."""
+        if (share := self._share) is None:
+            return Usage(*self._session.run(MEASURE)[0])
+        self._full, self._reserve, counted = set(), RESERVE, NOTHING
+        for sender, rows, size in self._session.run(MEASURE_SHARES, [share.rows, share.size]):
+            usage, excess = Usage(rows, size), NOTHING
+            if sender is not None:
+                self._full.add(sender)
+                excess = usage - share
+            counted += usage - excess + self._beyond_reserve(excess)
+        return counted
 
     @property
     def _fitting(self) -> float:
@@ -57,7 +95,8 @@ class Capacity:
 
     def _measure(self) -> None:
         started = time.monotonic()
-        [(rows, size)] = self._session.run(MEASURE)
+        counted = self._count()
+        rows, size = counted.rows, counted.size
         now = time.monotonic()
         cost_s = min(self._measure_s, now - started)  # a single slow count may only have waited for a lock
         self._measure_s = now - started

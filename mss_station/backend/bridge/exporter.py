@@ -95,6 +95,8 @@ class Exporter(Collector):
             ("active", "1 if this bridge owns the schema.", progress.role == "active"),
             ("attached", "1 if this bridge has a session with a station.", progress.is_attached),
             ("inbox_paused", "1 if the inbox is full, so that messages wait at the stations.", progress.is_paused),
+            ("senders_over_share", "Senders that this bridge wants held back.", progress.senders_over_share),
+            ("holds_failing", "1 if this bridge cannot set or renew holds.", progress.are_holds_failing),
             ("database_up", "1 if this scrape could read the tables.", bool(tables)),
             ("subscriptions_missing", "Topics of --subscribe that are not confirmed.", progress.subscriptions_missing),
         ):

@@ -10,6 +10,7 @@ from roamcast.mh_agent import Discontinuity, Event, Live, Message, Presence, Sub
 from roamcast.mss_station.backend.bridge.capacity import ROW_BYTES
 from roamcast.mss_station.backend.bridge.keys import key_text, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
+from roamcast.mss_station.backend.bridge.usage import Usage
 
 TIME_MAX: Final = 250_000_000_000.0
 """Seconds since 1970 that every driver's type for timestamps can hold."""
@@ -34,12 +35,12 @@ WITH added AS (
     INSERT INTO roamcast.heads SELECT id, sender FROM (SELECT min(id) AS id, sender FROM added GROUP BY sender) AS first
     WHERE NOT EXISTS (SELECT FROM roamcast.heads WHERE sender = first.sender FOR KEY SHARE SKIP LOCKED)
 )
-SELECT count(*), coalesce(sum(size), 0), pg_notify(%(channel)s, '') FROM added
+SELECT sender, count(*), sum(size), pg_notify(%(channel)s, '') FROM added GROUP BY sender
 """
 
 
-def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> tuple[int, int]:
-    """Add the rows of `events` to the open transaction, except those with known keys. Return their number and size."""
+def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> dict[str, Usage]:
+    """Add the rows of `events` to the open transaction, except those with known keys. Return their sums by sender."""
     rows: dict[object, dict[str, Any]] = {}
     bodies = bytearray()
     for event in events:
@@ -49,10 +50,9 @@ def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> tupl
             bodies += body
             rows.setdefault(row.get("key", len(rows)), row)
     if not rows:
-        return 0, 0
+        return {}
     values = {"rows": json.dumps(list(rows.values())), "bodies": bodies, "channel": session.database.inbox_channel}
-    [(count, size, _)] = session.run(INSERT, values)
-    return count, size
+    return {sender: Usage(count, size) for sender, count, size, _ in session.run(INSERT, values)}
 
 
 def _row_of(event: Event, host: str) -> tuple[dict[str, Any], bytes] | None:

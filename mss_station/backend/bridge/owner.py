@@ -17,6 +17,7 @@ from roamcast.mss_station.backend.bridge.outbox import Outbox
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
 from roamcast.mss_station.backend.bridge.subscriptions import Subscriptions
+from roamcast.mss_station.backend.bridge.usage import Usage
 from roamcast.mss_station.backend.bridge.yielding import Incumbent
 from roamcast.mss_station.system.loop import Wakeup
 from roamcast.transport.plain_text import printable
@@ -86,6 +87,8 @@ class Owner:
         self._may_rejoin = options.take_over
         self._polled_at = self._review_at = self._check_at = self._received_at = 0.0
         self._capacity = Capacity(session, options, progress)
+        self._added: dict[str, Usage] = {}
+        """The inbox rows of the current turn, by sender."""
         self._incumbent = Incumbent(session.run, options)
         self._must_yield = False
         self._maybe_erased = agent.queued_numbers()
@@ -111,6 +114,9 @@ class Owner:
                 session.read_notifications()
                 has_more = self._turn()
                 session.sync()
+            if self._options.share is not None:
+                self._progress.arrivals.add(self._added)
+            self._added = {}
 
     @property
     def _poll_at(self) -> float:
@@ -161,10 +167,10 @@ class Owner:
             self._ended(str(end))
             return True
         if events:
-            count, size = inbox.insert(self._session, self._agent.name, events)
-            self._capacity.use(count, size)
+            self._added = inbox.insert(self._session, self._agent.name, events)
+            self._capacity.use(self._added)
             self._received_at = time.monotonic()
-            self._progress.received += count
+            self._progress.received += sum(usage.rows for usage in self._added.values())
             kinds = list(map(type, events))
             self._progress.rollbacks += kinds.count(StateLost)
             self._progress.discontinuities += kinds.count(Discontinuity)

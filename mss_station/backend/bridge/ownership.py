@@ -18,6 +18,7 @@ from roamcast.mss_station.backend.bridge.database import Connection, Database, U
 SERVER_VERSION_MIN: Final = 14
 SILENCE_S: Final = 9
 LOCK_CLASS: Final = 0x524D4354
+HOLDS_LOCK_CLASS: Final = 0x524D4348
 SETTINGS: Final = {
     "idle_session_timeout": f"{SILENCE_S}s",
     "idle_in_transaction_session_timeout": f"{SILENCE_S}s",
@@ -40,6 +41,11 @@ EVICT: Final = """
 SELECT pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid)
 WHERE locktype = 'advisory' AND granted AND classid = %s::oid AND objid = %s::oid AND objsubid = 2
     AND datname = current_database() AND wait_event_type = 'Client' AND state_change < now() - make_interval(secs => %s)
+"""
+OWNER_WITHOUT_HOLDS: Final = """
+SELECT pid FROM pg_locks JOIN pg_database ON pg_database.oid = database
+WHERE locktype = 'advisory' AND granted AND objid = %s::oid AND objsubid = 2 AND datname = current_database()
+GROUP BY pid HAVING bool_or(classid = %s::oid) AND NOT bool_or(classid = %s::oid)
 """
 
 _log = logging.getLogger("roamcast.bridge")
@@ -71,6 +77,16 @@ def prepare(connection: Connection, session_pooler: bool) -> None:
 def lock_key(database: Database) -> list[int]:
     """Return the two numbers of a schema's advisory lock."""
     return [LOCK_CLASS, zlib.crc32(database.schema.encode()) >> 1]
+
+
+def announce_holds(connection: Connection, database: Database) -> None:
+    """Show that this session's bridge sets holds, by a shared lock that any role can see."""
+    connection.execute("SELECT pg_advisory_lock_shared(%s::int, %s::int)", [HOLDS_LOCK_CLASS, lock_key(database)[1]])
+
+
+def owner_lacks_holds(connection: Connection, database: Database) -> bool:
+    """Return whether a bridge is active that has not called `announce_holds`."""
+    return bool(connection.execute(OWNER_WITHOUT_HOLDS, [lock_key(database)[1], LOCK_CLASS, HOLDS_LOCK_CLASS]).rowcount)
 
 
 def try_acquire(connection: Connection, database: Database) -> bool:

@@ -14,7 +14,7 @@ from typing import Final
 
 import psycopg
 
-from roamcast.mss_station.backend.bridge import owner, ownership, pruning, schema
+from roamcast.mss_station.backend.bridge import holds, owner, ownership, pruning, schema
 from roamcast.mss_station.backend.bridge.database import Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
@@ -59,7 +59,8 @@ def run(options: Options, http: str | None) -> None:
         _log.info("started: bridge %s for the host %s, in the schema %s", package_version(), name, schema_name)
         work = _in_thread(_work, options, progress)
         _in_thread(pruning.run, options, progress)
-        while not signals and not wait([work], 0.5).done:
+        holding = _in_thread(holds.run, options, progress)
+        while not signals and not wait([work], 0.5).done and not (holding.done() and holding.exception()):
             notifier.report(progress.problem or progress.role)
         notifier.stopping()
         progress.stop.set()
@@ -67,6 +68,8 @@ def run(options: Options, http: str | None) -> None:
             _log.warning("stopped: without an answer from the database")
             os._exit(0)  # the agent's exit handler would wait for its lock
         work.result()
+        if holding.done():
+            holding.result()
     _log.info("stopped")
 
 
@@ -106,6 +109,8 @@ def _run_session(options: Options, progress: Progress) -> None:
             progress.problem, progress.turned_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
             if progress.stop.wait(pause_s):
                 return
+        if options.hold_api is not None:
+            ownership.announce_holds(connection, database)
         candidate = Candidate(lambda query, values: connection.execute(database.sql(query), values).fetchall(), options)
         while not (candidate.may_acquire() and ownership.try_acquire(connection, database)):
             if progress.role != "standby":

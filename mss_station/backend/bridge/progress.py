@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from roamcast.mss_station.backend.bridge.database import Database
+from roamcast.mss_station.backend.bridge.hold_api import HoldApi
+from roamcast.mss_station.backend.bridge.usage import Arrivals, Usage
 from roamcast.transport.identity.credential import Credential
 
 
@@ -25,12 +27,16 @@ class Options:
     session_pooler: bool
     inbox_max: int = 0
     inbox_bytes_max: int = 0
+    finished_bytes_max: int = 0
     """0 is no limit."""
+    hold_api: HoldApi | None = None
+    share: Usage | None = None
+    """The part of the inbox that one sender may fill; None without `hold_api`."""
 
 
 @dataclass
 class Progress:
-    """Single values that the bridge's thread sets, and that other threads read."""
+    """Single values that the bridge's threads set, and that other threads read."""
 
     stop: threading.Event = field(default_factory=threading.Event)
     role: str = "starting"
@@ -42,6 +48,9 @@ class Progress:
     """Whether this process has ever had a session with a station."""
     is_paused: bool = False
     """Whether the inbox is full."""
+    arrivals: Arrivals = field(default_factory=Arrivals)
+    senders_over_share: int = 0
+    are_holds_failing: bool = False
     subscriptions_missing: int = 0
     turned_at: float = field(default_factory=time.monotonic)
     """The last time at which the thread was not stuck."""

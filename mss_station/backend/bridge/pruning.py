@@ -1,4 +1,4 @@
-"""Delete the rows that were finished long ago, and the oldest finished rows beyond the inbox's limits.
+"""Delete the rows that were finished long ago, and the oldest finished rows beyond the limits.
 
 A message is acknowledged in the transaction that inserts its row, so its key is not needed to recognise a redelivery.
 Pruning has a connection of its own, because an application's foreign keys and triggers can delay or refuse it.
@@ -17,11 +17,18 @@ from roamcast.mss_station.backend.bridge.progress import Options, Progress
 ROWS: Final = 5_000
 INTERVAL_S_MAX: Final = 60.0
 FINISHED: Final = {"inbox": "state IN ('done', 'expired')", "outbox": "state NOT IN ('new', 'pending')"}
-NEWEST_EXCESS: Final = f"""
+SURPLUS: Final = FINISHED | {"outbox": "state IN ('stored', 'refused', 'expired') AND done_at IS NOT NULL"}
+"""The rows that a limit may delete early. A flood must not displace those that an operator has yet to look at."""
+SIZES: Final = {"inbox": ROW_BYTES, "outbox": "octet_length(body) + coalesce(pg_column_size(headers), 0)"}
+ROW_BYTES_MIN: Final = 1 << 10
+"""The least that a row counts against `--finished-bytes-max`, which thereby limits small rows too."""
+NEWEST_EXCESS: Final = """
 SELECT done_at FROM (
-    SELECT done_at, count(*) OVER newer AS rows, sum({ROW_BYTES}) OVER newer AS size
-    FROM roamcast.inbox WHERE {FINISHED["inbox"]} WINDOW newer AS (ORDER BY done_at DESC ROWS UNBOUNDED PRECEDING)
-) AS finished WHERE rows > nullif(%s::numeric, 0) OR size > nullif(%s::numeric, 0) ORDER BY done_at DESC LIMIT 1
+    SELECT done_at, count(*) OVER newer AS rows, sum({size}) OVER newer AS size,
+        sum(greatest({size}, {least})) OVER newer AS space
+    FROM roamcast.{table} WHERE {surplus} WINDOW newer AS (ORDER BY done_at DESC ROWS UNBOUNDED PRECEDING)
+) AS finished WHERE rows > nullif(%s::numeric, 0) OR size > nullif(%s::numeric, 0) OR space > nullif(%s::numeric, 0)
+ORDER BY done_at DESC LIMIT 1
 """
 
 _log = logging.getLogger("roamcast.bridge")
@@ -39,16 +46,21 @@ def run(options: Options, progress: Progress) -> None:
 
 def prune(table: str, options: Options, progress: Progress) -> None:
     """Delete the rows of `inbox` or `outbox` that are due. Raises psycopg.Error."""
-    delete = options.database.sql(
-        f"DELETE FROM roamcast.{table} WHERE id = ANY (ARRAY(SELECT id FROM roamcast.{table} WHERE {FINISHED[table]} "
-        f"AND done_at <= greatest(now() - make_interval(secs => %s), %s::timestamptz) "
-        f"ORDER BY done_at LIMIT {ROWS} FOR UPDATE SKIP LOCKED))"
-    )
+    sql = options.database.sql
+    limits = [
+        *((options.inbox_max, options.inbox_bytes_max) if table == "inbox" else (0, 0)),
+        options.finished_bytes_max,
+    ]
     with options.database.connect("bridge pruning") as connection:
-        limits, excess = [options.inbox_max, options.inbox_bytes_max], None
-        if table == "inbox" and any(limits):
-            (excess,) = connection.execute(options.database.sql(NEWEST_EXCESS), limits, binary=True).fetchone() or (
-                None,
-            )
-        while connection.execute(delete, [options.keep_s, excess]).rowcount == ROWS and not progress.stop.is_set():
-            pass
+
+        def delete(condition: str, value: object) -> None:
+            due = f"SELECT id FROM roamcast.{table} WHERE {condition} ORDER BY done_at LIMIT {ROWS}"
+            statement = sql(f"DELETE FROM roamcast.{table} WHERE id = ANY (ARRAY({due} FOR UPDATE SKIP LOCKED))")
+            while connection.execute(statement, [value]).rowcount == ROWS and not progress.stop.is_set():
+                pass
+
+        delete(f"{FINISHED[table]} AND done_at <= now() - make_interval(secs => %s)", options.keep_s)
+        if any(limits):
+            query = NEWEST_EXCESS.format(table=table, size=SIZES[table], least=ROW_BYTES_MIN, surplus=SURPLUS[table])
+            for (newest,) in connection.execute(sql(query), limits, binary=True).fetchall():
+                delete(f"{SURPLUS[table]} AND done_at <= %s", newest)

@@ -38,6 +38,7 @@ tests:
       - {series: 'roamcast_bridge_sent_total{job="roamcast-bridge",instance="a",state="unknown"}', values: 0x70 1x70}
       - {series: 'roamcast_bridge_inbox_expired{job="roamcast-bridge",instance="a"}', values: 0x70 1 0x69}
       - {series: 'roamcast_bridge_inbox_paused{job="roamcast-bridge",instance="a"}', values: 0x70 1x5 0x64}
+      - {series: 'roamcast_bridge_holds_failing{job="roamcast-bridge",instance="a"}', values: 0x70 1x5 0x64}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 70m, exp_samples: []}
       - expr: count by (__name__, alertname) (ALERTS{alertstate="firing"})
@@ -48,6 +49,7 @@ tests:
           - {labels: 'ALERTS{alertname="RoamcastBridgeRowsNotSent"}', value: 4}
           - {labels: 'ALERTS{alertname="RoamcastBridgeRowsExpired"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastBridgeInboxFull"}', value: 1}
+          - {labels: 'ALERTS{alertname="RoamcastBridgeHoldsFailing"}', value: 1}
       - {expr: ALERTS, eval_time: 140m, exp_samples: []}
 
   - name: a new process has counted its losses before the first scrape
