@@ -60,6 +60,7 @@ x-api: &api
     ROAMCAST_SECRET_ACCESS: any
   stop_grace_period: 15s
 
+# start_bridge.py adds --hold-api with the peers, so that a sender cannot fill more than its share of the inbox.
 x-bridge: &bridge
   <<: *image
   command: [python, /opt/start_bridge.py, /etc/roamcast, "--http=*:9466", --inbox-max=1000000, --inbox-bytes-max=1GiB]

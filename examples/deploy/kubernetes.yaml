@@ -192,7 +192,7 @@ spec:
           image: roamcast:0.5.0
           command:
             - python
-            - /opt/start_bridge.py
+            - /opt/start_bridge.py # adds --hold-api with the peers, which holds back a sender that floods the inbox
             - /etc/roamcast
             - --http=*:9466
             - --inbox-max=1000000

@@ -3,7 +3,8 @@
 set -eu
 usage='usage: make-secrets.sh FOLDER [NAME...]          create all secrets; each NAME is a further DNS name of the APIs
        make-secrets.sh --renew FOLDER [NAME...]  replace only the certificate, with its names and these
-       make-secrets.sh --upgrade FOLDER          rearrange a folder of release 0.3.0, and keep its secrets'
+       make-secrets.sh --upgrade FOLDER          rearrange a folder of release 0.3.0, and keep its secrets
+       make-secrets.sh --add-holds FOLDER        add the token for holds to a folder of release 0.4.0'
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 days=825
 # FOLDER keeps other users out. Everything in it is readable, because Compose mounts it with its owner and mode.
@@ -70,6 +71,13 @@ arrange() {
     put postgres/create-role.sql cat "$here/create-role.sql"
 }
 
+# An API of release 0.4.0 does not start with this token, so --upgrade does not add it. This can be repeated.
+add_holds() {
+    [ -s bridge/hold-token ] || put bridge/hold-token openssl rand -hex 32
+    grep -qFf bridge/hold-token api/tokens ||
+        put api/tokens printf '%s\n' "$(cat api/tokens)" "$(cat bridge/hold-token) hold label=holds"
+}
+
 # Clients also trust the earlier certificates of the same key, so the APIs can restart one by one.
 renew() {
     present=$(openssl x509 -in api/api.crt -noout -text | sed -n '/Subject Alternative Name/{n;s/ Address//g;s/ //g;p;}')
@@ -86,7 +94,7 @@ renew() {
 
 action=create
 case ${1-} in
-    --renew | --upgrade) action=${1#--} && shift ;;
+    --renew | --upgrade | --add-holds) action=${1#--} && shift ;;
     -h | --help) echo "$usage" && exit ;;
 esac
 case ${1-} in '' | -*) fail "$usage" ;; esac
@@ -108,7 +116,7 @@ case $action in
         [ ! -e "$folder" ] || fail "$folder exists and is not overwritten; see --help for --renew and --upgrade"
         draft=$(mktemp -d "$folder.XXXXXX")
         trap 'rm -rf "$draft"' EXIT
-        (cd "$draft"; create; arrange)
+        (cd "$draft"; create; arrange; add_holds)
         mv "$draft" "$folder"
         echo "created $folder; its certificate lasts $days days"
         ;;
@@ -120,6 +128,12 @@ case $action in
         chmod 700 "$folder"
         (cd "$folder"; arrange)
         echo "upgraded $folder; the token file is now $folder/api/tokens"
+        ;;
+    add-holds)
+        [ -z "$names" ] || fail "$usage"
+        [ -r "$folder/api/tokens" ] || fail "$folder has no api/tokens; if it is from 0.3.0, run --upgrade first"
+        (cd "$folder"; add_holds)
+        echo "added $folder/bridge/hold-token; now restart the bridges"
         ;;
     renew)
         [ -e "$folder/api/api.crt" ] || fail "$folder has no api/api.crt; if it is from 0.3.0, run --upgrade first"

@@ -1,7 +1,7 @@
 """Enrol the host `backend` through the API, and then become its bridge: start_bridge.py SECRETS [bridge options].
 
 Every replica derives the same key from the folder SECRETS, so the enrolment can be repeated and needs no volume.
-ROAMCAST_PEERS lists the APIs.
+ROAMCAST_PEERS lists the APIs. If SECRETS has a hold-token, the bridge holds back flooding senders through them.
 """
 
 from __future__ import annotations
@@ -69,6 +69,23 @@ def await_credential(apis: list[str], secrets: Path, public_key: str) -> str:
         time.sleep(RETRY_S)
 
 
+def private_file(name: str, text: str) -> str:
+    """Write a temporary file that only this user can read, and return its path."""
+    file = Path(tempfile.mkdtemp()) / name
+    file.touch(0o600)
+    file.write_text(text)
+    return str(file)
+
+
+def hold_options(apis: list[str], secrets: Path) -> list[str]:
+    """Return the bridge's options for holds; none for the secrets of an earlier release."""
+    if not (secrets / "hold-token").exists():
+        print("warning: no sender is held back; run make-secrets.sh --add-holds", file=sys.stderr)
+        return []
+    file = private_file("hold-token", read_secret(secrets / "hold-token", "[!-~]+", "one token"))
+    return [f"--hold-api={','.join(apis)}", f"--hold-token-file={file}", f"--ca-file={secrets / 'api.crt'}"]
+
+
 def main() -> None:
     """Replace this process by the bridge."""
     secrets = Path(sys.argv[1])
@@ -77,11 +94,10 @@ def main() -> None:
     read_secret(secrets / "api.crt", "(?s).*-----END CERTIFICATE-----.*", "a certificate in PEM format")
     os.environ["PGPASSWORD"] = read_secret(secrets / "database-password")
     apis = os.environ["ROAMCAST_PEERS"].replace(",", " ").split()
+    holds = hold_options(apis, secrets)
     credential = await_credential(apis, secrets, zmq.curve_public(secret).decode())
-    file = Path(tempfile.mkdtemp()) / f"{NAME}.toml"
-    file.touch(0o600)
-    file.write_text(f'secret = "{secret.decode()}"\n{credential}')
-    os.execvp("mss-station", ["mss-station", "bridge", str(file), *sys.argv[2:]])
+    file = private_file(f"{NAME}.toml", f'secret = "{secret.decode()}"\n{credential}')
+    os.execvp("mss-station", ["mss-station", "bridge", file, *holds, *sys.argv[2:]])
 
 
 if __name__ == "__main__":

@@ -127,6 +127,7 @@ def test_compose_carries_a_request_and_its_answer_through_failures(deploy):
         site.await_probe(name, 9464)
     roles = {site.await_probe(name, 9466): name for name in ("bridge1", "bridge2")}
     assert roles.keys() == {"active", "standby"}
+    site.wait(lambda: "api_change: holds from" in deployment.output(), "an API to accept the bridge's token for holds")
     with site.open_phone("ada", "api1") as phone:
         site.round_trip(phone, "a ride, please")
         assert phone.broadcast("to all users").wait(TIMEOUT_S) == "refused"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -73,15 +74,20 @@ def test_a_renewal_changes_only_the_certificate_and_clients_trust_both(secrets, 
 
 
 def test_an_upgrade_keeps_every_secret_and_grants_no_right(secrets, tmp_path):
+    (secrets / "bridge/hold-token").unlink()
     (old := tmp_path / "old").mkdir()
     for file in filter(Path.is_file, secrets.iterdir()):
         shutil.copy(file, old)
-    tokens = (secrets / "api/tokens").read_text().replace(" may=revoke,erase", "")
+    tokens = re.sub(r" may=revoke,erase|\w+ hold .*\n", "", (secrets / "api/tokens").read_text())
     (old / "tokens").write_text(tokens.replace(" prefix=backend", ""))
     assert (make("--renew", old), make("--upgrade", old)) == (2, 0)
     upgraded, expected = contents(old), contents(secrets) | {"api/tokens": tokens}
     assert {name for name, _ in upgraded.items() ^ expected.items()} == {"postgres/superuser-password"}
     assert make("--upgrade", old) == 0 and contents(old) == upgraded
+    assert make("--add-holds", old) == make("--add-holds", old) == 0
+    token = (old / "bridge/hold-token").read_text()
+    added = {"bridge/hold-token": token, "api/tokens": f"{tokens}{token.strip()} hold label=holds\n"}
+    assert contents(old) == upgraded | added
 
 
 @pytest.mark.parametrize(
