@@ -177,7 +177,7 @@ async def open_shared(database: str, schema: str, api: httpx.AsyncClient) -> Asy
     """Run a dispatcher, with a worker on the inbox, while the block lasts. Raises Unavailable."""
     dispatcher = SharedDispatcher(database, schema, api)
     await dispatcher.create_tables()
-    worker = Worker(database, dispatcher.handle, schema=bridge_schema(schema))
+    worker = Worker(database, dispatcher.handle, schema=bridge_schema(schema), fair=True)
 
     async def keep_fresh() -> None:
         was_available = True

@@ -215,8 +215,9 @@ def test_every_module_of_the_audit_imports(audit_python):
 
 @pytest.mark.long
 def test_every_module_of_the_backend_imports(backend_python):
-    links = {name: f"roamcast.mss_station.backend.bridge.workers.{name}_link" for name in ("django", "sqlalchemy")}
-    names = sorted(set(modules(*BACKEND)) - set(links.values()))
+    package = "roamcast.mss_station.backend.bridge.workers"
+    connectors = {name: f"{package}.{name}_connector" for name in ("django", "sqlalchemy")}
+    names = sorted(set(modules(*BACKEND)) - set(connectors.values()))
     check(backend_python, "-c", IMPORT_ALL, *names, cwd=backend_python.parent)
-    for framework, link in links.items():
-        check(install(backend_python, framework), "-c", IMPORT_ALL, link, cwd=backend_python.parent)
+    for framework, connector in connectors.items():
+        check(install(backend_python, framework), "-c", IMPORT_ALL, connector, cwd=backend_python.parent)

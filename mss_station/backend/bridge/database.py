@@ -11,7 +11,7 @@ import psycopg
 from psycopg.conninfo import conninfo_attempts, conninfo_to_dict
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.backend.bridge.deadline import Address, WatchedConnection
+from roamcast.mss_station.backend.bridge.deadline import Address, ReportingConnection, session_probe
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.plain_text import printable
 from roamcast.transport.url_secrets import shown
@@ -110,9 +110,9 @@ class Database:
         raise psycopg.OperationalError("; ".join(failures))
 
     def _connect_to(self, address: Address, others: list[Address]) -> Connection:
-        connection = WatchedConnection.connect(autocommit=True, **address)
+        connection = ReportingConnection.open(address)
         try:
-            connection.watch(address, others, partial(self._note_hung, address))
+            connection.watchdog.rely_on(session_probe(connection, address, others, partial(self._note_hung, address)))
         except BaseException:
             connection.close()
             raise

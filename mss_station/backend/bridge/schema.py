@@ -19,8 +19,10 @@ from roamcast.mss_station.backend.bridge.ownership import lock_key
 from roamcast.transport.identity.credential import Credential
 
 VERSION: Final = 1
-FILES: Final = {1: ["schema_1.sql"], 2: ["schema_2.sql", "schema_2_workers.sql"]}
+FILES: Final = {1: ["schema_1.sql"], 2: ["schema_2.sql", "schema_2_workers.sql"], 3: ["schema_3.sql"]}
 REVISION: Final = max(FILES)
+REVISION_MIN: Final = 2
+"""The revision that a bridge itself needs. Later ones change only the workers' functions, and lock no table."""
 MIGRATION_LOCK_CLASS: Final = 0x524D434D
 LOCK_WAIT_S: Final = 0.2
 """Well below the server's `deadlock_timeout`, so that the migration gives way and never an application."""
@@ -71,7 +73,8 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
     """Bring the schema to `REVISION` in one transaction. Raises Unusable, psycopg.Error.
 
     Writers queue behind a migration that waits for a lock, so it soon gives up. It then yields the seconds for which
-    the caller should pause before the next attempt.
+    the caller should pause before the next attempt. A role that may not migrate gets only a warning if the schema
+    has `REVISION_MIN`.
     """
     wait_s = LOCK_WAIT_S
     while (revision := stored_revision(connection, database, credential)) < REVISION:
@@ -90,6 +93,10 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
             remedy = "grant CREATE on the database, or name an empty schema of the bridge's role with --schema"
             if revision:
                 remedy = "run --migrate as the owner of its tables, and move objects of your own to another schema"
+            if revision >= REVISION_MIN:
+                kept = f"the schema {database.schema} keeps revision {revision}, which fair workers cannot use"
+                _log.warning("not_migrated: %s: %s; %s", kept, database.explain(error), remedy)
+                return
             raise Unusable(
                 f"the schema {database.schema} cannot be set up: {database.explain(error)}; {remedy}"
             ) from None
@@ -103,8 +110,9 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
 def _apply(connection: Connection, database: Database, credential: Credential, wait_s: float) -> None:
     if revision := stored_revision(connection, database, credential):
         connection.execute(database.sql(AS_OWNER))  # or the bridge could not use what an administrator has added
-        connection.execute(f"SET LOCAL lock_timeout = '{wait_s}s'")
-        connection.execute(database.sql("LOCK roamcast.outbox IN EXCLUSIVE MODE"))
+        if revision < REVISION_MIN:
+            connection.execute(f"SET LOCAL lock_timeout = '{wait_s}s'")
+            connection.execute(database.sql("LOCK roamcast.outbox IN EXCLUSIVE MODE"))
         connection.execute(f"SET LOCAL lock_timeout = '{LOCK_WAIT_S}s'")
     # IF NOT EXISTS would need the right to create schemas even if an administrator has made this one.
     elif not connection.execute("SELECT FROM pg_namespace WHERE nspname = %s", [database.schema]).rowcount:

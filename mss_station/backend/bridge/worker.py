@@ -8,10 +8,10 @@ from typing import Any
 import psycopg
 
 from roamcast.mss_station.backend.bridge.database import DEFAULT_SCHEMA, Database
+from roamcast.mss_station.backend.bridge.workers.connectors import AsyncConnector, Connector, PsycopgConnector
 from roamcast.mss_station.backend.bridge.workers.drivers import is_a, run_blocking
 from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
-from roamcast.mss_station.backend.bridge.workers.links import AsyncLink, Link, PsycopgLink
-from roamcast.mss_station.backend.bridge.workers.loop import Loop
+from roamcast.mss_station.backend.bridge.workers.loop import BATCH_DEFAULT, Loop
 from roamcast.mss_station.backend.bridge.workers.row import InboxRow
 from roamcast.mss_station.backend.bridge.workers.sending import send, send_async
 
@@ -29,8 +29,10 @@ class Worker:
         url: The database, as for the bridge.
         handler: Called with the connection and one row. It cannot be `async`, and must not commit.
         schema: The bridge's `--schema`.
-        batch: The most rows in one transaction.
+        batch: An upper limit on the rows in one transaction. It has no effect, because each row has its own.
         attempts_max: The number of failures after which a row is set aside.
+        fair: Take senders in turn, so that one sender's backlog does not delay the others. Each sender's order holds,
+            but not the causal order between senders. By default, the oldest row comes first.
 
     Raises:
         UsageError: `url` or `schema` is invalid.
@@ -44,13 +46,14 @@ class Worker:
         handler: Callable[[psycopg.Connection[Any], InboxRow], object],
         *,
         schema: str = DEFAULT_SCHEMA,
-        batch: int = 10,
+        batch: int = BATCH_DEFAULT,
         attempts_max: int = 8,
+        fair: bool = False,
     ) -> None:
         if not isinstance(url, str):
             raise WrongConnection(url, "pass a URL, or use DjangoWorker, SQLAlchemyWorker or AsyncWorker")
-        link = PsycopgLink(Database(url, schema))
-        self._claim_loop = Loop(link, handler, schema, batch, attempts_max, timeout=None)
+        connector = PsycopgConnector(Database(url, schema))
+        self._claim_loop = Loop(connector, handler, schema, batch, attempts_max, fair, timeout=None)
 
     def stop(self) -> None:
         """Make `run` return after the current transaction. Safe in any thread, and in a signal handler."""
@@ -79,13 +82,14 @@ class DjangoWorker(Worker):
         *,
         using: str = "default",
         schema: str = DEFAULT_SCHEMA,
-        batch: int = 10,
+        batch: int = BATCH_DEFAULT,
         attempts_max: int = 8,
+        fair: bool = False,
         timeout: float = 30,
     ) -> None:
-        from roamcast.mss_station.backend.bridge.workers.django_link import DjangoLink
+        from roamcast.mss_station.backend.bridge.workers.django_connector import DjangoConnector
 
-        self._claim_loop = Loop(DjangoLink(using), handler, schema, batch, attempts_max, timeout)
+        self._claim_loop = Loop(DjangoConnector(using), handler, schema, batch, attempts_max, fair, timeout)
 
 
 class SQLAlchemyWorker(Worker):
@@ -106,13 +110,14 @@ class SQLAlchemyWorker(Worker):
         handler: Callable[[Any, InboxRow], object],
         *,
         schema: str = DEFAULT_SCHEMA,
-        batch: int = 10,
+        batch: int = BATCH_DEFAULT,
         attempts_max: int = 8,
+        fair: bool = False,
         timeout: float = 30,
     ) -> None:
-        from roamcast.mss_station.backend.bridge.workers.sqlalchemy_link import SQLAlchemyLink
+        from roamcast.mss_station.backend.bridge.workers.sqlalchemy_connector import SQLAlchemyConnector
 
-        self._claim_loop = Loop(SQLAlchemyLink(engine), handler, schema, batch, attempts_max, timeout)
+        self._claim_loop = Loop(SQLAlchemyConnector(engine), handler, schema, batch, attempts_max, fair, timeout)
 
 
 class AsyncWorker:
@@ -134,22 +139,23 @@ class AsyncWorker:
         handler: Callable[[Any, InboxRow], Awaitable[object]],
         *,
         schema: str = DEFAULT_SCHEMA,
-        batch: int = 10,
+        batch: int = BATCH_DEFAULT,
         attempts_max: int = 8,
+        fair: bool = False,
         timeout: float = 30,
     ) -> None:
-        link: Link
+        connector: Connector
         if isinstance(database, str):
-            link = AsyncLink(Database(database, schema))
+            connector = AsyncConnector(Database(database, schema))
         elif is_a(database, "sqlalchemy.ext.asyncio", "AsyncEngine", "async_sessionmaker"):
-            from roamcast.mss_station.backend.bridge.workers.sqlalchemy_link import AsyncSQLAlchemyLink
+            from roamcast.mss_station.backend.bridge.workers.sqlalchemy_connector import AsyncSQLAlchemyConnector
 
-            link = AsyncSQLAlchemyLink(database)
+            connector = AsyncSQLAlchemyConnector(database)
         elif callable(database):
-            link = AsyncLink(database)
+            connector = AsyncConnector(database)
         else:
             raise WrongConnection(database, "pass a URL, an AsyncEngine, or a function that opens a connection")
-        self._claim_loop = Loop(link, handler, schema, batch, attempts_max, timeout)
+        self._claim_loop = Loop(connector, handler, schema, batch, attempts_max, fair, timeout)
 
     def stop(self) -> None:
         """Make `run` return after the current transaction. Safe in any thread, and in a signal handler."""

@@ -90,7 +90,7 @@ def test_the_schema_migrates_under_traffic(
         traffic = pool.submit(talk)
         wait_for_traffic()
 
-        if release == V0_3:  # later releases have the current revision
+        if release == V0_3:  # only the step to revision 2 locks a table
             with backend.connect() as dump:
                 dump.execute("LOCK roamcast.outbox IN ACCESS SHARE MODE")
                 migrating = backend.bridge(role=None, url=postgres.url(name, "postgres"))
@@ -99,6 +99,7 @@ def test_the_schema_migrates_under_traffic(
             migrating.wait_role("standby")
             assert migrating.stop() == 0
         current = backend.bridge(role="standby")
+        assert sql(database, "SELECT roamcast.revision()") == [(3,)]
         wait_for_traffic()
         for statement in PREPARED:
             program.execute(statement)

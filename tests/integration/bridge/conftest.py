@@ -10,6 +10,7 @@ import pytest
 
 from roamcast.mh_agent import Message
 from roamcast.mss_station.testing import LocalGroup
+from tests.integration.bridge.tables import Tables
 from tests.support.bridges import BridgeProcess
 from tests.support.forking import run_forked
 from tests.support.waiting import TIMEOUT_S, until
@@ -83,6 +84,12 @@ def messages(agent, count):
 
 def texts(agent, count):
     return [message.text for message in messages(agent, count)]
+
+
+@pytest.fixture
+def tables(database):
+    with ExitStack() as cleanup:
+        yield Tables(database, cleanup)
 
 
 @pytest.fixture(scope="module")

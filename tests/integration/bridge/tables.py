@@ -15,6 +15,15 @@ from roamcast.mss_station.backend.bridge.session import DatabaseSession
 from tests.support.waiting import until
 
 
+def claim(db, n=100, function="claim"):
+    return " ".join(body.decode() for (body,) in db.execute(f"SELECT body FROM roamcast.{function}(%s)", [n]))
+
+
+def fail(db, body, arguments):
+    query = f"SELECT roamcast.fail(id, 'no', {arguments}) FROM roamcast.inbox WHERE body = %s"
+    return db.execute(query, [body.encode()]).fetchone()[0]
+
+
 class Tables:
     def __init__(self, url, cleanup, create=bridge_rows.create_schema):
         self.url, self._cleanup, self._numbers = url, cleanup, itertools.count()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import ExitStack
 from functools import partial
 
 import asyncpg
@@ -12,7 +11,6 @@ from sqlalchemy import text
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from roamcast.mss_station.backend.bridge import AsyncWorker, send_async
-from tests.integration.bridge.tables import Tables
 from tests.support.waiting import TIMEOUT_S, until
 
 SOURCES = {
@@ -20,12 +18,6 @@ SOURCES = {
     "asyncpg": lambda url: partial(asyncpg.connect, url),
     "sqlalchemy": lambda url: create_async_engine(url.replace("://", "+asyncpg://")),
 }
-
-
-@pytest.fixture
-def tables(database):
-    with ExitStack() as cleanup:
-        yield Tables(database, cleanup)
 
 
 @pytest.mark.parametrize(

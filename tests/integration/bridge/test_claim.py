@@ -13,23 +13,11 @@ import pytest
 from benchmarks.bridge import rows as bridge_rows
 from roamcast.mss_station.backend.bridge import Worker, send
 from roamcast.mss_station.backend.bridge.session import SessionOver
-from tests.integration.bridge.tables import Tables
+from tests.integration.bridge.tables import Tables, claim, fail
 from tests.support.waiting import TIMEOUT_S, until
+from tests.tiers import sample_size
 
-
-def claim(db, n=100):
-    return " ".join(body.decode() for (body,) in db.execute("SELECT body FROM roamcast.claim(%s)", [n]))
-
-
-def fail(db, body, arguments):
-    query = f"SELECT roamcast.fail(id, 'no', {arguments}) FROM roamcast.inbox WHERE body = %s"
-    return db.execute(query, [body.encode()]).fetchone()[0]
-
-
-@pytest.fixture
-def tables(database):
-    with ExitStack() as cleanup:
-        yield Tables(database, cleanup)
+both_claims = pytest.mark.parametrize("function", ["claim", "claim_fair"])
 
 
 def test_one_worker_sees_the_order_of_arrival(tables, seed):
@@ -61,16 +49,17 @@ def test_a_held_sender_is_passed_over_and_blocks_neither_others_nor_the_bridge(t
     assert claim(tables.db) == "a4 a5 a6 a7 a8"
 
 
-def test_a_row_that_arrives_while_its_predecessor_is_being_claimed_is_not_forgotten(tables):
+@both_claims
+def test_a_row_that_arrives_while_its_predecessor_is_being_claimed_is_not_forgotten(tables, function):
     tables.add("a1")
     tables.add("a2", commit=False)
     worker = tables.connect(autocommit=True)
     with ThreadPoolExecutor() as pool:
-        first = pool.submit(claim, worker)
+        first = pool.submit(claim, worker, 100, function)
         until(lambda: tables.all("SELECT 1 FROM pg_locks WHERE NOT granted"), "the worker waits for the bridge")
         tables.session.sync()
         assert first.result(TIMEOUT_S) == "a1"
-    assert claim(worker) == "a2"
+    assert claim(worker, 100, function) == "a2"
 
 
 def test_a_failed_row_delays_its_sender_until_it_is_set_aside(tables):
@@ -93,20 +82,22 @@ def test_a_failed_row_delays_its_sender_until_it_is_set_aside(tables):
     assert claim(tables.db) == "a2"
 
 
-def test_expired_rows_are_skipped_and_rows_that_were_deleted_by_hand_block_nothing(tables):
+@both_claims
+def test_expired_rows_are_skipped_and_rows_that_were_deleted_by_hand_block_nothing(tables, function):
     tables.add("a1 a2 b1 c1", expires_at=time.time() - 1)
     tables.add("d1 a3 d2")
     tables.db.execute("DELETE FROM roamcast.inbox WHERE body = 'd1'")
-    assert [claim(tables.db, 1) for _ in range(3)] == ["a3", "d2", ""]
+    assert [claim(tables.db, 1, function) for _ in range(3)] == ["a3", "d2", ""]
     assert tables.all("SELECT count(*) FROM roamcast.inbox WHERE state = 'expired'") == [(4,)]
 
 
-def test_claim_explains_a_wrong_call(tables):
+@both_claims
+def test_claim_explains_a_wrong_call(tables, function):
     with pytest.raises(psycopg.Error, match="from 1 to 10000"):
-        claim(tables.db, 0)
+        claim(tables.db, 0, function)
     tables.db.execute("SET default_transaction_isolation = 'repeatable read'")
     with pytest.raises(psycopg.Error, match="READ COMMITTED"):
-        claim(tables.db)
+        claim(tables.db, 1, function)
 
 
 def test_a_former_owner_commits_nothing_even_without_the_lock(tables):
@@ -121,19 +112,21 @@ def test_a_former_owner_commits_nothing_even_without_the_lock(tables):
     assert (successor.load(), claim(tables.db)) == (b"new", "")
 
 
-def test_concurrent_workers_keep_each_senders_order_through_failures(tables, seed):
+@pytest.mark.long("default", "fair")
+@pytest.mark.parametrize("fair_workers", [0, 2, 4], ids=["default", "mixed", "fair"])
+def test_concurrent_workers_keep_each_senders_order_through_failures(tables, seed, fair_workers):
     rng = random.Random(seed)
     tables.db.execute("CREATE TABLE ledger (id serial, body text)")
-    bodies = [f"{rng.choice('aaaabcdefgh')}{number}" for number in range(1200)]
-    flaky = set(rng.sample(bodies, 6))
+    bodies = [f"{rng.choice('aaaabcdefgh')}{number}" for number in range(sample_size(full=400, long=1200))]
+    flaky = set(rng.sample(bodies, len(bodies) // 200))
 
     def handle(db, row):
         db.execute("INSERT INTO ledger (body) VALUES (%s)", [row.text])
         if row.text in flaky and not row.attempts:
             raise ValueError("once")
 
-    for batch in (1, 3, 10, 30):
-        tables.start_worker(handle, batch=batch)
+    for number, batch in enumerate((1, 3, 10, 30)):
+        tables.start_worker(handle, batch=batch, fair=number < fair_workers)
     for start in range(0, len(bodies), 4):
         tables.add(" ".join(bodies[start : start + 4]))
     until(lambda: not tables.all("SELECT 1 FROM roamcast.inbox WHERE state <> 'done'"), "all rows are done", 180)
@@ -164,12 +157,13 @@ def test_no_handler_stops_a_worker(tables):
     assert errors == [("ValueError",), ("ProgrammingError",), ("UniqueViolation",), ("RuntimeError",)]
 
 
+@pytest.mark.long("commit", "rollback")
 @pytest.mark.parametrize(
     "statement",
     ["BEGIN; SELECT 1; COMMIT", "ROLLBACK", "SELECT pg_terminate_backend(pg_backend_pid())"],
     ids=["commit", "rollback", "disconnect"],
 )
-def test_a_handler_that_ends_the_transaction_neither_loses_nor_blocks_the_rest_of_its_batch(tables, statement):
+def test_a_handler_that_ends_the_transaction_neither_loses_nor_blocks_other_rows(tables, statement):
     def handle(db, row):
         send(db, row.text, to="ada")
         if row.text.endswith("-ends"):
@@ -212,10 +206,13 @@ def test_claim_reads_as_many_pages_of_a_long_inbox_as_of_a_short_one(postgres, m
     """`dev.py bench --bridge` measures the time, with a million rows."""
 
     def pages(db):
+        return [pages_of(db, function) for function in ("claim", "claim_fair")]
+
+    def pages_of(db, function):
         with db.transaction(force_rollback=True):
-            claim(db, 10)  # plans the statements
+            claim(db, 10, function)  # plans the statements
         with db.transaction(force_rollback=True):
-            [[plan]] = db.execute("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT * FROM roamcast.claim(10)").fetchone()
+            [([plan],)] = db.execute(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT * FROM roamcast.{function}(10)")
         assert plan["Plan"]["Actual Rows"] == 10
         return plan["Plan"]["Shared Hit Blocks"] + plan["Plan"]["Shared Read Blocks"]
 
@@ -224,15 +221,19 @@ def test_claim_reads_as_many_pages_of_a_long_inbox_as_of_a_short_one(postgres, m
             tables = Tables(postgres.create_database(), cleanup)
             tables.db.execute("ANALYZE roamcast.inbox, roamcast.heads")
             bridge_rows.fill(tables.db, rows, mix)
-            found = [pages(tables.db)]
+            found = pages(tables.db)
             tables.db.execute("ANALYZE roamcast.inbox, roamcast.heads")
-            found.append(pages(tables.db))
+            found += pages(tables.db)
             holder = tables.connect()
             assert claim(holder, 1) == "body"
-            found.append(pages(tables.db))
+            found += pages(tables.db)
             holder.execute("SELECT roamcast.fail(1, 'no', 8, '1 hour')")
             holder.commit()
-            return [*found, pages(tables.db)]
+            found += pages(tables.db)
+            # This is the state after every sender has had a turn.
+            tables.db.execute("UPDATE roamcast.heads SET retry_at = clock_timestamp()")
+            tables.db.execute("VACUUM roamcast.heads")
+            return [*found, pages_of(tables.db, "claim_fair")]
 
     short, long = costs(1_000), costs(100_000)
     assert all(many <= 2 * few for few, many in zip(short, long, strict=True)), (short, long)

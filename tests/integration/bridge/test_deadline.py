@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
+import threading
+import time
 from contextlib import closing
 
 import psycopg
 import pytest
 
-from roamcast.mss_station.backend.bridge import deadline
+from roamcast.mss_station.backend.bridge import deadline, watchdog
 from roamcast.mss_station.backend.bridge.database import Database
+from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.support.waiting import until
 
 
 @pytest.fixture
 def db(database, monkeypatch):
     with closing(Database(database).connect("test")) as connection:
-        monkeypatch.setattr(deadline, "SILENCE_S", 1.5)
+        monkeypatch.setattr(watchdog, "SILENCE_S", 1.5)
         yield connection
 
 
@@ -38,6 +42,39 @@ def test_a_session_that_never_gets_its_statement_is_given_up(db, database):
     finally:
         os.kill(pid, signal.SIGCONT)
     assert db.closed
+
+
+@pytest.mark.long
+def test_a_caller_that_is_slow_within_a_stream_a_copy_or_a_pipeline_keeps_its_connection(db):
+    with db.transaction():
+        db.execute("CREATE TABLE numbers (n int)")
+        for _ in db.cursor().stream("INSERT INTO numbers VALUES (1) RETURNING n"):
+            time.sleep(3)
+        with db.cursor().copy("COPY numbers FROM STDIN") as copy:
+            time.sleep(3)
+            copy.write_row([2])
+        with db.pipeline():
+            db.execute("INSERT INTO numbers VALUES (3)")
+            time.sleep(3)
+    assert db.execute("TABLE numbers").fetchall() == [(1,), (2,), (3,)]
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts a socket's bytes")
+def test_a_long_transfer_ends_normally(db, database, postgres):
+    with FaultInjector() as injector:
+        proxy = injector.proxy(f"tcp://127.0.0.1:{postgres.port}")
+        url = database.replace(f"127.0.0.1:{postgres.port}", proxy.endpoint.removeprefix("tcp://"))
+        with Database(url).connect("test") as slow:
+            proxy.slow(bytes_per_s=200_000)
+            assert slow.execute("SELECT repeat('x', 1000000)").fetchone() == ("x" * 1_000_000,)
+
+
+def test_a_broken_connection_leaves_no_watchdog(database):
+    before = set(threading.enumerate())
+    with pytest.raises(psycopg.OperationalError), Database(database).connect("test") as connection:
+        connection.execute("SELECT pg_terminate_backend(pg_backend_pid())")
+    until(lambda: set(threading.enumerate()) <= before, "the thread has ended")
 
 
 def test_the_url_overrides_a_variable_which_overrides_the_default(database, monkeypatch):

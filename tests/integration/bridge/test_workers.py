@@ -33,7 +33,6 @@ FOR EACH ROW WHEN (NEW.body = 'booked: {body}') EXECUTE FUNCTION hold();
 SELECT pg_advisory_lock(1)
 """
 QUICK = " ".join(f"{'qrs'[number % 3]}{number}" for number in range(24))
-"""Enough rows for a worker to begin batches."""
 
 
 class Site(Tables):
@@ -76,7 +75,8 @@ class Site(Tables):
 def site(database, tmp_path):
     with ExitStack() as cleanup:
         yield (site := Site(database, cleanup, tmp_path))
-    print(site.log.read_text()[-6000:])
+    if site.log.exists():
+        print(site.log.read_text()[-6000:])
 
 
 @pytest.mark.long("django-psycopg2", "sqlalchemy-psycopg", "async-sqlalchemy-psycopg")
@@ -117,9 +117,10 @@ def test_a_retried_handler_books_one_ride_in_the_workers_schema(site, kind):
 
 
 @pytest.mark.long
-@pytest.mark.full("psycopg-1", "psycopg-3")
+@pytest.mark.full("psycopg-1-default", "psycopg-3-fair")
+@pytest.mark.parametrize("fair", [False, True], ids=["default", "fair"])
 @pytest.mark.parametrize(("kind", "count"), [*((kind, 1) for kind in KINDS), ("psycopg", 3)])
-def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres, kind, count):
+def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres, kind, count, fair):
     role = f"worker_of_{site.db.info.dbname}"
     postgres.administer(f"CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'")
     site.db.execute(
@@ -127,7 +128,7 @@ def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres,
         f"GRANT SELECT, INSERT ON roamcast.outbox TO {role}; GRANT ALL ON roamcast.heads, rides, rides_id_seq TO {role}"
     )
     site.add(f"{QUICK} a1 a-kills b1 b2 a2 b3")
-    deaths = site.supervise(kind, count, url=postgres.url(site.db.info.dbname, role), attempts_max=2)
+    deaths = site.supervise(kind, count, url=postgres.url(site.db.info.dbname, role), attempts_max=2, fair=fair)
     assert deaths == 4
     assert by_sender(site.booked()) == by_sender(site.sent()) == by_sender(f"{QUICK} a1 a2 b1 b2 b3")
     assert list(site.errors()) == ["a-kills"] and "the worker died" in site.errors()["a-kills"]
@@ -136,6 +137,15 @@ def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres,
 
 @pytest.mark.long
 @pytest.mark.full("django", "sqlalchemy-psycopg2", "asyncpg")
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_fair_worker_takes_senders_in_turn(site, kind):
+    site.add("a1 a-raises a2 a3 b1 b2 c1")
+    site.start(kind, fair=True, attempts_max=1)
+    site.wait_finished()
+    assert site.booked() == site.sent() == "a1 b1 c1 b2 a2 a3"
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_each_row_has_its_own_temporary_tables(site, kind):
     site.add(bodies := f"{QUICK} a-drafts b-drafts c-drafts")

@@ -7,44 +7,50 @@ import inspect
 import logging
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from copy import copy
 from typing import Any, Final
 
 from roamcast.mss_station.backend.bridge.database import qualified
+from roamcast.mss_station.backend.bridge.watchdog import Watchdog
 from roamcast.mss_station.backend.bridge.workers import sending
-from roamcast.mss_station.backend.bridge.workers.batches import Batches, Job
+from roamcast.mss_station.backend.bridge.workers.connectors import Connector
+from roamcast.mss_station.backend.bridge.workers.crashes import RememberedCrashes, StoredCrashes
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver, driver_of
 from roamcast.mss_station.backend.bridge.workers.errors import Reconnect, WrongConnection
-from roamcast.mss_station.backend.bridge.workers.links import Link
-from roamcast.mss_station.backend.bridge.workers.pace import Pace
 from roamcast.mss_station.backend.bridge.workers.row import InboxRow
-from roamcast.mss_station.backend.bridge.workers.suspects import RememberedSuspects, StoredSuspects
-from roamcast.mss_station.backend.bridge.workers.watchdog import Watchdog
+from roamcast.mss_station.backend.bridge.workers.transactions import Job, Transactions
 
 RETRY_S: Final = 0.5
 POLL_S: Final = 0.5
 POOLED_POLL_S: Final = 0.05
 """Behind a pooler the session is shared, so the worker cannot listen."""
 INSPECT_S: Final = 1.0
+BATCH_DEFAULT: Final = 10
 BATCH_MAX: Final = 10_000
 INSPECT: Final = """
-SELECT pg_backend_pid(), current_setting('transaction_read_only')::bool, to_regproc('roamcast.claim_traced') IS NOT NULL
+SELECT pg_backend_pid(), current_setting('transaction_read_only')::bool,
+    to_regproc('roamcast.claim_traced') IS NOT NULL, to_regproc('roamcast.claim_fair_traced') IS NOT NULL
 """
+NOT_FAIR: Final = (
+    "fair=True needs revision 3 of the schema {}, which is older or missing; "
+    "run `mss-station bridge --migrate` of this release as the schema's owner"
+)
 
 _log = logging.getLogger("roamcast.bridge.worker")
 
 
 class Loop:
-    """The base of all workers. `timeout` is None if the link's connection notices a hang by itself."""
+    """The base of all workers. `timeout` is None if the connector's connection brings its own watchdog."""
 
     def __init__(
         self,
-        link: Link,
+        connector: Connector,
         handler: Callable[[Any, InboxRow], object],
         schema: str,
         batch: int,
         attempts_max: int,
+        fair: bool,
         timeout: float | None,
     ) -> None:
         if not 1 <= batch <= BATCH_MAX:
@@ -53,13 +59,15 @@ class Loop:
             raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
         if not callable(handler):
             raise TypeError(f"the handler must be a function of a connection and a row, not a {type(handler).__name__}")
-        if not link.is_async and any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__))):
+        if not connector.is_async and any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__))):
             raise TypeError("this worker's handler cannot be async; use a plain function, or AsyncWorker")
+        if batch not in (1, BATCH_DEFAULT):
+            _log.info("batches_off: batch=%d has no effect; for more rows per second, run more workers", batch)
         self.is_stopping = False
         self._inspect = qualified(INSPECT, schema)
         self._timeout_s = timeout
         self._logged: str | None = None
-        self._options = link, handler, schema, batch, attempts_max
+        self._options = connector, handler, schema, attempts_max, fair
 
     async def run_cancellable(self) -> None:
         """Run in a further task, so that the caller's cancellation can be told from those within a handler."""
@@ -75,9 +83,9 @@ class Loop:
 
     async def run(self, raise_if_cancelled: Callable[[], None] = lambda: None) -> None:
         """Handle rows until `is_stopping`. Calls may overlap, and each has its own connection."""
-        link, handler, schema, batch, attempts_max = self._options
-        remembered = RememberedSuspects(schema)
-        job = Job(copy(link), handler, schema, attempts_max, Pace(batch), remembered, raise_if_cancelled)
+        connector, handler, schema, attempts_max, fair = self._options
+        remembered = RememberedCrashes(schema)
+        job = Job(copy(connector), handler, schema, attempts_max, fair, remembered, raise_if_cancelled)
         while not self.is_stopping:
             try:
                 await self._connect_and_serve(job)
@@ -85,60 +93,63 @@ class Loop:
                 raise
             except Exception as error:  # each driver and framework has classes of its own
                 raise_if_cancelled()
-                if (problem := job.link.explain(error) or type(error).__name__) != self._logged:
+                if (problem := job.connector.explain(error) or type(error).__name__) != self._logged:
                     _log.warning("database_failed: %s; trying again", problem)
                     self._logged = problem
-                job.pace.restart()
-                if job.link.is_async:
+                # The row may be the cause, and must not delay other senders. Without `fair`, the pause gives the
+                # server time to free the row, so that no later one overtakes it.
+                if job.is_fair and job.is_handling:
+                    job.is_handling = False
+                elif job.connector.is_async:
                     await asyncio.sleep(RETRY_S)
                 else:
                     time.sleep(RETRY_S)
 
     async def _connect_and_serve(self, job: Job) -> None:
-        raw = await job.link.open()
-        watchdog = Watchdog()
+        raw = await job.connector.open()
+        watchdog: Watchdog | None = None
         sending.schemas[id(raw)] = job.schema
-        try:
-            driver = driver_of(raw)
-            if self._timeout_s is not None:
-                watchdog.start(driver.fileno(), self._timeout_s)
-            await self._serve(job, driver, watchdog)
-        except Exception:
-            if watchdog.verdict:
-                raise Reconnect(watchdog.verdict) from None
-            raise
-        finally:
-            del sending.schemas[id(raw)]
+        with ExitStack() as watching:  # it ends last, because closing a connection can hang too
             try:
-                with suppress(Exception):
-                    await job.link.close(has_hung=watchdog.verdict is not None)
+                driver = driver_of(raw)
+                watchdog = raw.watchdog if self._timeout_s is None else Watchdog(driver.fileno(), self._timeout_s)
+                watching.callback(watchdog.close)
+                watching.enter_context(watchdog.phase(expects_answer=True))
+                await self._serve(job, driver, watchdog)
+            except Exception:
+                if watchdog and watchdog.verdict:
+                    raise Reconnect(watchdog.verdict) from None
+                raise
             finally:
-                watchdog.close()
+                del sending.schemas[id(raw)]
+                with suppress(Exception):
+                    await job.connector.close(has_hung=bool(watchdog and watchdog.verdict))
 
     async def _serve(self, job: Job, driver: Driver, watchdog: Watchdog) -> None:
-        batches = Batches(job, driver, watchdog)
-        async with job.link.transaction():
-            if is_direct := await self._inspect_server(job, driver, batches):
+        transactions = Transactions(job, driver, watchdog)
+        async with job.connector.transaction():
+            if is_direct := await self._inspect_server(job, driver, transactions):
                 await driver.listen(f"{job.schema}_inbox")
         inspected = time.monotonic()
         while not self.is_stopping:
             job.raise_if_cancelled()
-            async with job.link.transaction():
+            async with job.connector.transaction():
                 if time.monotonic() - inspected >= INSPECT_S:
-                    await self._inspect_server(job, driver, batches)
+                    await self._inspect_server(job, driver, transactions)
                     inspected = time.monotonic()
-                has_more = await batches.work()
-            batches.suspects.committed()
-            self._logged = None
-            with watchdog.without_deadline():
-                job.link.after_commit()
+                has_more = await transactions.work()
+            transactions.crashes.committed()
+            self._logged, job.is_handling = None, False
+            with watchdog.phase(expects_answer=False):
+                job.connector.after_commit()
                 await driver.wait(0 if has_more else POLL_S if is_direct else POOLED_POLL_S)
 
-    async def _inspect_server(self, job: Job, driver: Driver, batches: Batches) -> bool:
+    async def _inspect_server(self, job: Job, driver: Driver, transactions: Transactions) -> bool:
         """Follow a demotion or a migration, and return whether the session is the worker's alone."""
-        [(pid, is_read_only, is_migrated)] = await driver.fetch(self._inspect)
+        [(pid, is_read_only, stores_crashes, can_be_fair)] = await driver.fetch(self._inspect)
         if is_read_only:  # `claim` would find no rows there, and so never fail
             raise Reconnect("the server is read-only; list all servers, with target_session_attrs=read-write")
-        batches.suspects = StoredSuspects(job.schema) if is_migrated else job.remembered
-        batches.settings.forget()
+        if job.is_fair and not can_be_fair:
+            raise Reconnect(NOT_FAIR.format(job.schema))
+        transactions.crashes = StoredCrashes(job.schema, job.is_fair) if stores_crashes else job.remembered
         return bool(pid == driver.announced_pid())

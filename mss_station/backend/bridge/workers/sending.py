@@ -14,8 +14,9 @@ import psycopg
 from psycopg.rows import tuple_row
 
 from roamcast.mss_station.backend.bridge.database import DEFAULT_SCHEMA, qualified
-from roamcast.mss_station.backend.bridge.workers.drivers import Driver, driver_of, is_a, numbered, run_blocking
-from roamcast.mss_station.backend.bridge.workers.errors import BROKEN, WrongConnection
+from roamcast.mss_station.backend.bridge.workers.drivers import driver_of, is_a, numbered, run_blocking
+from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
+from roamcast.mss_station.backend.bridge.workers.guard import require_transaction
 
 INSERT: Final = (
     "INSERT INTO roamcast.outbox (recipient, topic, body, in_reply_to, headers, retain, ttl) "
@@ -25,8 +26,6 @@ Sending = Coroutine[Any, Any, int]
 
 schemas: Final[dict[int, str]] = {}
 """The schema of each running worker, by the `id` of its driver's connection."""
-_handling: Final[dict[int, Driver]] = {}
-"""Those of them that are inside a handler."""
 _started: Final[ContextVar[list[Sending] | None]] = ContextVar("roamcast_sendings", default=None)
 
 
@@ -114,15 +113,13 @@ def send_async(
 
 
 @contextmanager
-def inside_handler(driver: Driver) -> Iterator[None]:
-    """Keep a handler from sending outside its transaction, and from forgetting an `await`."""
+def requiring_await() -> Iterator[None]:
+    """Raise RuntimeError after a handler that has not awaited a call of `send_async`."""
     started: list[Sending] = []
     token = _started.set(started)
-    _handling[id(driver.raw)] = driver
     try:
         yield
     finally:
-        del _handling[id(driver.raw)]
         _started.reset(token)
         unfinished = [each for each in started if inspect.getcoroutinestate(each) != inspect.CORO_CLOSED]
         for sending in unfinished:
@@ -147,8 +144,7 @@ def _values(
 
 
 def _insert(raw: object, schema: str | None) -> str:
-    if (driver := _handling.get(id(raw))) is not None and not driver.is_in_transaction():
-        raise RuntimeError(BROKEN)
+    require_transaction(raw)
     return qualified(INSERT, schemas.get(id(raw), DEFAULT_SCHEMA) if schema is None else schema)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -14,18 +13,18 @@ import psycopg
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.workers import errors
 from roamcast.mss_station.backend.bridge.workers.drivers import is_a
-from roamcast.mss_station.backend.bridge.workers.leftovers import Leftovers
+from roamcast.mss_station.backend.bridge.workers.guard import guard_psycopg
 
 
-class Link(ABC):
-    """A worker's way to its database. It has one connection at a time."""
+class Connector(ABC):
+    """The source of a worker's connections and transactions. It has one connection at a time."""
 
     is_async = False
     db: Any
 
     @abstractmethod
     async def open(self) -> Any:
-        """Connect, and return the driver's connection."""
+        """Connect, install the guard of `guard.py` if the driver allows it, and return the driver's connection."""
 
     @abstractmethod
     async def close(self, has_hung: bool) -> None:
@@ -35,10 +34,6 @@ class Link(ABC):
     def transaction(self) -> AbstractAsyncContextManager[object]:
         """Return a block that is one READ COMMITTED transaction."""
 
-    @abstractmethod
-    def watch(self, leftovers: Leftovers) -> None:
-        """Report the statements of the open connection."""
-
     def scope(self) -> AbstractAsyncContextManager[Any]:
         """Return a block for one row, inside its savepoint, that yields the handler's first argument."""
         return nullcontext(self.db)
@@ -47,7 +42,7 @@ class Link(ABC):
         """Write what the handler's argument has kept back."""
 
     def after_commit(self) -> None:  # noqa: B027
-        """Run what the handlers have left for after the commit."""
+        """Run what the handler has left for after the commit."""
 
     def explain(self, error: BaseException) -> str:
         """Return an error as one line that may be logged and stored."""
@@ -61,27 +56,7 @@ async def blocking(block: AbstractContextManager[Any]) -> AsyncIterator[Any]:
         yield value
 
 
-def _watch_psycopg(db: Any, leftovers: Leftovers) -> None:
-    """psycopg has no public hook that sees every kind of cursor, but they all report to its cache of statements."""
-    wait, cache = db.wait, getattr(getattr(db, "_prepared", None), "maybe_add_to_cache", None)
-
-    def guarded(*arguments: Any, **options: Any) -> Any:
-        leftovers.before_statement()
-        return wait(*arguments, **options)
-
-    db.wait = guarded
-    if cache is None:
-        leftovers.forbid_batches("this version of psycopg does not show a handler's statements")
-        return
-
-    def noted(query: Any, *arguments: Any, **options: Any) -> Any:
-        leftovers.note(query.query)
-        return cache(query, *arguments, **options)
-
-    db._prepared.maybe_add_to_cache = noted
-
-
-class PsycopgLink(Link):
+class PsycopgConnector(Connector):
     """A blocking connection of psycopg, to a URL."""
 
     def __init__(self, database: Database) -> None:
@@ -92,6 +67,8 @@ class PsycopgLink(Link):
         self.db = self._database.connect("worker")
         self.db.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
         self.db.prepare_threshold = None  # a pooler may change the session
+        self.db.autocommit = False
+        guard_psycopg(self.db)
         return self.db
 
     async def close(self, has_hung: bool) -> None:
@@ -102,16 +79,12 @@ class PsycopgLink(Link):
         """Return psycopg's block, within which it refuses `commit` and `rollback`."""
         return blocking(self.db.transaction())
 
-    def watch(self, leftovers: Leftovers) -> None:
-        """Report the statements of every cursor."""
-        _watch_psycopg(self.db, leftovers)
-
     def explain(self, error: BaseException) -> str:
         """Return an error without the URL's password."""
         return self._database.explain(error)
 
 
-class AsyncLink(Link):
+class AsyncConnector(Connector):
     """An asynchronous connection of psycopg to a URL, or what a function of the application opens."""
 
     is_async = True
@@ -128,8 +101,9 @@ class AsyncLink(Link):
             self.db = await opening if inspect.isawaitable(opening) else opening
         if isinstance(self.db, psycopg.AsyncConnection):
             await self.db.commit()  # the function may have set the session up
-            await self.db.set_autocommit(True)
+            await self.db.set_autocommit(False)
             await self.db.set_isolation_level(psycopg.IsolationLevel.READ_COMMITTED)
+            guard_psycopg(self.db)
         elif not is_a(self.db, "asyncpg", "Connection"):
             raise errors.WrongConnection(self.db, "open a connection of asyncpg, or an AsyncConnection of psycopg")
         return self.db
@@ -143,21 +117,6 @@ class AsyncLink(Link):
         options = {} if isinstance(self.db, psycopg.AsyncConnection) else {"isolation": "read_committed"}
         block: AbstractAsyncContextManager[object] = self.db.transaction(**options)
         return block
-
-    def watch(self, leftovers: Leftovers) -> None:
-        """Report the statements, which asyncpg does only after they have run."""
-        if isinstance(self.db, psycopg.AsyncConnection):
-            _watch_psycopg(self.db, leftovers)
-        elif hasattr(self.db, "add_query_logger"):
-            self.db.add_query_logger(lambda record: leftovers.note(record.query))
-        else:
-            leftovers.forbid_batches("asyncpg before 0.29 does not show a handler's statements")
-
-    @asynccontextmanager
-    async def scope(self) -> AsyncIterator[Any]:
-        """Yield the connection, and then let asyncpg report the last statement."""
-        yield self.db
-        await asyncio.sleep(0)
 
     def explain(self, error: BaseException) -> str:
         """Return an error without the URL's password."""

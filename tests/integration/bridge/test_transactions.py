@@ -1,4 +1,4 @@
-"""The rows of one transaction do not affect each other, on the current schema and on that of release 0.3.0."""
+"""Each row has a transaction of its own, on the current schema and on that of release 0.3.0."""
 
 from __future__ import annotations
 
@@ -12,29 +12,20 @@ import pytest
 from sqlalchemy import create_engine
 
 from roamcast.mss_station.backend.bridge import SQLAlchemyWorker, Worker, schema, send
-from roamcast.mss_station.backend.bridge.workers import batches, loop
-from roamcast.mss_station.backend.bridge.workers.pace import Pace
+from roamcast.mss_station.backend.bridge.workers import loop
 from tests.integration.bridge.tables import Tables
 from tests.support.waiting import TIMEOUT_S, until
 
 TRANSACTIONS = "SELECT string_agg(roamcast.utf8(body), ' ' ORDER BY id) FROM roamcast.inbox GROUP BY done_at ORDER BY 1"
 
 
-@pytest.fixture
-def tables(database):
-    with ExitStack() as cleanup:
-        yield Tables(database, cleanup)
-
-
-@pytest.fixture
-def full_batches(monkeypatch):
-    """Workers that batch from the start, however busy the machine is."""
-    monkeypatch.setattr(Pace, "size", lambda self, now: 10)
-    monkeypatch.setattr(batches, "BATCH_S", TIMEOUT_S)
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch):
+    monkeypatch.setattr(loop, "POLL_S", 0.05)
     monkeypatch.setattr(loop, "RETRY_S", 0.02)
 
 
-def test_a_handler_inherits_the_sessions_settings_and_role_but_not_another_rows(tables, postgres, full_batches):
+def test_a_handler_inherits_the_sessions_settings_and_role_but_not_another_rows(tables, postgres):
     guest, own = (f"{name}_{tables.db.info.dbname}" for name in ("guest", "own"))
     postgres.administer(f"CREATE ROLE {guest} ROLE app; CREATE ROLE {own} ROLE app")
     tables.db.execute(
@@ -60,19 +51,14 @@ def test_a_handler_inherits_the_sessions_settings_and_role_but_not_another_rows(
         tables.add(bodies)
         tables.wait_finished()
     assert seen == [[own, "Asia/Tokyo", "it's 100%s roamcast.x", ""]] * 5
-    assert ("a1 b1 a2 c1",) in tables.all(TRANSACTIONS)
 
 
 @pytest.mark.parametrize(
-    ("statement", "transactions"),
-    [
-        ("/* once */ SET app.x = 'kept'", 3),
-        ("SELECT set_config('app.' || 'x', lower('KEPT'), false)", 3),
-        ("SELECT set_up()", 4),
-    ],
+    "statement",
+    ["/* once */ SET app.x = 'kept'", "SELECT set_config('app.' || 'x', lower('KEPT'), false)", "SELECT set_up()"],
     ids=["set", "set_config", "function"],
 )
-def test_a_handlers_session_setting_lasts_and_its_local_ones_do_not(tables, full_batches, statement, transactions):
+def test_a_handlers_session_setting_lasts_and_its_local_ones_do_not(tables, statement):
     if "set_up" in statement:
         tables.db.execute("CREATE FUNCTION set_up() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET app.x = kept; END'")
     seen = []
@@ -82,13 +68,12 @@ def test_a_handlers_session_setting_lasts_and_its_local_ones_do_not(tables, full
         if row.text == "b1":
             psycopg.ClientCursor(db).execute(statement)
         db.execute("SELECT set_config('app.user', %s, true)", [row.sender])
-        db.execute("SET LOCAL ROLE pg_database_owner")  # which cannot give rows back
+        db.execute("SET LOCAL ROLE pg_database_owner")  # which cannot claim rows
 
     tables.add("a1 b1 a2 c1")
     tables.start_worker(handle, attempts_max=1)
     tables.wait_finished()
     assert (seen, tables.errors()) == ([("",), ("",), ("kept",), ("kept",)], {})
-    assert len(tables.all(TRANSACTIONS)) == transactions
 
 
 @pytest.mark.parametrize(
@@ -99,7 +84,7 @@ def test_a_handlers_session_setting_lasts_and_its_local_ones_do_not(tables, full
     ],
     ids=["table", "constraints"],
 )
-def test_no_row_fails_over_what_another_has_left_until_the_commit(tables, full_batches, statement):
+def test_no_row_fails_over_what_another_has_left_until_the_commit(tables, statement):
     tables.db.execute("CREATE TABLE once (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
     tables.add("a1 b1 a2")
     tables.start_worker(lambda db, row: (db.execute(statement), send(db, row.text, to="ada")), attempts_max=1)
@@ -107,7 +92,7 @@ def test_no_row_fails_over_what_another_has_left_until_the_commit(tables, full_b
     assert (tables.sent(), tables.errors()) == ("a1 b1 a2", {})
 
 
-def test_a_deferred_trigger_sees_the_settings_of_its_own_row(tables, full_batches):
+def test_a_deferred_trigger_sees_the_settings_of_its_own_row(tables):
     tables.db.execute("""
         CREATE TABLE notes ();
         CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql
@@ -121,14 +106,15 @@ def test_a_deferred_trigger_sees_the_settings_of_its_own_row(tables, full_batche
     assert tables.sent() == "a b c"
 
 
-@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize("way", ["plain", "nested", "committing", "own cursor"])
 @pytest.mark.parametrize("ending", ["ROLLBACK", "COMMIT"])
-def test_a_handler_that_has_ended_the_transaction_writes_nothing_more(tables, full_batches, ending, is_nested):
+def test_a_handler_that_has_ended_the_transaction_writes_nothing_more(tables, ending, way):
     def handle(db, row):
+        cursor = psycopg.ClientCursor(db) if way == "own cursor" else db.cursor()
         with suppress(psycopg.Error):
             db.execute(ending)
-        with db.transaction() if is_nested else nullcontext():
-            db.execute("SELECT roamcast.send('ada', 'repeated')")
+        with db.transaction() if way == "nested" else nullcontext():
+            cursor.execute("SELECT roamcast.send('ada', 'repeated')" + "; COMMIT" * (way == "committing"))
 
     tables.add("a1")
     tables.start_worker(handle, attempts_max=1)
@@ -136,7 +122,7 @@ def test_a_handler_that_has_ended_the_transaction_writes_nothing_more(tables, fu
     assert (tables.sent(), list(tables.errors())) == ("", ["a1"])
 
 
-def test_a_row_whose_sender_another_row_has_erased_is_not_handled(tables, full_batches):
+def test_a_row_whose_sender_another_row_has_erased_is_not_handled(tables):
     tables.add("a1 b1 c1")
     tables.start_worker(lambda db, row: (db.execute("SELECT roamcast.erase('b')"), send(db, row.text, to="office")))
     tables.wait_finished()
@@ -158,7 +144,7 @@ def test_a_worker_can_be_subclassed_and_pickled_for_multiprocessing(tables):
     assert until(tables.sent, "the row is answered") == "a1"
 
 
-def test_locks_foreign_keys_and_claims_that_sql_rolls_back_count_against_no_row(tables, full_batches):
+def test_locks_foreign_keys_and_claims_that_sql_rolls_back_count_against_no_row(tables):
     tables.db.execute("CREATE TABLE notes (id bigint REFERENCES roamcast.inbox)")
     tables.add("a1 b1 a2 c1")
     tables.db.execute("INSERT INTO roamcast.suspects VALUES (1, 1); SELECT FROM roamcast.inbox FOR SHARE")
@@ -176,7 +162,7 @@ def test_locks_foreign_keys_and_claims_that_sql_rolls_back_count_against_no_row(
     assert (tables.sent(), tables.errors(), tables.all("TABLE roamcast.suspects")) == ("a1 b1 a2 c1", {}, [])
 
 
-def test_a_suspect_that_waits_for_its_turn_does_not_stop_a_free_worker(tables):
+def test_a_crashed_row_that_waits_for_its_turn_does_not_stop_a_free_worker(tables):
     tables.add("a1 b1")
     tables.db.execute("INSERT INTO roamcast.suspects VALUES (1), (2)")
     running, answered = threading.Event(), threading.Event()
@@ -216,15 +202,16 @@ def test_a_quick_row_is_answered_while_the_next_is_slow(tables):
         answered.set()
 
 
-def test_an_old_transaction_gives_back_its_remaining_rows_in_order(tables, full_batches, monkeypatch):
-    monkeypatch.setattr(batches, "BATCH_S", 0.01)
-    tables.add("a1 b1 a2 c1")
-    tables.start_worker(lambda db, row: (time.sleep(0.01), send(db, row.text, to="ada")))
+def test_a_backlog_of_quick_rows_shares_no_transaction_whatever_the_batch(tables, caplog):
+    caplog.set_level("INFO")
+    tables.add(bodies := " ".join(f"{'aab'[number % 3]}{number}" for number in range(30)))
+    tables.start_worker(lambda db, row: send(db, row.text, to="ada"), batch=100)
     tables.wait_finished()
-    assert (tables.sent(), len(tables.all(TRANSACTIONS)), tables.errors()) == ("a1 b1 a2 c1", 4, {})
+    assert (tables.sent(), len(tables.all(TRANSACTIONS))) == (bodies, 30)
+    assert "batch=100 has no effect" in caplog.text
 
 
-def test_a_handler_can_erase_its_sender_or_discard_its_own_writes(tables, full_batches):
+def test_a_handler_can_erase_its_sender_or_discard_its_own_writes(tables):
     def handle(db, row):
         send(db, row.text, to="office")
         if row.text == "a-leaves":
@@ -238,7 +225,7 @@ def test_a_handler_can_erase_its_sender_or_discard_its_own_writes(tables, full_b
     assert (tables.sent(), tables.errors()) == ("a-leaves b2", {})
 
 
-def test_a_worker_uses_the_released_schema_and_follows_its_migration(database, full_batches):
+def test_a_worker_uses_the_released_schema_and_follows_its_migration(database):
     def handle(db, row):
         if row.text == "a-ends":
             db.execute("ROLLBACK")
@@ -252,15 +239,15 @@ def test_a_worker_uses_the_released_schema_and_follows_its_migration(database, f
         tables.db.execute(schema.migration(2))
         tables.db.execute("INSERT INTO roamcast.suspects SELECT id FROM generate_series(5, 1000) AS id")
 
-        def is_acquitting():
+        def is_clearing_marks():
             tables.add("c1")
             return tables.all("SELECT count(*) < 996 FROM roamcast.suspects") == [(True,)]
 
-        until(is_acquitting, "the worker uses the new table")
+        until(is_clearing_marks, "the worker uses the new table")
         assert tables.sent().startswith("a1 b1 a2 c1") and list(tables.errors()) == ["a-ends"]
 
 
-def test_the_workers_of_one_process_try_one_suspect_at_a_time(tables):
+def test_the_workers_of_one_process_try_one_crashed_row_at_a_time(tables):
     tables.add("a1 b1 c1")
     with tables.db.transaction(force_rollback=True):
         tables.db.execute("SELECT roamcast.claim(3)")
@@ -284,17 +271,3 @@ def test_the_owners_functions_have_a_fixed_path_and_touch_only_claimed_rows(tabl
     tables.db.execute("INSERT INTO roamcast.suspects VALUES (1), (99)")
     tables.db.execute("SELECT roamcast.acquit(1), roamcast.count_break(1), roamcast.suspect('{2}')")
     assert tables.all("SELECT * FROM roamcast.suspects") == [(1, 0)]
-
-
-def test_only_a_backlog_of_quick_rows_is_batched():
-    pace = Pace(10)
-
-    def size_after(rows, seconds, now=0):
-        for _ in range(rows):
-            pace.handled(now - seconds, now)
-        return pace.size(now)
-
-    assert [size_after(3, 0.001), size_after(17, 0.001), size_after(50, 0.03)] == [1, 10, 3]
-    assert [size_after(1, 6), size_after(100, 0.001, now=179), size_after(1, 0.001, now=181)] == [1, 1, 10]
-    pace.restart()
-    assert pace.size(200) == 1

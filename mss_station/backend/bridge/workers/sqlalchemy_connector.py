@@ -1,4 +1,4 @@
-"""A worker's links through an engine of SQLAlchemy.
+"""A worker's connectors through an engine of SQLAlchemy.
 
 Each row gets a new session, whose transactions are savepoints. So no row sees objects that another has loaded, and a
 handler may call `commit` as it would in a request.
@@ -13,9 +13,9 @@ from typing import Any, Final
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.orm import sessionmaker
 
+from roamcast.mss_station.backend.bridge.workers.connectors import Connector
 from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
-from roamcast.mss_station.backend.bridge.workers.leftovers import Leftovers
-from roamcast.mss_station.backend.bridge.workers.links import Link
+from roamcast.mss_station.backend.bridge.workers.guard import require_transaction
 
 BEGIN: Final = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 """SQLAlchemy begins with the first statement that passes through it, and the worker's own statements do not."""
@@ -33,11 +33,14 @@ def _engine_and_sessions(source: Any, engines: type, makers: type) -> tuple[Any,
     return engine, sessions
 
 
-def _watch(connection: Connection, leftovers: Leftovers) -> None:
-    event.listen(connection, "before_cursor_execute", lambda _db, _cursor, sql, *_: leftovers.before_statement(sql))
+def _guard(connection: Connection) -> Any:
+    """Guard the statements that pass through SQLAlchemy, and return the driver's connection."""
+    raw = connection.connection.driver_connection
+    event.listen(connection, "before_cursor_execute", lambda *_: require_transaction(raw))
+    return raw
 
 
-class SQLAlchemyLink(Link):
+class SQLAlchemyConnector(Connector):
     """An `Engine` or a `sessionmaker`. Raises WrongConnection."""
 
     def __init__(self, source: object) -> None:
@@ -46,7 +49,7 @@ class SQLAlchemyLink(Link):
     async def open(self) -> Any:
         """Take a connection from the pool. The engine's own level may be AUTOCOMMIT."""
         self.db = self._engine.connect().execution_options(isolation_level="READ COMMITTED")
-        return self.db.connection.driver_connection
+        return _guard(self.db)
 
     async def close(self, has_hung: bool) -> None:
         """End the connection, and after a hang the pool's others, which lead to the same server."""
@@ -54,10 +57,6 @@ class SQLAlchemyLink(Link):
         self.db.close()
         if has_hung:
             self._engine.dispose()
-
-    def watch(self, leftovers: Leftovers) -> None:
-        """Report the statements that pass through SQLAlchemy."""
-        _watch(self.db, leftovers)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -78,7 +77,7 @@ class SQLAlchemyLink(Link):
         db.flush()
 
 
-class AsyncSQLAlchemyLink(Link):
+class AsyncSQLAlchemyConnector(Connector):
     """An `AsyncEngine` or an `async_sessionmaker`. Raises WrongConnection."""
 
     is_async = True
@@ -92,7 +91,7 @@ class AsyncSQLAlchemyLink(Link):
         """Take a connection from the pool. The engine's own level may be AUTOCOMMIT."""
         self.db = await self._engine.connect()
         await self.db.execution_options(isolation_level="READ COMMITTED")
-        return (await self.db.get_raw_connection()).driver_connection
+        return await self.db.run_sync(_guard)
 
     async def close(self, has_hung: bool) -> None:
         """End the connection, and after a hang let go of the pool's others, which asyncpg would wait for."""
@@ -100,10 +99,6 @@ class AsyncSQLAlchemyLink(Link):
         await self.db.close()
         if has_hung:
             await self._engine.dispose(close=False)
-
-    def watch(self, leftovers: Leftovers) -> None:
-        """Report the statements that pass through SQLAlchemy."""
-        _watch(self.db.sync_connection, leftovers)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:

@@ -1,4 +1,4 @@
-"""A worker's link through Django's connection of the current thread, which the ORM uses too."""
+"""A worker's connector through Django's connection of the current thread, which the ORM uses too."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from typing import Any
 
 from django.db import connections, reset_queries, transaction
 
+from roamcast.mss_station.backend.bridge.workers.connectors import Connector
 from roamcast.mss_station.backend.bridge.workers.errors import SWALLOWED, Reconnect, WrongConnection
-from roamcast.mss_station.backend.bridge.workers.leftovers import Leftovers
-from roamcast.mss_station.backend.bridge.workers.links import Link
+from roamcast.mss_station.backend.bridge.workers.guard import require_transaction
 
 _log = logging.getLogger("roamcast.bridge.worker")
 
 
-class DjangoLink(Link):
+class DjangoConnector(Connector):
     """The database with the alias `using`. Raises WrongConnection, and Django's error for an unknown alias."""
 
     def __init__(self, using: str) -> None:
@@ -54,17 +54,13 @@ class DjangoLink(Link):
             yield
             if self.db.needs_rollback:
                 raise Reconnect("Django has marked the transaction for rollback")
-            # Django would drop the other rows' callbacks after one that raises.
+            # Django would drop the remaining callbacks after one that raises.
             self._callbacks = [callback for _, callback, *_ in self.db.run_on_commit]
             self.db.run_on_commit = []
 
-    def watch(self, leftovers: Leftovers) -> None:
-        """Report the statements within `scope`. Django's connection object outlives the worker."""
-        self._leftovers = leftovers
-
-    def _execute(self, execute: Callable[..., object], statement: object, *arguments: object) -> object:
-        self._leftovers.before_statement(statement)
-        return execute(statement, *arguments)
+    def _execute(self, execute: Callable[..., object], *arguments: object) -> object:
+        require_transaction(self._raw)
+        return execute(*arguments)
 
     @asynccontextmanager
     async def scope(self) -> AsyncIterator[Any]:

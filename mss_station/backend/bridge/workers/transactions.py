@@ -1,0 +1,151 @@
+"""One transaction of a worker: claim a row, and handle or fail it."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import os
+import secrets
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+import psycopg
+
+from roamcast.mss_station.backend.bridge.database import qualified
+from roamcast.mss_station.backend.bridge.watchdog import Watchdog
+from roamcast.mss_station.backend.bridge.workers.connectors import Connector
+from roamcast.mss_station.backend.bridge.workers.crashes import RememberedCrashes, StoredCrashes
+from roamcast.mss_station.backend.bridge.workers.drivers import Driver, Rows
+from roamcast.mss_station.backend.bridge.workers.errors import BROKEN, SWALLOWED, Reconnect, sqlstate
+from roamcast.mss_station.backend.bridge.workers.guard import guarding
+from roamcast.mss_station.backend.bridge.workers.row import InboxRow
+from roamcast.mss_station.backend.bridge.workers.sending import requiring_await
+
+CRASHES_MAX: Final = 2
+"""From this crash of a marked row on, each counts as an attempt. Earlier ones may come from a deployment."""
+DIED: Final = f"the worker died while it handled this row, or {BROKEN}"
+# A commit evaluates the open cursors that are to outlive it, and this one fails. So a handler's COMMIT cannot mark the
+# row as done with only a part of its writes.
+FORBID_COMMIT: Final = "DECLARE roamcast_claim CURSOR WITH HOLD FOR SELECT current_setting('a handler must not commit')"
+ALLOW_COMMIT: Final = "CLOSE roamcast_claim"
+SAVEPOINT: Final = "SAVEPOINT roamcast_row"
+RELEASE: Final = "RELEASE roamcast_row"
+UNDO: Final = "ROLLBACK TO roamcast_row"
+CHECK_CONSTRAINTS: Final = "SET CONSTRAINTS ALL IMMEDIATE"
+UNCLAIM: Final = """
+WITH waiting AS (UPDATE roamcast.inbox SET state = 'waiting', done_at = NULL WHERE id = %s RETURNING id, sender)
+SELECT roamcast.move_head(sender, id, NULL) FROM waiting
+"""
+_PROCESS: Final = secrets.randbits(62)
+
+_log = logging.getLogger("roamcast.bridge.worker")
+
+
+@dataclass
+class Job:
+    """The state that a worker keeps from one connection to the next."""
+
+    connector: Connector
+    handler: Callable[[Any, InboxRow], object]
+    schema: str
+    attempts_max: int
+    is_fair: bool
+    remembered: RememberedCrashes
+    raise_if_cancelled: Callable[[], None]
+    """A handler or a driver may swallow a cancellation, or turn it into another error."""
+    is_handling: bool = False
+    """Whether the handler was called in a transaction that has not committed."""
+
+
+class Transactions:
+    """The transactions of one connection."""
+
+    def __init__(self, job: Job, driver: Driver, watchdog: Watchdog) -> None:
+        self.crashes: StoredCrashes | RememberedCrashes = job.remembered
+        self._job, self._driver, self._watchdog = job, driver, watchdog
+
+    async def work(self) -> bool:
+        """Deal with one row in the open transaction, and return whether there was one."""
+        if (claimed := await self.crashes.claim(self._driver)) is None:
+            return False
+        if claimed.is_newly_marked:  # the mark must commit before the handler runs again
+            await self._fetch(UNCLAIM, claimed.row.id)
+        elif claimed.is_marked:
+            await self._retry_crashed(claimed.row)
+        else:
+            await self._handle(claimed.row, has_crashed=False)
+        return True
+
+    async def _retry_crashed(self, row: InboxRow) -> None:
+        """Count the row's last crash, or else handle it. A count must commit before the handler runs again."""
+        crashes = await self.crashes.count_crash(self._driver, row)
+        if crashes >= CRASHES_MAX:
+            if await self._fail(row, RuntimeError(DIED)):
+                await self.crashes.clear_crash_mark(self._driver, row)
+            return
+        if crashes:
+            _log.warning("row_interrupted: row %d: %s", row.id, DIED)
+            await self._fetch(UNCLAIM, row.id)
+            return
+        # The workers of a process die together, so two marked rows would each be blamed for the other.
+        # The row stays claimed meanwhile, so that free workers pass it over.
+        with self._watchdog.phase(expects_answer=False):
+            await self._fetch("SELECT pg_advisory_xact_lock(%s::bigint)", _PROCESS + os.getpid())
+        await self.crashes.clear_crash_mark(self._driver, row)
+        await self._handle(row, has_crashed=True)
+
+    async def _handle(self, row: InboxRow, has_crashed: bool) -> None:
+        """Run the handler after a savepoint. If it raises, undo its writes and fail the row."""
+        await self._driver.run(f"{FORBID_COMMIT}; {SAVEPOINT}")
+        self._job.is_handling = True
+        try:
+            with self._watchdog.phase(expects_answer=False), guarding(self._driver):
+                await self._call_handler(row, has_crashed)
+            self._job.raise_if_cancelled()
+            await self._confirm(f"{RELEASE}; {ALLOW_COMMIT}")
+        except (Exception, asyncio.CancelledError) as error:  # the handler may have awaited a cancelled task
+            self._job.raise_if_cancelled()
+            try:
+                await self._driver.run(f"{UNDO}; {RELEASE}; {ALLOW_COMMIT}")
+            except Exception:
+                raise Reconnect(f"row {row.id}: {BROKEN}: {self._job.connector.explain(error)}") from None
+            if not isinstance(error, psycopg.Rollback):  # psycopg's way to discard writes without failing
+                await self._fail(row, error)
+
+    async def _call_handler(self, row: InboxRow, has_crashed: bool) -> None:
+        async with self._job.connector.scope() as db:
+            with requiring_await():
+                result = self._job.handler(db, row)
+                if self._job.connector.is_async:
+                    if not inspect.isawaitable(result):  # its statements have not been awaited either
+                        raise TypeError("the handler of an AsyncWorker must be async; use Worker for a plain function")
+                    result = await result
+            if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+                if not inspect.isasyncgen(result):
+                    result.close()
+                raise TypeError("the handler returned a coroutine or a generator, and so has not run")
+            if has_crashed:  # a deferred constraint may be what has failed its commit
+                await self._job.connector.flush(db)
+                await self._confirm(CHECK_CONSTRAINTS)
+
+    async def _confirm(self, script: str) -> None:
+        """Run the first statements after a handler."""
+        try:
+            await self._driver.run(script)
+        except Exception as error:
+            if sqlstate(error) == psycopg.errors.InFailedSqlTransaction.sqlstate:
+                raise RuntimeError(SWALLOWED) from None
+            raise
+
+    async def _fail(self, row: InboxRow, error: BaseException) -> bool:
+        """Count an attempt, and return whether the row is set aside."""
+        text = f"{type(error).__name__}: {self._job.connector.explain(error)}"
+        [(state,)] = await self._fetch("SELECT roamcast.fail(%s, %s, %s::int)", row.id, text, self._job.attempts_max)
+        outcome = "set aside" if state == "failed" else "delayed"
+        _log.error("handler_failed: row %d is %s", row.id, outcome, exc_info=error)
+        return bool(state == "failed")
+
+    async def _fetch(self, query: str, *values: object) -> Rows:
+        return await self._driver.fetch(qualified(query, self._job.schema), *values)
