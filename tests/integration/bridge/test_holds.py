@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import signal
-from contextlib import ExitStack
 
 import pytest
 
@@ -17,7 +16,6 @@ from roamcast.mss_station.backend.bridge.usage import Usage
 from roamcast.mss_station.testing.group import wait_attached
 from tests.integration.bridge.conftest import texts
 from tests.integration.bridge.holding import holding_backend
-from tests.integration.bridge.tables import Tables
 from tests.support.apis import HOLD, LOGIN, TOKENS, write_tokens
 from tests.support.forking import run_forked
 from tests.support.waiting import TIMEOUT_S, until
@@ -27,12 +25,6 @@ from tests.support.waiting import TIMEOUT_S, until
 def site(database, tmp_path, request):
     with holding_backend(database, tmp_path, getattr(request, "param", 1)) as backend:
         yield backend
-
-
-@pytest.fixture
-def tables(database):
-    with ExitStack() as cleanup:
-        yield Tables(database, cleanup)
 
 
 def options(tables, **limits):
