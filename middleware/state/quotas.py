@@ -86,6 +86,10 @@ class Quotas:
         """Return whether a hold stops the host's messages."""
         return host in self._holds and self._holds[host] > self.station.now and not self._is_exempt(host)
 
+    def forget(self, host: int) -> None:
+        """Drop the account of a forgotten host."""
+        self._paid_at.pop(host, None)
+
     def paid_at(self, host: int) -> int:
         """Return the time from which the host may send a whole burst again."""
         return self._paid_at.get(host, (0, ""))[0]
