@@ -14,6 +14,7 @@ from tests.integration.bridge.conftest import texts
 from tests.support.waiting import TIMEOUT_S, until
 
 
+@pytest.mark.long("--inbox-max=10-10")
 @pytest.mark.parametrize(("limit", "size"), [("--inbox-max=10", 10), ("--inbox-bytes-max=1MB", 100_000)])
 def test_messages_wait_at_the_station_while_the_outbox_flows(backend, limit, size):
     bridge, phone = backend.bridge(limit), backend.phone()
@@ -44,7 +45,8 @@ def test_a_count_that_was_held_up_does_not_prolong_the_pause(monkeypatch):
         return [(rows, 0)]
 
     monkeypatch.setattr(capacity, "time", clock)
-    inbox = capacity.Capacity(SimpleNamespace(run=count), SimpleNamespace(inbox_max=10, inbox_bytes_max=0), Progress())
+    options = SimpleNamespace(inbox_max=10, inbox_bytes_max=0, share=None)
+    inbox = capacity.Capacity(SimpleNamespace(run=count), options, Progress())
     for room in (0, 0, 10):
         assert inbox.room(500) == room
         clock.now += 1

@@ -106,6 +106,7 @@ def test_under_the_profile_every_stored_message_arrives(scale, database, tmp_pat
         assert not any("backlog-discarded" in station.output() for station in backend.group.stations)
 
 
+@pytest.mark.long
 def test_without_the_profile_the_same_flood_discards_stored_messages(database, tmp_path):
     with outage(SMALL, database, tmp_path, profile=False) as backend:
         group = backend.group
