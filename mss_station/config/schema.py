@@ -8,6 +8,7 @@
     superseded/<name>/<number>    empty; a second enrolment of the name has lost, with messages
     settings/<name>               value (see settings.py)
     topics/..., groups/...        see topic_schema.py
+    holds/<host number>           seconds, at (see holds.py); deleted when it has expired
     logs/<id>                     slot, generation, seq, end: the newest closed log segment and its chain hash
 
 The four kinds of empty entry are a host's *marks*. They and its record are deleted only when the host is forgotten.
@@ -45,6 +46,7 @@ MARKS: Final = (REVOKED, REPLACED, ERASED, SUPERSEDED)
 SETTINGS: Final = "settings/"
 FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
+HOLDS: Final = "holds/"
 
 ACTIVE: Final = "active"
 RETIRING: Final = "retiring"
@@ -170,9 +172,9 @@ def split_superseded(key: str) -> tuple[str, int]:
     return name, int(number)
 
 
-def is_log_head(key: str) -> bool:
-    """Return whether `key` holds the head of a delivery log, on which no other entry depends."""
-    return key.startswith(LOGS)
+def stands_alone(key: str) -> bool:
+    """Return whether `key` is that of a log head or a hold, on which no other entry depends."""
+    return key.startswith((LOGS, HOLDS))
 
 
 def erasure_key(name: str) -> str:
