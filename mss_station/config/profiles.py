@@ -46,7 +46,7 @@ OPEN_SIGNUP: Final = Profile(
         "sender-backlog-max": "8MiB",
         "retained-bytes-max": "256MiB",
     },
-    {"forget-after": "30d"},
+    {"recipient-backlog-max": "32MiB", "forget-after": "30d"},
 )
 
 PROFILES: Final = {profile.name: profile for profile in (OPEN_SIGNUP,)}

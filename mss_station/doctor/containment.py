@@ -20,6 +20,19 @@ PERMISSIONS: Final = {
     "topic-default": "use any topic that has no list",
 }
 QUOTAS: Final = ("sender-rate", "sender-byte-rate", "sender-backlog-max", "retained-bytes-max")
+ADVICE: Final = {
+    "recipient-backlog-max": (
+        Check.RECIPIENT_BACKLOG,
+        "A host that never reads can fill the stations' disks with the backend's replies. With the fix, direct "
+        "messages to a host with a large backlog are refused, so let your backend expect that.",
+    ),
+    "forget-after": (
+        Check.FORGETTING,
+        "Every revoked or erased host takes memory at all stations for ever. With the fix, such hosts are deleted, and "
+        "their names can later be enrolled again. First upgrade all stations and the audit.",
+    ),
+}
+"""The check and the text for each setting that only a new group gets from the profile."""
 NAME_IT: Final = "Set BACKEND to your backend's host name."
 
 
@@ -49,6 +62,9 @@ def check_containment(group: Group, tokens: Iterable[ApiToken]) -> Iterator[Find
     if group.values["spool-bytes-max"]:
         text = "A host expires when its backlog exceeds spool-bytes-max, so a flood can discard stored messages."
         yield _finding(group, Check.BACKLOG_EXPIRY, text, ["spool-bytes-max"])
+    for name, (check, text) in ADVICE.items():
+        if not group.values[name]:
+            yield Finding(check, text, (group.set_command(name, OPEN_SIGNUP.for_new_groups[name]),), is_advice=True)
 
 
 def _check_topics(group: Group) -> Iterator[Finding]:

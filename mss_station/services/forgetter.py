@@ -91,7 +91,7 @@ class Forgetter:
             marks = yield from self._find_due_hosts()
             if marks:
                 yield from self._forget(marks)
-        if keys := self._replicator.search_purged(self._is_of_forgotten_host):
+        if keys := self._replicator.search_purged(self._has_unneeded_history):
             yield from self._synchronise()
             for some in _slices(keys, HISTORIES_PER_STEP):
                 self._replicator.drop_history(some)
@@ -142,10 +142,10 @@ class Forgetter:
     def _has_record(self, name: str) -> bool:
         return value_in(self._replicator.entries.get(schema.host_key(name))) is not None
 
-    def _is_of_forgotten_host(self, key: str) -> bool:
+    def _has_unneeded_history(self, key: str) -> bool:
         if key.startswith(GROUPS) and key.count("/") == 2:
             return not self._has_record(key.rpartition("/")[2])
-        return key.startswith((schema.HOSTS, *schema.MARKS))
+        return key.startswith((schema.HOSTS, schema.HOLDS, *schema.MARKS))
 
     # ---- deletion ----
 

@@ -111,6 +111,21 @@ def test_a_running_group_with_the_defaults_is_cured_and_a_low_file_limit_is_foun
         assert finding["check"] == "open-files" and "may open 1024 files" in finding["text"]
 
 
+def test_a_group_without_the_settings_of_new_groups_gets_advice_and_the_same_exit_code(doctor):
+    def advice():
+        return [each["check"] for each in json.loads(doctor.run("--json")[1])["advice"]]
+
+    assert advice() == []
+    for name in ("recipient-backlog-max", "forget-after"):
+        doctor.admin.settings.set(name, "off")
+    assert main(["config", "apply", str(doctor.path), "open-signup"]) == 0
+    assert advice() == ["recipient-backlog", "forgetting"]
+    code, output = doctor.run("--accept", "forgetting")
+    assert code == 0 and "advice: recipient-backlog" in output and "accepted: forgetting" in output
+    doctor.cure()
+    assert advice() == []
+
+
 def test_each_loosened_setting_is_found_and_its_fix_keeps_the_others(doctor):
     doctor.admin.settings.set("sender-rate", 7)
     permissions = ["may-broadcast", "may-send-direct", "open-recipients", "may-see-presence", "topic-default"]
