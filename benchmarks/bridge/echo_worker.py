@@ -1,23 +1,23 @@
-"""Answer a number of rows with any release's worker, and print the seconds. Usage: echo_worker.py URL ROWS BATCH"""
+"""Answer rows with any release's worker, from the first line of input to its end. Usage: echo_worker.py URL ORDER"""
 
 import sys
-import time
+import threading
 
 from psycopg import Connection
 
 from roamcast.mss_station.backend.bridge import InboxRow, Worker, send
 
 
-def main(url: str, rows: str, batch: str) -> None:
-    def handle(db: Connection, row: InboxRow) -> None:
-        send(db, row.body, in_reply_to=row.key)
-        if row.id == int(rows):
-            worker.stop()
+def handle(db: Connection, row: InboxRow) -> None:
+    send(db, row.body, in_reply_to=row.key)
 
-    worker = Worker(url, handle, batch=int(batch))
-    started = time.monotonic()
-    worker.run()
-    print(time.monotonic() - started)
+
+def main(url: str, order: str) -> None:
+    worker = Worker(url, handle, fair=True) if order == "fair" else Worker(url, handle)  # 0.4.0 lacks the argument
+    print("ready", flush=True)
+    sys.stdin.readline()
+    threading.Thread(target=worker.run, daemon=True).start()
+    sys.stdin.read()
 
 
 if __name__ == "__main__":

@@ -20,10 +20,10 @@ def create_schema(db: psycopg.Connection[Any]) -> None:
         db.execute(schema.migration(revision))
 
 
-def fill(db: psycopg.Connection[Any], rows: int, mix: str) -> None:
-    """Add waiting rows to an empty inbox."""
+def fill(db: psycopg.Connection[Any], rows: int, senders: str) -> None:
+    """Add waiting rows to an empty inbox. `senders` is the SQL for the sender of row `n`, as in `SENDERS`."""
     db.execute(
-        f"INSERT INTO roamcast.inbox (key, kind, sender, body) SELECT n, 'message', {SENDERS[mix].format(rows=rows)}, "
+        f"INSERT INTO roamcast.inbox (key, kind, sender, body) SELECT n, 'message', {senders.format(rows=rows)}, "
         f"'body' FROM generate_series(1, {rows}) AS n"
     )
     db.execute("INSERT INTO roamcast.heads SELECT min(id), sender FROM roamcast.inbox GROUP BY sender")

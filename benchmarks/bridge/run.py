@@ -138,7 +138,7 @@ def measure_claims(url: str, rows: int, mix: str) -> Json:
     """Time `claim` while the oldest row's sender is free, held by another transaction, and delayed."""
     with psycopg.connect(url, autocommit=True) as db, psycopg.connect(url) as holder:
         bridge_rows.create_schema(db)
-        bridge_rows.fill(db, rows, mix)
+        bridge_rows.fill(db, rows, bridge_rows.SENDERS[mix])
         db.execute("ANALYZE roamcast.inbox, roamcast.heads")
         times = {"free": _claim_ms(db)}
         [(id,)] = holder.execute("SELECT id FROM roamcast.claim(1)")

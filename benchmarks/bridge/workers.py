@@ -1,4 +1,4 @@
-"""The rate at which one `Worker` answers a backlog: `python -m benchmarks.bridge.workers [--against PYTHON]`."""
+"""The rates at which workers answer a backlog: `python -m benchmarks.bridge.workers [--against PYTHON]`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import argparse
 import statistics
 import subprocess
 import sys
+import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import psycopg
@@ -13,40 +15,61 @@ import psycopg
 from benchmarks.bridge import rows as bridge_rows
 from benchmarks.servers.postgres import Postgres
 
-BATCHES = (1, 10, 100)
+WORKERS = (1, 2, 4)
 ROUND_S_MAX = 600
+POLL_S = 0.2
+RESULT = """
+SELECT count(*), count(DISTINCT in_reply_to), max(created_at) - (SELECT min(done_at) FROM roamcast.inbox)
+FROM roamcast.outbox
+"""
 
 
-def rate(python: str, url: str, rows: int, mix: str, batch: int) -> float:
-    """Return the rows per second of the worker that `python` has installed, in an empty database."""
-    with psycopg.connect(url, autocommit=True) as db:
+def rate(python: str, order: str, url: str, rows: int, senders: int, workers: int) -> float:
+    """Return the rows per second, from first claim to last reply, of processes of `python` in an empty database."""
+    command = [python, "-I", str(Path(__file__).with_name("echo_worker.py")), url, order]
+    with psycopg.connect(url, autocommit=True) as db, ExitStack() as stack:
         bridge_rows.create_schema(db)
-        bridge_rows.fill(db, rows, mix)
+        bridge_rows.fill(db, rows, f"'p' || n % {senders}")
         db.execute("ANALYZE roamcast.inbox, roamcast.heads")
-        command = [python, "-I", str(Path(__file__).with_name("echo_worker.py")), url, str(rows), str(batch)]
-        seconds = float(subprocess.check_output(command, timeout=ROUND_S_MAX))
-        if db.execute("SELECT count(*), count(DISTINCT in_reply_to) FROM roamcast.outbox").fetchone() != (rows, rows):
-            raise SystemExit("the worker did not answer each row once")
-        return rows / seconds
+        processes = [
+            stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            for _ in range(workers)
+        ]
+        if not all(process.stdout and process.stdout.readline() for process in processes):
+            raise SystemExit("a worker did not start")
+        for process in processes:
+            assert process.stdin is not None
+            process.stdin.write(b"\n")
+            process.stdin.flush()
+        end = time.monotonic() + ROUND_S_MAX
+        while db.execute("SELECT FROM roamcast.heads LIMIT 1").rowcount and time.monotonic() < end:
+            time.sleep(POLL_S)
+        [(replies, answered, duration)] = db.execute(RESULT)
+    if (replies, answered) != (rows, rows):
+        raise SystemExit("the workers did not answer each row once")
+    return rows / float(duration.total_seconds())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", metavar="PYTHON", help="a Python with another release, which takes turns")
     parser.add_argument("--rows", type=int, default=3_000, help="rows per round")
+    parser.add_argument("--senders", type=int, default=300, help="senders, who have equal shares of the rows")
     parser.add_argument("--repeats", type=int, default=3, help="rounds, whose median is shown")
     args = parser.parse_args()
-    pythons = [sys.executable, *filter(None, [args.against])]
+    if min(args.rows, args.senders, args.repeats) < 1:
+        parser.error("--rows, --senders and --repeats must be at least 1")
+    cases = {order: (sys.executable, order) for order in ("default", "fair")}
+    cases |= {"the other release": (args.against, "default")} if args.against else {}
+    print(f"Rows per second for {args.rows} rows from {args.senders} senders; medians of {args.repeats} rounds")
     with Postgres() as server:
-        for mix in bridge_rows.SENDERS:
-            for batch in BATCHES:
-                rounds = [
-                    [rate(python, server.create_database(), args.rows, mix, batch) for python in pythons]
-                    for _ in range(args.repeats)
-                ]
-                own, *others = map(statistics.median, zip(*rounds, strict=True))
-                compared = "".join(f" against {other:.0f}, a ratio of {own / other:.2f}" for other in others)
-                print(f"{mix}, batch={batch}: {own:.0f} rows per s{compared}", flush=True)
+        for workers in WORKERS:
+            rounds = [
+                [rate(*case, server.create_database(), args.rows, args.senders, workers) for case in cases.values()]
+                for _ in range(args.repeats)
+            ]
+            medians = zip(cases, map(statistics.median, zip(*rounds, strict=True)), strict=True)
+            print(f"workers={workers}:", ", ".join(f"{name} {median:.0f}" for name, median in medians), flush=True)
 
 
 if __name__ == "__main__":

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from benchmarks.bridge import run as bridge
-from benchmarks.bridge import writers
+from benchmarks.bridge import workers, writers
 from benchmarks.rig.plan import quick_plan
 from tests.support.tools import find_tool
 
@@ -21,6 +23,13 @@ def test_a_small_run_is_measured_and_judged(tmp_path):
     missed = {"rate": {"": [3, 1]}, "idle_ms": {"": [1, 12]}, "takeover_s": {"SIGKILL": 3}, "claim_ms": {"": [1, 3]}}
     assert bridge.passed(met)
     assert not any(bridge.passed(met | {name: value}) for name, value in missed.items())
+
+
+def test_the_workers_are_measured_in_both_orders(monkeypatch, capsys):
+    find_tool("postgres")
+    monkeypatch.setattr("sys.argv", ["workers", "--rows", "40", "--senders", "8", "--repeats", "1"])
+    workers.main()
+    assert re.findall(r"workers=(\d): default \d+, fair \d+", capsys.readouterr().out) == ["1", "2", "4"]
 
 
 def test_the_writers_are_measured_and_judged(tmp_path):

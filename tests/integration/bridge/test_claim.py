@@ -220,7 +220,7 @@ def test_claim_reads_as_many_pages_of_a_long_inbox_as_of_a_short_one(postgres, m
         with ExitStack() as cleanup:
             tables = Tables(postgres.create_database(), cleanup)
             tables.db.execute("ANALYZE roamcast.inbox, roamcast.heads")
-            bridge_rows.fill(tables.db, rows, mix)
+            bridge_rows.fill(tables.db, rows, bridge_rows.SENDERS[mix])
             found = pages(tables.db)
             tables.db.execute("ANALYZE roamcast.inbox, roamcast.heads")
             found += pages(tables.db)
