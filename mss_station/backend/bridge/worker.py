@@ -11,7 +11,7 @@ from roamcast.mss_station.backend.bridge.database import DEFAULT_SCHEMA, Databas
 from roamcast.mss_station.backend.bridge.workers.connectors import AsyncConnector, Connector, PsycopgConnector
 from roamcast.mss_station.backend.bridge.workers.drivers import is_a, run_blocking
 from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
-from roamcast.mss_station.backend.bridge.workers.loop import BATCH_DEFAULT, Loop
+from roamcast.mss_station.backend.bridge.workers.loop import Loop
 from roamcast.mss_station.backend.bridge.workers.row import InboxRow
 from roamcast.mss_station.backend.bridge.workers.sending import send, send_async
 
@@ -46,7 +46,7 @@ class Worker:
         handler: Callable[[psycopg.Connection[Any], InboxRow], object],
         *,
         schema: str = DEFAULT_SCHEMA,
-        batch: int = BATCH_DEFAULT,
+        batch: int = 10,
         attempts_max: int = 8,
         fair: bool = False,
     ) -> None:
@@ -82,7 +82,7 @@ class DjangoWorker(Worker):
         *,
         using: str = "default",
         schema: str = DEFAULT_SCHEMA,
-        batch: int = BATCH_DEFAULT,
+        batch: int = 10,
         attempts_max: int = 8,
         fair: bool = False,
         timeout: float = 30,
@@ -110,7 +110,7 @@ class SQLAlchemyWorker(Worker):
         handler: Callable[[Any, InboxRow], object],
         *,
         schema: str = DEFAULT_SCHEMA,
-        batch: int = BATCH_DEFAULT,
+        batch: int = 10,
         attempts_max: int = 8,
         fair: bool = False,
         timeout: float = 30,
@@ -139,7 +139,7 @@ class AsyncWorker:
         handler: Callable[[Any, InboxRow], Awaitable[object]],
         *,
         schema: str = DEFAULT_SCHEMA,
-        batch: int = BATCH_DEFAULT,
+        batch: int = 10,
         attempts_max: int = 8,
         fair: bool = False,
         timeout: float = 30,
