@@ -25,6 +25,7 @@ def db(database, monkeypatch):
         yield connection
 
 
+@pytest.mark.long("1")
 @pytest.mark.parametrize("connections_max", [-1, 1])
 def test_a_slow_statement_ends_normally_even_if_no_connection_is_left(db, connections_max):
     db.execute(f"ALTER DATABASE {db.info.dbname} CONNECTION LIMIT {connections_max}")

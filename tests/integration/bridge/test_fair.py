@@ -47,6 +47,7 @@ def test_a_held_sender_is_passed_over_and_its_new_rows_gain_no_turn(tables):
     assert [claim_fair(tables.db) for _ in range(4)] == ["a1 b3", "a2", "a3", ""]
 
 
+@pytest.mark.long("due")
 @pytest.mark.parametrize(
     ("arguments", "following"),
     [("1", "b1 a2"), ("8, '0 s'", "b1 a1"), ("8, '1 hour'", "b1")],
@@ -60,6 +61,7 @@ def test_a_failure_uses_up_the_senders_turn(tables, arguments, following):
     assert claim_fair(tables.db) == following
 
 
+@pytest.mark.long("a")
 @pytest.mark.parametrize("flooders", ["a", "abcde"])
 def test_a_late_row_waits_for_one_turn_of_each_flooder(tables, flooders):
     senders = []

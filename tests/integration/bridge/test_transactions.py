@@ -53,6 +53,7 @@ def test_a_handler_inherits_the_sessions_settings_and_role_but_not_another_rows(
     assert seen == [[own, "Asia/Tokyo", "it's 100%s roamcast.x", ""]] * 5
 
 
+@pytest.mark.long("set_config", "function")
 @pytest.mark.parametrize(
     "statement",
     ["/* once */ SET app.x = 'kept'", "SELECT set_config('app.' || 'x', lower('KEPT'), false)", "SELECT set_up()"],
@@ -76,6 +77,7 @@ def test_a_handlers_session_setting_lasts_and_its_local_ones_do_not(tables, stat
     assert (seen, tables.errors()) == ([("",), ("",), ("kept",), ("kept",)], {})
 
 
+@pytest.mark.long("constraints")
 @pytest.mark.parametrize(
     "statement",
     [
@@ -106,6 +108,8 @@ def test_a_deferred_trigger_sees_the_settings_of_its_own_row(tables):
     assert tables.sent() == "a b c"
 
 
+@pytest.mark.long
+@pytest.mark.full("COMMIT-plain", "ROLLBACK-nested", "ROLLBACK-committing", "ROLLBACK-own cursor")
 @pytest.mark.parametrize("way", ["plain", "nested", "committing", "own cursor"])
 @pytest.mark.parametrize("ending", ["ROLLBACK", "COMMIT"])
 def test_a_handler_that_has_ended_the_transaction_writes_nothing_more(tables, ending, way):

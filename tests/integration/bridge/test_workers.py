@@ -117,7 +117,7 @@ def test_a_retried_handler_books_one_ride_in_the_workers_schema(site, kind):
 
 
 @pytest.mark.long
-@pytest.mark.full("psycopg-1-default", "psycopg-3-fair")
+@pytest.mark.full("psycopg-3-fair")
 @pytest.mark.parametrize("fair", [False, True], ids=["default", "fair"])
 @pytest.mark.parametrize(("kind", "count"), [*((kind, 1) for kind in KINDS), ("psycopg", 3)])
 def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres, kind, count, fair):
@@ -136,7 +136,7 @@ def test_only_the_row_that_keeps_killing_its_worker_is_set_aside(site, postgres,
 
 
 @pytest.mark.long
-@pytest.mark.full("django", "sqlalchemy-psycopg2", "asyncpg")
+@pytest.mark.full("asyncpg")
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_fair_worker_takes_senders_in_turn(site, kind):
     site.add("a1 a-raises a2 a3 b1 b2 c1")
@@ -171,6 +171,7 @@ def test_a_single_kill_changes_no_order_and_counts_no_attempt(site):
     assert (site.booked(), site.errors()) == (bodies, {})
 
 
+@pytest.mark.long("sqlalchemy_worker.py", "asyncpg_worker.py")
 @pytest.mark.parametrize("program", ["django_worker.py", "sqlalchemy_worker.py", "asyncpg_worker.py"])
 def test_the_guides_programs_book_and_answer_once_under_kills(site, tmp_path, seed, program):
     rng, bodies = random.Random(seed), []
