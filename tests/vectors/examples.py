@@ -216,6 +216,9 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
             (7, replace(BROADCAST, body=b"", time=WALL, expires=WALL + 1, is_placeholder=True)),
         ),
     ),
+    "msg-expiring-undated": hf.Msg(
+        4, 6, ((5, replace(VALUE, expires=WALL)), (6, replace(BROADCAST, body=b"", is_placeholder=True)))
+    ),
     "welcome-lifetimes": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, lifetimes=True, live_delta=500_000),
     "welcome-token": hf.Welcome((1, 3), 9, 40, False, 17, 262_144, 512, grant=hf.Grant(GIVEN, PAST, WALL)),
     "msg-token": hf.Msg(

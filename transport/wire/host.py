@@ -98,9 +98,10 @@ def plain_item(item: Item) -> list[Any]:
     plain = [item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), body]
     if item.kind >= _FIRST_KIND_WITH_TOPIC:
         plain += item.topic, item.hlc
-    if properties or item.time:
+    has_times = item.time or item.expires or item.is_placeholder
+    if properties or has_times:
         plain.append(plain_properties(properties) if properties else None)
-    if item.time:  # with `time` alone, a station of release 0.2.0 could take the item for one without properties
+    if has_times:  # with `time` alone, a station of release 0.2.0 could take the item for one without properties
         plain += (item.time, item.expires, True) if item.is_placeholder else (item.time, item.expires)
     return plain
 
