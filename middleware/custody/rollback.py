@@ -5,8 +5,9 @@ later state of this station therefore got it from a store that no longer exists.
 *claim* stops the station only with support:
 
 - a *proof*, which is the end of the log as this station once stated it to that host, with a MAC;
-- a store file that was copied into place, unless a peer vouches for it and holds a second copy of its entries;
-- or the claim of a second host, unless a peer vouches for the store.
+- or a store file that was copied into place, unless a peer vouches for it and holds a second copy of its entries.
+
+The claims of further hosts are no support, because one person may control any number of hosts.
 
 Only a host's first session since the start is examined, because a store cannot roll back under a running station.
 """
@@ -27,7 +28,7 @@ POSITION_BYTES = 6
 MAC_BYTES = 10
 """A forger needs one HELLO for each guess."""
 CLAIM_PATIENCE = 60 * SECOND
-"""The time for which a host with an unsupported claim is refused, so that others can confirm it."""
+"""The time for which a host with an unsupported claim is refused, so that another can bring a proof."""
 
 
 class Verdict(Enum):
@@ -92,10 +93,8 @@ class RollbackEvidence:
             return None
         now = self._station.now
         claimed_at = self._claimed_at.setdefault(host, now)
-        was_copied = self._copied_hosts is not None
-        if was_copied and self._station.fifo.copies < 2:  # a peer cannot know whether the last entries are missing
-            return Verdict.ROLLED_BACK, claim
-        if self._has_no_witness() and (was_copied or len(self._claimed_at) > 1):
+        # With one copy, a peer cannot know whether the last entries are missing.
+        if self._copied_hosts is not None and (self._station.fifo.copies < 2 or self._has_no_witness()):
             return Verdict.ROLLED_BACK, claim
         return Verdict.UNSUPPORTED if now - claimed_at < CLAIM_PATIENCE else Verdict.DISMISSED, claim
 

@@ -77,17 +77,15 @@ def test_an_unknown_first_session_counts_only_in_a_copied_store(make_net, was_co
     assert bool(a.frames(Reset)) is not was_copied, answers
 
 
-def test_without_a_proof_one_host_is_refused_and_a_second_stops_a_lone_station(lone):
+def test_claims_without_a_proof_stop_no_store_that_stayed_in_place(lone):
     net, a, b = lone
     copy = copy_state(net.disks[1])
     a.arrive(1)
     b.arrive(1)
     roll_back(net, copy, is_copied=False)
-    for _ in range(2):
-        (answer,) = a.hello(1)
+    for host in (a, b, a, b):
+        (answer,) = host.hello(1)
         assert (answer.code, evidence(net)) == ("bad-claim", [])
-    assert b.hello(1) == []
-    assert evidence(net) == [("b", "had a session")]
 
 
 def test_a_claim_that_nothing_confirms_ends_in_a_reset(lone):

@@ -169,6 +169,16 @@ def test_a_proof_stops_a_station_that_its_peers_vouch_for_unless_it_is_another_h
     assert ("store-went-back" in events(net)) == (owner == "ada")
 
 
+def test_a_proof_stops_a_lone_station_that_was_rolled_back_in_place():
+    net = Group(1, copies=1)
+    (ada,) = net.attach(ada=1)
+    copy = copy_state(net.disks[1])
+    ada.send("lost", to="ada")
+    net.disks[1] = copy
+    net.restart(1)
+    net.wait_for(lambda: "store-went-back" in events(net))
+
+
 @pytest.mark.parametrize(("copies", "event"), [(1, "store-went-back"), (2, "unproven-claim")])
 def test_a_claim_against_a_copied_store_counts_unless_a_peer_has_a_second_copy(copies, event):
     net = Group(1, 2, 3, copies=copies)
