@@ -15,7 +15,7 @@ from benchmarks.rig.child import Json
 from benchmarks.rig.relay import DRAIN_MAX, HELLO, SNDMORE_NOBLOCK, Relay
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.context import set_client
-from roamcast.transport.sockets.station import HOST_QUEUE_FRAMES, LIVE_QUEUE_FRAMES, PEER_QUEUE_FRAMES
+from roamcast.transport.sockets.station import HOST_QUEUE_FRAMES, LIVE_QUEUE_FRAMES, PEER_QUEUE_FRAMES, UNLIMITED
 
 
 class PubSubRelay(Relay):
@@ -24,7 +24,7 @@ class PubSubRelay(Relay):
     def __init__(self) -> None:
         keys = generate()
         super().__init__(keys)
-        host_queues = (zmq.SNDHWM, HOST_QUEUE_FRAMES), (zmq.RCVHWM, HOST_QUEUE_FRAMES)
+        host_queues = (zmq.SNDHWM, HOST_QUEUE_FRAMES), (zmq.RCVHWM, UNLIMITED)
         self._hosts, self.hosts_endpoint = self._bind(zmq.ROUTER, *host_queues)
         self._pub, self.stations_endpoint = self._bind(zmq.PUB, (zmq.SNDHWM, LIVE_QUEUE_FRAMES), (zmq.RCVHWM, 0))
         self._sub = self._context.socket(zmq.SUB)

@@ -118,6 +118,8 @@ class Settings:
     """The refill interval of the token bucket that limits each host's HELLOs."""
     attach_burst: int = 20
     """The capacity of that bucket."""
+    connection_memory_max: int = 512 * MIB
+    """The memory that the queues of all hosts' connections may take. The driver enforces it."""
     takeovers_max: int = 5
     """The number of times per minute that a newer incarnation can displace an attached host before the name is
     suspended for a minute."""

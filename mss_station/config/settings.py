@@ -348,6 +348,14 @@ SETTINGS: Final = {
             10_000,
         ),
         _core(
+            "connection-memory-max",
+            Kind.BYTES,
+            "Maximum memory for the unread and unsent frames of all hosts at one station; one host may use a quarter. "
+            "Beyond it, the largest connections are closed, which loses no durable message. Set it to a quarter of a "
+            "station's memory limit.",
+            32 * MIB,
+        ),
+        _core(
             "silence-slack",
             Kind.DURATION,
             "Time added to two ping intervals, after which a silent host is disconnected.",

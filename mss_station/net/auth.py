@@ -53,6 +53,8 @@ class Standing(Enum):
     LIMITED = auto()
     INVALID = auto()
     """A host whose key was revoked or replaced."""
+    BANNED = auto()
+    """A host that is locked out for a protocol violation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +105,7 @@ class Authenticator:
         now: The monotonic clock, in microseconds.
         invited: Returns whether a key belongs to an open invitation.
         connections: Returns the number of accepted connections that are open.
+        has_leftovers: Returns whether many frames of a User-Id's ended connections are still unread.
     """
 
     def __init__(
@@ -113,6 +116,7 @@ class Authenticator:
         now: Callable[[], int],
         invited: Callable[[str], bool],
         connections: Callable[[], int] = lambda: 0,
+        has_leftovers: Callable[[str], bool] = lambda user: False,
     ) -> None:
         self._registry = registry
         self._invited = invited
@@ -122,6 +126,7 @@ class Authenticator:
         self._bans: dict[str, int] = {}
         self._handshakes = Buckets()
         self._connections = connections
+        self._has_leftovers = has_leftovers
         self._other_files = 0
         """The open files other than accepted connections, at the last count."""
         self._counted_at = -RELAXED_COUNT_INTERVAL
@@ -142,6 +147,8 @@ class Authenticator:
         kind, _, name = user.partition(":")
         if kind == "host" and self.number_of(name) is None:
             return Standing.INVALID
+        if kind == "host" and self._bans.get(name.partition("/")[0], 0) > self._now():
+            return Standing.BANNED
         return Standing.TRUSTED if kind == "station" and self.slot_of(name) is not None else Standing.LIMITED
 
     def dismissal_of(self, station: str) -> str | None:
@@ -192,6 +199,9 @@ class Authenticator:
             self._metrics.count("refused.banned")
             return TRY_LATER
         self._bans.pop(host.name, None)
+        if self._has_leftovers(user := f"host:{host.name}/{host.key}"):
+            self._metrics.count("refused.unread_frames")
+            return TRY_LATER
         if self._out_of_files():
             self._metrics.count("refused.out_of_files")
             self._metrics.line(
@@ -200,7 +210,7 @@ class Authenticator:
                 f"this process may open {self._files_max} files; hosts are refused until some are free",
             )
             return TRY_LATER
-        return f"host:{host.name}/{host.key}"
+        return user
 
     def report(self, domain: str, count: int, key: str, address: str) -> None:
         """Log refused handshakes; ZAP calls this periodically. The public key is no secret and identifies its owner."""

@@ -3,6 +3,7 @@
 libzmq keeps the parts of an unfinished multipart message without limit, and a handshake command up to the size of the
 largest frame. The station sees neither. The guard therefore compares the bytes that libzmq has taken from a connection
 with those of the frames that the station has read from it, and ends the connection if the difference is too large.
+On the port for hosts, it also keeps the sum within a `MemoryBudget`.
 
 Times are monotonic microseconds.
 """
@@ -12,24 +13,26 @@ from __future__ import annotations
 import itertools
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
 import zmq
 
-from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.mss_station.net.auth import Standing, user_id
+from roamcast.mss_station.net.connection import Connection
+from roamcast.mss_station.net.leftovers import Leftover, Leftovers
+from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.memory import resident_bytes
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.sockets.accepted import Accepted, wire_bytes
+from roamcast.transport.sockets.accepted import Accepted, Intake, wire_bytes
 from roamcast.transport.sockets.listener import Listener
-from roamcast.transport.sockets.station import HandshakeMonitor
+from roamcast.transport.sockets.station import HOSTS, WRONG_KEY, HandshakeMonitor
 
 HANDSHAKE_BYTES_MAX: Final = 8 << 10
 FIRST_FRAME_BYTES_MAX: Final = 1 << 20
 UNREAD_BYTES_MAX: Final = 20 << 20
-"""More than a host's full queue of the largest frames, so that a busy station ends no connection of an agent."""
+"""With a budget, this applies only while no frame waits, so that a busy station ends no connection of an agent."""
 CONNECTIONS_PER_KEY_MAX: Final = 4
 FIRST_FRAME_WAIT: Final = 60 * SECOND
 """Twice the time for a handshake. Until its first frame, the station cannot tell whose connection it is."""
@@ -41,6 +44,10 @@ LAST_FRAMES: Final = SECOND
 LAST_FRAMES_WHEN_BEHIND: Final = 10 * SECOND
 
 CHECK_INTERVAL: Final = 100 * MS
+BUSY_CHECK_INTERVAL: Final = 10 * MS
+"""The time between two checks while the loop is awake anyway."""
+STALL: Final = 2 * CHECK_INTERVAL
+"""The time without a check after which another thread enforces the budget."""
 GROWTH_BYTES: Final = 8 << 20
 """All connections are measured whenever the process has grown by this much."""
 PATROL_CONNECTIONS: Final = 32
@@ -59,30 +66,11 @@ class Reason(Enum):
     SURPLUS = f"its key has {CONNECTIONS_PER_KEY_MAX} newer connections"
     KEY = "its key was revoked or replaced"
     BANNED = "it broke the protocol"
+    MEMORY = "its queues did not fit into settings/connection-memory-max"
 
 
 ROUTINE: Final = (Reason.SILENT, Reason.SURPLUS, Reason.KEY)
 """Reasons that also apply to correct clients, such as those whose network has lost their earlier connections."""
-
-
-@dataclass(slots=True, eq=False)
-class Connection:
-    """An open connection. `channel` and `user`, its User-Id, are empty until its first frame."""
-
-    tcp: Accepted
-    since: int
-    channel: bytes = b""
-    user: str = ""
-    read: int = 0
-    """The size on the wire of the frames that the station has read."""
-
-    @property
-    def client(self) -> str:
-        """The client, as the log names it."""
-        kind, _, name = self.user.partition(":")
-        if kind in ("host", "station"):
-            return f"{kind} {name.partition('/')[0]!r}"
-        return "a joining station" if kind else "an unidentified client"
 
 
 class PortGuard:
@@ -91,6 +79,7 @@ class PortGuard:
     Args:
         domain: The socket's ZAP domain.
         standing: Returns the present standing of a User-Id.
+        budget: The bound on the sum of the connections, if there is one.
     """
 
     def __init__(
@@ -100,8 +89,13 @@ class PortGuard:
         standing: Callable[[str], Standing],
         metrics: Metrics,
         now: Callable[[], int],
+        budget: MemoryBudget | None = None,
     ) -> None:
-        self.monitor = HandshakeMonitor(listener, self._accepted, self._ended)
+        self.monitor = HandshakeMonitor(listener, self._accepted, self._ended, protocol_errors=domain != HOSTS)
+        self.budget = budget
+        self.leftovers = Leftovers()
+        self._holding: dict[Connection, None] = {}
+        """The connections whose size was not zero at their last measurement."""
         self._listener = listener
         self._domain = domain
         self._standing = standing
@@ -131,16 +125,37 @@ class PortGuard:
         """Stop following the socket. Call this before closing it."""
         self.monitor.close()
 
-    def received(self, channel: bytes, part: zmq.Frame) -> None:
-        """Account for a message part that the station has read. Call this for every part after the routing id."""
-        descriptor = part.get(SRCFD)
-        connection = self._open.get(descriptor)
+    @property
+    def is_full(self) -> bool:
+        """Whether the queues of ended connections alone exceed the budget, so that no new one must begin."""
+        return self.budget is not None and self.leftovers.size > self.budget.limit
+
+    def received(self, channel: bytes, part: zmq.Frame) -> bool:
+        """Account for a message part, and return whether to serve it. Call this for every part after the routing id."""
+        leftovers, size = self.leftovers, wire_bytes(len(part))
+        if not part.more:
+            leftovers.messages += 1
+        if channel in leftovers.by_channel:
+            return leftovers.take(channel, size)
+        connection = self._open.get(part.get(SRCFD))
         if connection is None or connection.channel != channel:
-            self.monitor.catch_up()
-            if channel in self._lost or (connection := self._open.get(descriptor)) is None:
-                return  # its connection has ended, and the descriptor may belong to another one
-            self._identify(connection, channel, user_id(part) or "")
-        connection.read += wire_bytes(len(part))
+            self._first_frame(channel, part)
+        else:
+            connection.read += size
+        return True
+
+    def _first_frame(self, channel: bytes, part: zmq.Frame) -> None:
+        self.monitor.catch_up()
+        connection = None if channel in self._lost else self._open.get(part.get(SRCFD))
+        intake = None if connection is None else connection.tcp.intake()
+        user = user_id(part) or ""
+        if connection is None or not (intake is None or intake.is_authenticated):
+            self.leftovers.add(channel, Leftover(user))  # it has ended, and another may have its descriptor
+            return
+        connection.read = wire_bytes(len(part))
+        if intake is not None:
+            self._weigh(connection, intake)
+        self._identify(connection, channel, user)
 
     def keys_changed(self) -> None:
         """End the connections whose keys are no longer valid, after `FAREWELL`."""
@@ -151,6 +166,21 @@ class PortGuard:
         for connection in self._open.values():
             if connection.channel == channel:
                 self._dismiss(connection, Reason.BANNED)
+
+    def expel(self, user: str) -> None:
+        """End all connections of a User-Id at once, for a violation that holds up the other clients."""
+        for connection in list(self._by_user.get(user, ())):
+            self._end(connection, Reason.BANNED)
+
+    def retire_leftovers(self) -> None:
+        """Forget the ended connections whose frames have all been read."""
+        if self.leftovers.by_channel:
+            for channel in self.leftovers.retire(len(self._open), is_socket_empty=not self._listener.poll(0)):
+                self._forget_output(channel)
+
+    def _forget_output(self, channel: bytes) -> None:
+        if self.budget is not None:
+            self.budget.written.pop(channel, None)
 
     def expire(self) -> None:
         """End the connections whose time is up, and report those that have ended."""
@@ -170,6 +200,7 @@ class PortGuard:
             wait = LAST_FRAMES_WHEN_BEHIND if self._listener.poll(0) else LAST_FRAMES
             for channel, _ in list(itertools.takewhile(lambda lost: lost[1] + wait <= now, self._lost.items())):
                 del self._lost[channel]
+                self._forget_output(channel)
                 self.on_lost(channel)
 
     def measure(self, count: int | None = None) -> None:
@@ -180,20 +211,44 @@ class PortGuard:
             if (intake := connection.tcp.intake()) is None:
                 if not connection.tcp.is_open:  # libzmq reports no end for the connections of an unbound address
                     self._ended(descriptor)
-            elif not intake.is_authenticated:
+                continue
+            self._weigh(connection, intake)
+            if not intake.is_authenticated:
                 if intake.taken > HANDSHAKE_BYTES_MAX:
                     self._end(connection, Reason.HANDSHAKE)
-            elif (
-                intake.taken - connection.read > (UNREAD_BYTES_MAX if connection.channel else FIRST_FRAME_BYTES_MAX)
-                and self._standing(connection.user) is not Standing.TRUSTED
-            ):
+            elif self._is_unfinished(connection, intake.taken - connection.read):
                 self._end(connection, Reason.UNFINISHED)
+        if self.budget is not None and self.budget.may_be_exceeded(self._holding, self.leftovers.size):
+            self.budget.enforce(self._holding, self.leftovers.size)
+            for connection in [each for each in self._holding if each.is_too_large]:
+                self._ended(connection.tcp.descriptor)
+
+    def enforce_budget(self) -> None:
+        """Shut down the connections that exceed the budget. Safe from another thread; `monitor` reports their end."""
+        if self.budget is not None:
+            self.budget.enforce(self._open.copy().values(), self.leftovers.size)
+
+    def _weigh(self, connection: Connection, intake: Intake) -> None:
+        if self.budget is not None:
+            self.budget.weigh(connection, intake)
+            if connection.size:
+                self._holding[connection] = None
+            else:
+                self._holding.pop(connection, None)
+
+    def _is_unfinished(self, connection: Connection, unread: int) -> bool:
+        if not connection.channel:
+            return unread > FIRST_FRAME_BYTES_MAX
+        if unread <= UNREAD_BYTES_MAX or self._standing(connection.user) is Standing.TRUSTED:
+            return False
+        return self.budget is None or not self._listener.poll(0)
 
     def report_other_protocols(self) -> None:
         """Log the connections that began with something other than a ZeroMQ greeting.
 
         libzmq reads their bytes and closes them without an outcome of their handshake. Every other connection has one
-        before it ends or delivers a frame, so the difference counts them.
+        before it ends or delivers a frame, so the difference counts them. On the port for hosts, whose monitor must not
+        follow protocol errors, a handshake with a wrong station key looks the same.
         """
         self.monitor.catch_up()
         unexplained = self.monitor.ended + len(self._open) - len(self._unproven) - self.monitor.outcomes
@@ -204,6 +259,9 @@ class PortGuard:
                 f"{count} of the connections to the port for {self._domain} began with another protocol, such as "
                 "PROXY, HTTP or TLS; a proxy or load balancer must forward plain TCP"
             )
+            if self._domain == HOSTS:
+                self.monitor.failed[WRONG_KEY] = self.monitor.failed.get(WRONG_KEY, 0) + count
+                text += ". A host with a wrong or outdated station key also causes this"
             self._metrics.line(logging.WARNING, "other_protocol", text, self._domain)
         elif not self._unproven and unexplained == self._unexplained_before:
             self._unexplained = unexplained  # some connections have two outcomes, or no reported end
@@ -217,11 +275,17 @@ class PortGuard:
             self._unproven.add(connection)
 
     def _ended(self, descriptor: int) -> None:
-        if (connection := self._open.pop(descriptor, None)) is not None:
-            self._unlist(connection)
-            self._unproven.discard(connection)
-            if connection.channel:
-                self._lost.setdefault(connection.channel, self._now())
+        if (connection := self._open.pop(descriptor, None)) is None:
+            return
+        self._unlist(connection)
+        self._unproven.discard(connection)
+        self._holding.pop(connection, None)
+        if connection.channel:
+            self._lost.setdefault(connection.channel, self._now())
+            closed = connection.tcp if connection.is_too_large else None
+            self.leftovers.add(connection.channel, Leftover(connection.user, connection.size, closed, bool(closed)))
+        if connection.is_too_large:
+            self._report(connection, Reason.MEMORY, f" (up to {connection.size / MIB:.0f} MiB)")
 
     def _unlist(self, connection: Connection) -> None:
         self._unidentified.pop(connection, None)
@@ -234,15 +298,20 @@ class PortGuard:
     def _identify(self, connection: Connection, channel: bytes, user: str) -> None:
         """Record whose connection this is. A late frame of its descriptor's previous one misleads until the next."""
         self._unlist(connection)
+        if connection.channel:
+            self.leftovers.add(connection.channel, Leftover(connection.user))
         connection.channel, connection.user = channel, user
-        if (intake := connection.tcp.intake()) is None or intake.is_authenticated:  # otherwise this is a late frame
-            self._unproven.discard(connection)
+        self._unproven.discard(connection)
         connections = self._by_user.setdefault(user, [])
         connections.append(connection)
         standing = self._standing(user)
         if standing is Standing.INVALID:
             self._dismiss(connection, Reason.KEY)
-        if standing is not Standing.TRUSTED and len(connections) > CONNECTIONS_PER_KEY_MAX:
+        if standing is Standing.BANNED:
+            self._end(connection, Reason.BANNED)
+        elif self.budget is not None and user in self.leftovers.users:  # it was opened before the refusals began
+            self._end(connection, Reason.MEMORY)
+        elif standing is not Standing.TRUSTED and len(connections) > CONNECTIONS_PER_KEY_MAX:
             self._end(connections[0], Reason.SURPLUS)
 
     def _dismiss(self, connection: Connection, reason: Reason) -> None:
@@ -250,15 +319,20 @@ class PortGuard:
 
     def _end(self, connection: Connection, reason: Reason) -> None:
         self._ended(connection.tcp.descriptor)
-        if not connection.tcp.is_open:
+        if connection.is_too_large or not connection.tcp.is_open:
             return
-        connection.tcp.shut_down()
+        if connection.channel:
+            self.leftovers.by_channel[connection.channel].tcp = connection.tcp
+        connection.tcp.shut_down(discard_output=reason is Reason.SURPLUS)
+        self._report(connection, reason)
+
+    def _report(self, connection: Connection, reason: Reason, detail: str = "") -> None:
         client, address, code = connection.client, connection.tcp.address, reason.name.lower()
         self._metrics.count(f"connections_closed.{code}")
         self._metrics.line(
             logging.INFO if reason in ROUTINE else logging.WARNING,
             "connection_closed",
-            f"{client} at {address}, on the port for {self._domain}: {reason.value}",
+            f"{client} at {address}, on the port for {self._domain}: {reason.value}{detail}",
             (self._domain, client, code),
             {"client": client, "address": address, "port": self._domain, "reason": code},
         )
@@ -277,9 +351,11 @@ class GuardSchedule:
         self._guards = guards
         self._now = now
         self._resident = resident
-        self._check_at = 0
+        self._checked_at = now() - CHECK_INTERVAL
         self._lowest = resident()
         """The least resident memory since all connections were measured."""
+        self._covered = 0
+        """The resident memory when `cover_stall` last measured in the current stall."""
         self._unmeasured = 0
         """The connections that the current sweep has yet to measure at the largest port."""
 
@@ -287,11 +363,13 @@ class GuardSchedule:
         """Return when `check` is due. An unfinished message does not wake the loop."""
         if self._unmeasured > 0:
             return 0
-        return self._check_at if any(self._guards) else None
+        return self._checked_at + CHECK_INTERVAL if any(self._guards) else None
 
     def check(self) -> None:
         """Measure all connections if the process has grown, a share at a time. Call this after every poll."""
-        if (now := self._now()) >= self._check_at:
+        if (now := self._now()) >= self._checked_at + BUSY_CHECK_INTERVAL:
+            for guard in self._guards:
+                guard.retire_leftovers()
             self._check_growth(now)
         if self._unmeasured > 0:
             self._unmeasured -= SWEEP_CONNECTIONS
@@ -299,12 +377,22 @@ class GuardSchedule:
                 guard.measure(SWEEP_CONNECTIONS)
 
     def _check_growth(self, now: int) -> None:
-        self._check_at = now + CHECK_INTERVAL
+        self._checked_at = now
         resident = self._resident()
         self._lowest = min(self._lowest, resident)
         if resident >= self._lowest + GROWTH_BYTES:
             self._lowest = resident
             self._unmeasured = max(1, *map(len, self._guards))
+
+    def cover_stall(self) -> None:
+        """Enforce the budget if the loop is held up, as by a slow disk. Call this regularly from another thread."""
+        is_stalled = any(self._guards) and self._now() >= self._checked_at + STALL
+        if is_stalled and (resident := self._resident()) >= max(self._lowest, self._covered) + GROWTH_BYTES:
+            self._covered = resident
+            for guard in self._guards:
+                guard.enforce_budget()
+        elif not is_stalled:
+            self._covered = 0
 
     def patrol(self) -> None:
         """End overdue connections, and measure a few. Call this once a second."""

@@ -7,7 +7,7 @@ that the socket does not accept wait here, in order. The delivery window bounds 
 from __future__ import annotations
 
 import errno
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from heapq import heappop, heappush
@@ -18,6 +18,7 @@ import zmq
 from roamcast.middleware.model.fragments import Reassembly
 from roamcast.middleware.model.link_features import LinkFeatures
 from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.transport.sockets.accepted import wire_bytes
 
 SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
 BACKLOG_FRAMES_MAX: Final = 1_024
@@ -45,9 +46,12 @@ class HostStreams:
     Args:
         socket: The ROUTER for hosts.
         on_closed: Called with a channel whose connection turns out to be closed.
+        written: The bytes that the socket has accepted, by channel.
     """
 
-    def __init__(self, socket: zmq.Socket[bytes], on_closed: Callable[[bytes], None]) -> None:
+    def __init__(
+        self, socket: zmq.Socket[bytes], on_closed: Callable[[bytes], None], written: defaultdict[bytes, int]
+    ) -> None:
         self.channels: dict[bytes, Reassembly] = {}
         self.backlogs: dict[bytes, Backlog] = {}
         self.live_paused: set[bytes] = set()
@@ -57,6 +61,7 @@ class HostStreams:
         self.with_lifetimes: set[bytes] = set()
         """The channels whose agents have offered host link 1.7."""
         self._socket = socket
+        self._written = written
         self._on_closed = on_closed
         self._by_host: dict[int, list[bytes]] = {}
         self._progress_at: dict[bytes, int] = {}
@@ -114,7 +119,8 @@ class HostStreams:
         try:
             while frames:
                 self._socket.send(channel, SNDMORE_NOBLOCK)
-                self._socket.send(frames.popleft(), 0, False)
+                self._socket.send(frame := frames.popleft(), 0, False)
+                self._written[channel] += wire_bytes(len(frame))
                 backlog.retry_delay = RETRY_FIRST
         except zmq.Again:
             return
@@ -124,6 +130,11 @@ class HostStreams:
             self._lose(channel)
         else:
             del self.backlogs[channel]
+
+    def backlog_bytes(self, channel: bytes) -> int:
+        """Return the size of a channel's backlog. Safe from another thread."""
+        backlog = self.backlogs.get(channel)
+        return 0 if backlog is None else sum(map(len, backlog.frames.copy()))
 
     def retry(self, now: int) -> None:
         """Flush the backlogs that are due, with exponential backoff for those that make no progress."""

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import errno
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -58,6 +59,7 @@ from roamcast.mss_station.net.live_queues import FairQueues, LiveOutput
 from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
+from roamcast.transport.sockets.accepted import wire_bytes
 from roamcast.transport.wire.host import DOWN, UP, encode_down
 from roamcast.transport.wire.host_fast import decode_up
 
@@ -70,6 +72,9 @@ RETRY_CHANNELS_MAX: Final = 4_096
 BAD_FRAMES_MAX: Final = 16
 """The number of invalid frames after which a channel is closed and its host is banned for `BAN_US`."""
 BAN_US: Final = 60 * SECOND
+PARTS_MAX: Final = 1_024
+"""The surplus parts of a message that one `drain` skips. libzmq yields no other host's frame until all are read, so the
+sender of more is banned at once."""
 
 LIVE_DATA: Final = UP.mark(LiveData)
 DETACH: Final = UP.mark(Detach)
@@ -203,7 +208,13 @@ class HostPort:
         self._busy: dict[bytes, int] = {}
         """By channel: the earliest time for the next "busy" refusal."""
         self._full = FullQueues()
-        self._streams = HostStreams(socket, self._mark_lost)
+        self._skipping: bytes | None = None
+        """The channel whose message has further parts to skip."""
+        memory = None if guard is None else guard.budget
+        self._written: defaultdict[bytes, int] = defaultdict(int) if memory is None else memory.written
+        self._streams = HostStreams(socket, self._mark_lost, self._written)
+        if memory is not None:
+            memory.backlog_bytes = self._streams.backlog_bytes
         self.with_properties = self._streams.with_properties
         """The channels whose agents may be sent the properties of messages."""
         self.with_lifetimes = self._streams.with_lifetimes
@@ -216,7 +227,9 @@ class HostPort:
 
         A HELLO counts as `HELLO_COST`. Live messages are queued for `feed_live`.
         """
-        recv = self.socket.recv
+        if self._skipping is not None and not self._skip_parts(self._skipping):
+            return limit
+        recv, guard = self.socket.recv, self._guard
         known = self._known
         backlogs = self._streams.backlogs
         live = self.live_input
@@ -228,10 +241,14 @@ class HostPort:
                 self._is_behind = False
                 break
             count += 1
-            part = self._next_part(channel)
+            part = recv(0, False)
+            is_served = guard is None or guard.received(channel, part)
             surplus = part.more
-            if surplus:
-                self._skip_parts(channel)
+            if surplus and not self._skip_parts(channel):
+                self._expel(channel, part, now)
+                return limit
+            if not is_served:
+                continue
             owner = known.get(channel)
             if owner is None or user_id(part) != owner.user:
                 owner = self._identify(channel, part, now)
@@ -362,15 +379,27 @@ class HostPort:
             self._busy[channel] = now + SECOND
             self.send(channel, BUSY)
 
-    def _next_part(self, channel: bytes) -> zmq.Frame:
-        part = self.socket.recv(0, False)
-        if self._guard is not None:
-            self._guard.received(channel, part)
-        return part
+    def _skip_parts(self, channel: bytes) -> bool:
+        """Discard up to `PARTS_MAX` parts of the current message. Return whether it has ended."""
+        self._skipping = None
+        for _ in range(PARTS_MAX):
+            part = self.socket.recv(0, False)
+            if self._guard is not None:
+                self._guard.received(channel, part)
+            if not part.more:
+                return True
+        self._skipping = channel
+        return False
 
-    def _skip_parts(self, channel: bytes) -> None:
-        while self._next_part(channel).more:
-            pass
+    def _expel(self, channel: bytes, part: zmq.Frame, now: int) -> None:
+        """Ban the sender of a message with more than `PARTS_MAX` parts, and end its connections."""
+        name = (user_of(part, "host") or "").partition("/")[0]
+        self._metrics.count("reject.parts")
+        self._metrics.line(logging.WARNING, "bad_frame", f"host {name!r}: a message of over {PARTS_MAX} parts", name)
+        self._close_and_ban(channel, name, now)
+        self._mark_lost(channel)
+        if self._guard is not None:
+            self._guard.expel(user_id(part) or "")
 
     def _identify(self, channel: bytes, part: zmq.Frame, now: int) -> Owner | None:
         """Identify the host of a channel that is new or has changed its User-Id. Return None to ignore the frame."""
@@ -463,7 +492,7 @@ class HostPort:
                     self._stream(channel, burst, None)
                 self.live_output.drop(channel)
         shared = zmq.Frame(data)
-        send, failed = self.socket.send, self.failed
+        send, failed, written, size = self.socket.send, self.failed, self._written, wire_bytes(len(data))
         left = self._not_failed(channels, prev) if failed else iter(channels)
         if len(data) > FRAGMENT_BYTES:
             left = self._send_fragments(left, data, prev)
@@ -475,6 +504,7 @@ class HostPort:
                 for channel in left:
                     send(channel, SNDMORE_NOBLOCK)
                     send(shared, 0, False)
+                    written[channel] += size
                 return
             except zmq.Again:
                 self._metrics.count("eagain.hosts")
@@ -535,6 +565,7 @@ class HostPort:
         try:
             self.socket.send(channel, SNDMORE_NOBLOCK)
             self.socket.send(frame, 0, False)
+            self._written[channel] += wire_bytes(len(frame))
         except zmq.Again:
             return False
         except zmq.ZMQError as error:

@@ -10,12 +10,15 @@ from typing import Final
 
 import zmq
 
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.registry import Directory
 from roamcast.mss_station.net.auth import Authenticator
-from roamcast.mss_station.net.guard import GuardSchedule, PortGuard
+from roamcast.mss_station.net.guard import CHECK_INTERVAL, GuardSchedule, PortGuard
+from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.metrics import Metrics
+from roamcast.mss_station.system.periodic import repeating
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.listener import Listener
@@ -99,7 +102,13 @@ def open_listeners(
         copy_received_frames(context)
         guards: dict[str, PortGuard] = {}
         authenticator = Authenticator(
-            registry, raise_limits(context), metrics, loop.clock.now, is_invited, lambda: sum(map(len, guards.values()))
+            registry,
+            raise_limits(context),
+            metrics,
+            loop.clock.now,
+            is_invited,
+            lambda: sum(map(len, guards.values())),
+            lambda user: user in guards[HOSTS].leftovers.users,
         )
         zap = stack.enter_context(
             closing(ZapResponder(context, authenticator.allow, authenticator.report, paced=HOSTS))
@@ -107,7 +116,8 @@ def open_listeners(
         loop.add_reader(zap.socket, zap.answer)
 
         def guard(domain: str, listener: Listener) -> Callable[[], None]:
-            guards[domain] = PortGuard(listener, domain, authenticator.standing, metrics, loop.clock.now)
+            budget = MemoryBudget(registry.settings) if domain == HOSTS else None
+            guards[domain] = PortGuard(listener, domain, authenticator.standing, metrics, loop.clock.now, budget)
             return guards[domain].close
 
         hosts = stack.enter_context(bind_hosts(context, config.bind_hosts, host_keys, partial(guard, HOSTS)))
@@ -119,9 +129,10 @@ def open_listeners(
         handshakes = {domain: each.monitor for domain, each in guards.items()}
         for monitor in handshakes.values():
             loop.add_reader(monitor.socket, monitor.count)
-        loop.after_poll(partial(admit_hosts, zap, hosts))
+        loop.after_poll(lambda: admit_hosts(zap, hosts) if zap.waiting and not guards[HOSTS].is_full else None)
         loop.add_deadline(lambda: 0 if zap.waiting else None)
         schedule = GuardSchedule(list(guards.values()), loop.clock.now)
+        stack.enter_context(repeating(schedule.cover_stall, CHECK_INTERVAL / SECOND, "roamcast-guard"))
         loop.after_poll(schedule.check)
         loop.add_deadline(schedule.next_deadline)
         loop.every_second(schedule.patrol)

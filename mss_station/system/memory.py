@@ -10,11 +10,12 @@ import ctypes
 import gc
 import mmap
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from typing import Final
+
+from roamcast.mss_station.system.periodic import repeating
 
 INTERVAL_S: Final = 10.0
 PACED_THRESHOLDS: Final = (20_000, 10, 1 << 30)
@@ -104,16 +105,5 @@ def return_free_memory() -> None:
 @contextmanager
 def returning_free_memory(interval_s: float = INTERVAL_S) -> Iterator[None]:
     """Call `return_free_memory` periodically in a thread."""
-    ended = threading.Event()
-
-    def run() -> None:
-        while not ended.wait(interval_s):
-            return_free_memory()
-
-    thread = threading.Thread(target=run, name="roamcast-memory", daemon=True)
-    thread.start()
-    try:
+    with repeating(return_free_memory, interval_s, "roamcast-memory"):
         yield
-    finally:
-        ended.set()
-        thread.join()

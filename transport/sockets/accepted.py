@@ -36,7 +36,15 @@ class Intake(NamedTuple):
 
     taken: int
     """The bytes that libzmq has read from it, including the handshake."""
-    is_authenticated: bool
+    waiting: int
+    """The bytes that the kernel holds for libzmq to read."""
+    sent: int
+    """The bytes that the client's machine has acknowledged."""
+
+    @property
+    def is_authenticated(self) -> bool:
+        """Whether the handshake has succeeded."""
+        return self.sent > UNAUTHENTICATED_SENT_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +80,13 @@ class Accepted:
                 sent, received = TCP_COUNTS.unpack(info)
                 (waiting,) = struct.unpack("i", fcntl.ioctl(self.descriptor, termios.FIONREAD, bytes(4)))
                 if self.is_open:
-                    return Intake(received - waiting, sent > UNAUTHENTICATED_SENT_MAX)
+                    return Intake(received - waiting, waiting, sent)
         return None
 
-    def shut_down(self) -> None:
+    def shut_down(self, *, discard_output: bool = False) -> None:
         """End the connection. libzmq then discards its unfinished message, and closes the descriptor."""
         with suppress(OSError), borrowed_socket(self.descriptor) as connection:
             if self.is_open:
+                if discard_output:  # the kernel would keep it for minutes, for a client that does not read
+                    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 connection.shutdown(socket.SHUT_RDWR)

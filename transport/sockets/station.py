@@ -37,14 +37,18 @@ HANDSHAKES_MAX: Final = 512
 EVENTS_QUEUED_MAX: Final = 2_048
 ZERO_COPY_RECV: Final = 10
 """A context option of libzmq that pyzmq does not name in every build."""
+WRONG_KEY: Final = "wrong station key, or no CURVE"
 REASONS: Final[dict[int, str]] = {
-    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "wrong station key, or no CURVE",
+    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: WRONG_KEY,
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "handshake not finished",
     zmq.EVENT_ACCEPT_FAILED: "out of files",
 }
 ANSWERED: Final = (zmq.EVENT_HANDSHAKE_SUCCEEDED, zmq.EVENT_HANDSHAKE_FAILED_AUTH)
 HOST_QUEUE_FRAMES: Final = 64
-"""Frames that libzmq queues per host and direction. A host that floods the station occupies at most 16 MiB."""
+"""Outgoing frames that libzmq queues per host."""
+UNLIMITED: Final = 0
+"""The length of a host's incoming queue. If it could fill, a host could abort libzmq 4.3.5 with a heartbeat and a reset
+(its issue 4364). The reader of the socket must therefore bound the memory itself."""
 
 PEER_QUEUE_FRAMES: Final = 256
 LIVE_QUEUE_FRAMES: Final = 64
@@ -113,7 +117,7 @@ def _bind_router(
         (zmq.ROUTER_HANDOVER, 0),
         (zmq.LINGER, 0),
         (zmq.SNDHWM, queue),
-        (zmq.RCVHWM, queue),
+        (zmq.RCVHWM, UNLIMITED if domain == HOSTS else queue),
         (zmq.MAXMSGSIZE, frame_bytes + CURVE_OVERHEAD_BYTES),
         (zmq.HANDSHAKE_IVL, HANDSHAKE_MS),
         (zmq.BACKLOG, BACKLOG),
@@ -194,6 +198,8 @@ class HandshakeMonitor(Monitor):
     Args:
         on_accepted: called with the descriptor of each new connection.
         on_ended: called with the descriptor of each connection that has ended.
+        protocol_errors: whether to follow these too, which is safe only if authenticated clients are trusted. Reporting
+            a damaged frame overwrites `errno` in libzmq 4.3.5, which then keeps the connection for ever.
     """
 
     def __init__(
@@ -201,9 +207,12 @@ class HandshakeMonitor(Monitor):
         watched: zmq.Socket[bytes],
         on_accepted: Callable[[int], None] = lambda descriptor: None,
         on_ended: Callable[[int], None] = lambda descriptor: None,
+        *,
+        protocol_errors: bool = True,
     ) -> None:
         changes = zmq.EVENT_LISTENING | zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED
-        super().__init__(watched, sum(REASONS) | sum(ANSWERED) | changes)
+        ignored = 0 if protocol_errors else zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
+        super().__init__(watched, (sum(REASONS) - ignored) | sum(ANSWERED) | changes)
         self.accept_queue = AcceptQueue(BACKLOG)
         self._on_accepted = on_accepted
         self._on_ended = on_ended

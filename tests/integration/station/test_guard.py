@@ -22,7 +22,7 @@ from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.monitor import CLOSED, UP
-from roamcast.transport.sockets.station import HOST_QUEUE_FRAMES
+from roamcast.transport.sockets.station import WRONG_KEY
 from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, Running, until
 
 pytestmark = pytest.mark.usefixtures("short_timers")
@@ -122,7 +122,7 @@ def test_a_large_handshake_ends_its_connection(group: Group, caplog: pytest.LogC
 
 
 @linux
-def test_a_full_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
+def test_a_long_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
     """The station is held up, and is measured before it reads on. Frames that it has read count no longer."""
     credential = group.enrol("ann")
     station = group.start("s1")
@@ -134,7 +134,7 @@ def test_a_full_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
         (connection,) = port._open.values()
         for number in range(100):
             ann.send(Data(1, number + 1, 0, "nobody", PART))
-        until(lambda: connection.tcp.intake().taken - connection.read >= (HOST_QUEUE_FRAMES - 2) * len(PART))
+        until(lambda: connection.tcp.intake().taken - connection.read >= 100 * len(PART) > guard.UNREAD_BYTES_MAX)
         port.measure()
 
     def unread(engine: Engine) -> int:
@@ -228,6 +228,7 @@ def test_a_late_frame_does_not_make_a_handshake_look_like_another_protocol(
 
     class LateFrame(bytes):
         descriptor = 0
+        more = False
 
         def get(self, name: int | str) -> int | str:
             return self.descriptor if name == guard.SRCFD else "host:ann/key"
@@ -249,10 +250,8 @@ def test_other_protocols_are_logged_and_handshakes_are_not(group: Group, caplog:
     credential = group.enrol("ann")
     station, info = group.start("s1"), read_station(group.path("s1")).info
     group.host(credential, 1).attach()
-    wrong_key = group.host(credential, 1, replace(info, key=generate().public))
-    until(wrong_key.monitor.changes)
     dial(info.hosts).close()
-    until(lambda: station.status()["connections_ended"]["hosts"] == 2)
+    until(lambda: station.status()["connections_ended"]["hosts"] == 1)
     station.call(lambda engine: engine.hosts._guard.report_other_protocols())
     assert "other_protocol" not in caplog.text
     openings = (b"PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\n", b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01" + bytes(200))
@@ -263,3 +262,5 @@ def test_other_protocols_are_logged_and_handshakes_are_not(group: Group, caplog:
                 pass
     until(lambda: station.status()["counters"].get("connections_of_other_protocols") == len(openings))
     assert "to the port for hosts began with another protocol" in caplog.text
+    group.host(credential, 1, replace(info, key=generate().public))
+    until(lambda: station.status()["handshakes_failed"]["hosts"][WRONG_KEY] == len(openings) + 1)

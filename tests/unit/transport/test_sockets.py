@@ -357,7 +357,7 @@ def test_socket_options(context: Context, station: Station) -> None:
         (station.stations, limits.PEER_FRAME_BYTES_MAX, 256),
     ):
         assert router.getsockopt(zmq.MAXMSGSIZE) == frame + limits.CURVE_OVERHEAD_BYTES
-        assert router.getsockopt(zmq.SNDHWM) == router.getsockopt(zmq.RCVHWM) == queue
+        assert (router.sndhwm, router.rcvhwm) == (queue, 0 if router is station.hosts else queue)
         assert router.getsockopt(zmq.LINGER) == 0
         assert router.getsockopt(zmq.CURVE_SERVER) == 1
         assert router.getsockopt(zmq.HANDSHAKE_IVL) == 30_000

@@ -12,6 +12,9 @@ class Guard:
     def __len__(self) -> int:
         return self.connections
 
+    def retire_leftovers(self) -> None:
+        pass
+
     def measure(self, count: int) -> None:
         self.sweeps += 1
 

@@ -16,6 +16,8 @@ DESCRIPTOR = 9
 class Part(bytes):
     """A message part whose contents are its User-Id."""
 
+    more = False
+
     def get(self, option: int | str) -> int | str:
         return DESCRIPTOR if option == guard.SRCFD else self.decode()
 

@@ -1,0 +1,49 @@
+"""An accepted connection, and an upper bound of the memory that its queues take in libzmq and in the kernel."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from roamcast.transport.limits import UP_FRAME_BYTES_MAX
+from roamcast.transport.sockets.accepted import Accepted, Intake
+
+MEMORY_PER_BYTE: Final = 4.5
+"""A frame of 36 bytes on the wire takes 160 in libzmq. Unread bytes count as such frames, as their sizes are hidden."""
+MEMORY_PER_HANDSHAKE_BYTE: Final = 32
+"""libzmq keeps a client's handshake properties twice until the connection ends. One of 7 bytes then takes 224."""
+USUAL_HANDSHAKE_BYTES: Final = 1 << 10
+
+
+@dataclass(slots=True, eq=False)
+class Connection:
+    """An open connection. `channel` and `user`, its User-Id, are empty until its first frame."""
+
+    tcp: Accepted
+    since: int
+    channel: bytes = b""
+    user: str = ""
+    read: int = 0
+    """The size on the wire of the frames that the station has read."""
+    handshake: int = UP_FRAME_BYTES_MAX
+    """The most by which its handshake can have exceeded the usual size: the least input that was ever unread."""
+    size: int = 0
+    """Its memory at the last measurement."""
+    is_too_large: bool = False
+    """Whether the memory budget has shut it down."""
+
+    @property
+    def client(self) -> str:
+        """The client, as the log names it."""
+        kind, _, name = self.user.partition(":")
+        if kind in ("host", "station"):
+            return f"{kind} {name.partition('/')[0]!r}"
+        return "a joining station" if kind else "an unidentified client"
+
+    def input_size(self, intake: Intake) -> int:
+        """Return the most memory that the unread input can take, once libzmq has taken all of it."""
+        unread = max(0, intake.taken - self.read - USUAL_HANDSHAKE_BYTES)
+        handshake = min(self.handshake, unread)
+        if intake.is_authenticated:
+            self.handshake = handshake
+        return int(MEMORY_PER_BYTE * (unread + intake.waiting)) + MEMORY_PER_HANDSHAKE_BYTE * handshake

@@ -1,0 +1,77 @@
+"""Input that reaches the weak spots of libzmq ends no station, and leaves no connection behind."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+
+import pytest
+
+from roamcast.mh_agent.network.route_options import RouteOptions
+from roamcast.mh_agent.network.tunnel import Tunnel
+from roamcast.middleware.model.host_frames import Ping
+from roamcast.mss_station.testing import LocalGroup
+from roamcast.transport.wire.host import encode_up
+from tests.support.waiting import until
+from tests.support.wire_hosts import COMMAND, HEARTBEAT, MORE, WireHost
+
+PING = encode_up(Ping(1, 0))
+
+
+@pytest.fixture(scope="module")
+def shared_group() -> Iterator[LocalGroup]:
+    with LocalGroup(1, hosts=["ann"], proxies=False, relay=True) as group:
+        yield group
+
+
+@pytest.fixture
+def group(shared_group: LocalGroup) -> Iterator[LocalGroup]:
+    """A group whose station must outlive the test, and serve an agent afterwards."""
+    shared_group.start()
+    with shared_group.agent("ann") as ann:
+        yield shared_group
+        (station,) = shared_group.stations
+        receipt = ann.send("ann", "served")
+        until(lambda: not station.running or receipt.wait(0.1) == "stored", "the agent is served")
+        assert station.running, station.output()
+
+
+@pytest.mark.parametrize("via", ["direct", "relay"])
+def test_heartbeats_in_a_flood_that_is_cut_off(group: LocalGroup, via: str) -> None:
+    """With a full receive queue, libzmq would answer a heartbeat after it has seen the reset, and abort."""
+    group.enrol(names := [f"{via}-{index}" for index in range(3)])
+    for name in names:
+        with ExitStack() as stack:
+            endpoint = ""
+            if via == "relay":
+                tunnel = Tunnel(group.relay.url, "s1", RouteOptions(), lambda: None)
+                endpoint = stack.enter_context(closing(tunnel)).endpoint
+            host = WireHost(group.credential(name), endpoint)
+            stack.callback(host.reset)
+            host.tcp.sendall(b"".join(host.seal(PING, 20) + host.seal(HEARTBEAT, flags=COMMAND) for _ in range(100)))
+            assert host.tcp.recv(1)
+
+
+@pytest.mark.parametrize("offset", [3, 17, -1], ids=["name", "nonce", "ciphertext"])
+def test_a_damaged_frame_ends_its_connection(group: LocalGroup, offset: int) -> None:
+    """If libzmq reported this to a monitor, it would keep the connection and its unfinished message for ever."""
+    group.enrol(name := f"damaged{offset}")
+    with closing(WireHost(group.credential(name))) as host:
+        host.send(bytes(100_000), 5, MORE)
+        frame = host.seal(PING)
+        frame[offset] = 0 if frame[offset] else 1
+        group.stations[0].status()  # the fault needs a millisecond since the monitor's last event
+        host.tcp.sendall(frame)
+        host.wait_closed()
+
+
+def test_malformed_and_misplaced_commands(group: LocalGroup) -> None:
+    group.enrol("commands")
+    commands = (b"", b"\xff", b"\x04PING", HEARTBEAT + bytes(999), b"\x04PONG", b"\x09SUBSCRIBE", b"\x06CANCEL")
+    with closing(WireHost(group.credential("commands"))) as host:
+        for command in (*commands, b"\x05ERROR\xff", b"\x05READY"):
+            for flags in (COMMAND, COMMAND | MORE):
+                host.send(command, flags=flags)
+        host.send(PING, flags=MORE)
+        host.send(b"\x04PING\0\x01", flags=COMMAND)  # a time to live of 100 ms, which ends within the message
+        host.wait_closed()
