@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import select
 import socket
 import struct
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
+from multiprocessing.connection import wait
 from pathlib import Path
 
 import zmq
@@ -49,7 +49,7 @@ class WireHost:
     def _shake_hands(self) -> None:
         answers = b""
         while b"\x05READY" not in answers:
-            (source, *_), _, _ = select.select([self._local, self.tcp], [], [], TIMEOUT_S)
+            source, *_ = wait([self._local, self.tcp], TIMEOUT_S)
             if not (data := source.recv(1 << 16)):
                 raise ConnectionRefusedError
             (self._local if source is self.tcp else self.tcp).sendall(data)

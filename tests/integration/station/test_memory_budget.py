@@ -1,0 +1,151 @@
+"""A station keeps the queues of its hosts within connection-memory-max, and agents lose nothing by that."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, suppress
+
+import pytest
+
+from roamcast.mh_agent import Agent
+from roamcast.middleware.model.host_frames import Ping
+from roamcast.middleware.model.settings import MIB
+from roamcast.mss_station.net import guard
+from roamcast.mss_station.net.connection import Connection
+from roamcast.mss_station.net.hosts import PARTS_MAX
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.transport.wire.host import encode_up
+from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, until
+from tests.integration.station.test_guard import PART, assert_served, closed
+from tests.support.wire_hosts import MORE, WireHost
+
+pytestmark = [
+    pytest.mark.usefixtures("short_timers"),
+    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for its byte counts"),
+]
+PING = encode_up(Ping(1, 0))
+Connect = Callable[..., WireHost]
+
+
+@pytest.fixture
+def group(make_group: Callable[[int], Group], monkeypatch: pytest.MonkeyPatch) -> Group:
+    monkeypatch.setattr(guard, "GROWTH_BYTES", -1 << 40)  # the test process has freed memory, and need not grow
+    group = make_group(1)
+    group.configure("connection-memory-max", "32MiB")
+    group.start("s1")
+    return group
+
+
+@pytest.fixture(autouse=True)
+def bystander(group: Group) -> Iterator[RawHost]:
+    """A host that must keep its session."""
+    host = group.host(group.enrol("bystander"), 1)
+    host.attach()
+    yield host
+    assert_served(host)
+
+
+@pytest.fixture
+def connect(group: Group) -> Iterator[Connect]:
+    """A function that returns a connection of a host, once the station has answered its first frame."""
+    with ExitStack() as stack:
+
+        def connect(name: str) -> WireHost:
+            credential = group.path(f"{name}.toml")
+            host = stack.enter_context(closing(WireHost(credential if credential.exists() else group.enrol(name))))
+            host.send(PING)
+            assert host.tcp.recv(1)
+            return host
+
+        yield connect
+
+
+def connection_of(engine: Engine, name: str) -> Connection:
+    return next(each for each in engine.hosts._guard._open.values() if each.client == f"host {name!r}")
+
+
+def test_the_largest_connection_is_closed_and_named(group: Group, connect: Connect, caplog) -> None:
+    largest = connect("largest")
+    largest.send(PART, 6, MORE)
+    for index in range(5):
+        connect(f"smaller{index}").send(PART, 5, MORE)
+    largest.wait_closed()
+    assert until(lambda: closed(group.running["s1"])) == {"memory": 1}
+    assert "'largest' at 127.0.0.1, on the port for hosts: its queues did not fit into settings/conn" in caplog.text
+
+
+def test_small_frames_count_at_their_size_in_memory_even_while_the_loop_is_held_up(
+    group: Group, connect: Connect
+) -> None:
+    station, eve = group.running["s1"], connect("eve")
+    frames = eve.seal(PING, 60_000)
+    assert len(frames) < 3 * MIB
+
+    def stall(engine: Engine) -> str | None:
+        port, key = engine.hosts._guard, connection_of(engine, "eve").user.partition("/")[2]
+        with suppress(ConnectionError):
+            eve.tcp.sendall(frames)
+        eve.wait_closed()
+        until(lambda: port.monitor.catch_up() or port.leftovers.users)
+        return port._standing.__self__.allow("hosts", key, "")
+
+    assert station.call(stall) == "", "its next handshake must be put off"
+    assert closed(station) == {"memory": 1}
+    until(lambda: station.call(lambda engine: not engine.hosts._guard.leftovers.by_channel))
+    connect("eve")
+
+
+def test_handshake_properties_count(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(guard, "HANDSHAKE_BYTES_MAX", MIB)  # as if no measurement fell into the handshake
+    properties = [b"X-%x:1" % number for number in range(21_000)]
+    with suppress(ConnectionError), closing(WireHost(group.enrol("eve"), properties=properties)) as eve:
+        eve.send(PING)
+        eve.wait_closed()
+    assert until(lambda: closed(group.running["s1"])) == {"memory": 1}
+
+
+def test_a_host_that_never_reads_is_closed(group: Group, connect: Connect) -> None:
+    station = group.running["s1"]
+    connect("eve")
+
+    def write(engine: Engine) -> None:
+        channel = connection_of(engine, "eve").channel
+        for _ in range(60):
+            engine.hosts.deliver([channel], PART)
+
+    station.call(write)
+    assert until(lambda: closed(station)) == {"memory": 1}
+
+
+def test_a_message_of_very_many_parts_bans_its_host(group: Group, connect: Connect) -> None:
+    eve, other = connect("eve"), connect("eve")
+    with closing(WireHost(group.path("eve.toml"))) as spare:
+        eve.send(b"", 3 * PARTS_MAX, MORE)
+        eve.send(b"")
+        for each in (eve, other):
+            each.wait_closed()
+        spare.send(PING)
+        spare.wait_closed()
+    assert closed(group.running["s1"]) == {"banned": 3}
+    with pytest.raises(ConnectionError):
+        connect("eve")
+
+
+def test_an_agent_that_is_closed_loses_nothing(group: Group) -> None:
+    station, bodies = group.running["s1"], [bytes([number]) * 200_000 for number in range(14)]
+    with Agent(group.enrol("ann")) as ann:
+        until(lambda: ann.status["state"] == "open")
+
+        def stall(engine: Engine) -> list:
+            receipts = [ann.send("ann", body) for body in bodies]
+            until(lambda: connection_of(engine, "ann").is_too_large)
+            return receipts
+
+        receipts = station.call(stall)
+        for body in bodies:
+            message = ann.receive(PATIENCE_S)
+            assert message.body == body
+            message.ack()
+        assert {receipt.wait(PATIENCE_S) for receipt in receipts} == {"stored"}
+    assert closed(station)["memory"] >= 1
