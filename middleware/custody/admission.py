@@ -21,7 +21,7 @@ from itertools import islice
 from roamcast.middleware.custody.arrival import Arrival, Outcome, refuse_replaced
 from roamcast.middleware.custody.attempt import LOST, Attempt, may_fail_over
 from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
-from roamcast.middleware.custody.recovery import past_of_lost_stations, seen_fault, seen_vector
+from roamcast.middleware.custody.recovery import CLAIMED_NUMBER_MAX, past_of_lost_stations, seen_fault, seen_vector
 from roamcast.middleware.custody.rollback import Verdict
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
@@ -140,6 +140,8 @@ class Admission:
             station.send_to_host(channel, Stale(highest))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
+        elif frame.first_unacked > CLAIMED_NUMBER_MAX:
+            station.refuse(channel, "bad-hello", "sequence number out of range")
         elif (judged := self.sessions.evidence.judge(host_id, frame)) is not None:
             self._answer_claim(channel, host, frame, *judged)
         elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):

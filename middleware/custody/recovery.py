@@ -13,6 +13,9 @@ from roamcast.middleware.model.host_frames import Seen
 from roamcast.middleware.model.rows import Vector, entry, merged
 from roamcast.middleware.state.station import StationState
 
+CLAIMED_NUMBER_MAX = 1 << 62
+"""The largest sequence number that a host may claim. It continues from there, and the numbers must fit into 63 bits."""
+
 
 def past_of_lost_stations(station: StationState) -> Vector:
     """Return a vector that covers everything that the hosts of all lost stations may have sent or received."""
@@ -33,6 +36,8 @@ def seen_fault(station: StationState, seen: Seen) -> str | None:
     """Return why a SEEN is invalid, or None. The lost stations' past must have been delivered."""
     if seen.highest_sent - seen.ack > ABSENT_MAX or any(not 0 < number <= seen.ack for number in seen.stored):
         return "sequence numbers out of range"
+    if max(seen.ack, seen.highest_sent) > CLAIMED_NUMBER_MAX:
+        return "sequence numbers are too large"
     if any(n > entry(station.fifo.known, slot) for slot, n in enumerate(seen_vector(station, seen))):
         return "SEEN names messages that do not exist"
     return None

@@ -9,6 +9,7 @@ from types import ModuleType
 import pytest
 
 from roamcast.transport.errors import DecodeError
+from tests.fuzz import sessions
 
 FRAMES = 4_000
 
@@ -26,6 +27,13 @@ def test_decoders_refuse_or_return_a_frame(fuzz):
     kinds = sum(name[0].isupper() for name in outcomes)
     assert kinds > 20, f"the frames must get past the decoders often enough: {outcomes}"
     assert outcomes["bad-frame"] > FRAMES
+
+
+@pytest.mark.long
+def test_a_lying_host_stops_no_station(seed, tmp_path_factory):
+    histories = range(40 * seed, 40 * (seed + 1))
+    opened = sum(sessions.run(each, tmp_path_factory.mktemp("history")) for each in histories)
+    assert opened > 10 * len(histories), "the host must get past admission often enough"
 
 
 def refuse(data: bytes) -> object:

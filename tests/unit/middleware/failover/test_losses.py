@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, Uack
+from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, ResumeToken, Seen, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
@@ -167,6 +167,20 @@ def test_a_proof_stops_a_station_that_its_peers_vouch_for_unless_it_is_another_h
     hello = Hello((1, 7), owner, host.disk.incarnation, False, 9, 1, 1, 0, 1, 240)
     net.up(net.connect(host, 1), replace(hello, proof=proof))
     assert ("store-went-back" in events(net)) == (owner == "ada")
+
+
+@pytest.mark.parametrize(("token", "code"), [(ResumeToken((), (), ()), "bad-hello"), (None, "bad-seen")])
+def test_a_host_of_a_lost_station_cannot_claim_a_number_that_would_overflow(token, code):
+    net = Group(1, 2, 3)
+    (ada,) = net.attach(ada=3)
+    ada.suspend()
+    lose(net, 3)
+    channel, last, answers = net.connect(ada, 1), (1 << 63) - 1, []
+    ada.receive = lambda channel, frame: answers.append(frame)
+    net.up(channel, Hello((1, 7), "ada", ada.disk.incarnation, False, 9, 3, 8, 0, last if token else 1, 240, token))
+    net.up(channel, Seen(9, (), last, last, ()))
+    net.run(SECOND)
+    assert getattr(answers[-1], "code", answers) == code
 
 
 def test_a_proof_stops_a_lone_station_that_was_rolled_back_in_place():
