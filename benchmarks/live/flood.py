@@ -39,6 +39,8 @@ LIVE_HOSTS = 4
 """The hosts that exchange live messages in the reverse rounds."""
 
 LEAD_S = 0.5
+DISCARD_S = 3.0
+"""The time for a station to discard the unread pings before the next round."""
 UNLOADED = "unloaded"
 ELSEWHERE = "flood elsewhere"
 ONE_HOST = "flood from one host"
@@ -46,6 +48,7 @@ MANY_HOSTS = f"flood from {FLOODERS} hosts"
 FROM_PEER = "flood from the other station"
 OWN_UNLOADED = "own connection, unloaded"
 OWN_FLOODED = "own connection, flooded"
+PINGS = "pings from one host"
 BASELINES = {ONE_HOST: UNLOADED, MANY_HOSTS: UNLOADED, FROM_PEER: UNLOADED, OWN_FLOODED: OWN_UNLOADED}
 """The conditions that are judged, each with its unloaded counterpart."""
 MET, MISSED, UNDECIDED = "met", "missed", "undecided"
@@ -76,8 +79,11 @@ class Floods:
 
     def __init__(self, stack: ExitStack, workdir: Path, stations: int) -> None:
         flooders = [*place_hosts(FLOODERS, 1, "f"), Placement("f-far", stations - 1), Placement(SINK, 0)]
+        flooders.append(Placement("pinger", 0))
         self.group, self.measuring, self.flooding = _start(stack, workdir / f"flood-{stations}", stations, flooders)
         self.other, _, self.elsewhere = _start(stack, workdir / f"elsewhere-{stations}", stations, flooders)
+        self.pinging = self.group.fleet("live.pings", "pinger")
+        stack.callback(self.pinging.close)
         time.sleep(PAUSE_S)
 
     def rounds(self, seconds: float) -> dict[str, Json]:
@@ -92,6 +98,7 @@ class Floods:
             result[FROM_PEER] = self.beside([FLOODERS], seconds)
         result[OWN_UNLOADED] = self.on_one_connection(0.0, seconds)
         result[OWN_FLOODED] = self.on_one_connection(FLOOD_RATE, seconds)
+        result[PINGS] = self.beside_pings(seconds)
         return result
 
     def beside(self, flooders: list[int], seconds: float, *, elsewhere: bool = False) -> Json:
@@ -101,14 +108,24 @@ class Floods:
         if flooders:
             fleet.send("live", seconds=seconds + 2 * LEAD_S, **_flood(FLOOD_RATE, flooders))
             time.sleep(LEAD_S)
+        return self._durable(seconds, fleet if flooders else None) | {"counts": difference(live_counts(group), before)}
+
+    def beside_pings(self, seconds: float) -> Json:
+        """Measure durable messages at a moderate rate while one host sends more pings than the station can read."""
+        self.pinging.send("flood", seconds=seconds + 2 * LEAD_S)
+        time.sleep(LEAD_S)
+        result = self._durable(seconds, self.pinging)
+        time.sleep(DISCARD_S)
+        return result | {"counts": {}}
+
+    def _durable(self, seconds: float, flooding: Child | None) -> Json:
         durable: Json = {"body_bytes": BODY_BYTES, "rate": RATE, "in_flight": 50, "sample": 1, "mail": True}
         result = self.measuring.ask("beside", seconds=seconds, **durable)
         return {
             **_percentiles(result["latencies_us"]),
             "messages": result["messages"],
             "lost": result["missing"] + result["frames_lost"],
-            "flood": fleet.answer() if flooders else {},
-            "counts": difference(live_counts(group), before),
+            "flood": flooding.answer() if flooding else {},
         }
 
     def on_one_connection(self, rate: float, seconds: float) -> Json:

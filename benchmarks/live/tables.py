@@ -71,7 +71,7 @@ def flood(results: Json) -> str:
         "FULL, then the same relative to the unloaded row; best round.",
         f"flood: light hosts offer {results['asked']:,.0f} live messages per second to one other host. elsewhere: one "
         "host floods an unrelated group on this machine, which shows the cost of sharing its cores. own connection: "
-        "the flooding host also sends the durable messages.",
+        "the flooding host also sends the durable messages. pings: a faulty host sends pings without limit.",
         "sent, accepted, delivered: live messages per second queued by the hosts' sockets, accepted by the stations, "
         "and received. lost: durable messages, over all rounds.",
         f"{RATIO_MAX:g} x: whether all ratios are within that limit. undecided: those above it are also above it with "
