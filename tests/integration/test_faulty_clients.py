@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 import pytest
 
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.mh_agent.network.tunnel import Tunnel
 from roamcast.middleware.model.host_frames import Ping
+from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.transport.wire.host import encode_up
+from tests.integration.station.test_guard import GREETING, dial
 from tests.support.waiting import until
 from tests.support.wire_hosts import COMMAND, HEARTBEAT, MORE, WireHost
 
@@ -52,6 +54,8 @@ def test_heartbeats_in_a_flood_that_is_cut_off(group: LocalGroup, via: str) -> N
             assert host.tcp.recv(1)
 
 
+@pytest.mark.long
+@pytest.mark.full("ciphertext")
 @pytest.mark.parametrize("offset", [3, 17, -1], ids=["name", "nonce", "ciphertext"])
 def test_a_damaged_frame_ends_its_connection(group: LocalGroup, offset: int) -> None:
     """If libzmq reported this to a monitor, it would keep the connection and its unfinished message for ever."""
@@ -63,6 +67,19 @@ def test_a_damaged_frame_ends_its_connection(group: LocalGroup, offset: int) -> 
         group.stations[0].status()  # the fault needs a millisecond since the monitor's last event
         host.tcp.sendall(frame)
         host.wait_closed()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("port", ["hosts", "stations"])
+def test_faulty_handshakes(group: LocalGroup, port: str) -> None:
+    hello = b"\x04\xc8\x05HELLO\x01" + bytes(193)  # with the all-zero key
+    commands = (hello, b"\x04\0", b"\x04\x09\x08INITIATE", b"\x04\x07" + HEARTBEAT, b"\x06" + b"\xff" * 8)
+    old = (b"\x01\0", *(GREETING[:10] + bytes((revision, 5, 0, 0)) for revision in (0, 1)))
+    for opening in (*old, GREETING.replace(b"CURVE", b"NULL\0"), *(GREETING + each for each in commands)):
+        with dial(getattr(read_station(group.stations[0].directory).info, port)) as raw, suppress(ConnectionError):
+            raw.sendall(opening)
+            while raw.recv(1_024):
+                pass
 
 
 def test_malformed_and_misplaced_commands(group: LocalGroup) -> None:

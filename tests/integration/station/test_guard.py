@@ -148,6 +148,8 @@ def test_a_long_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
     assert closed(station) == {}
 
 
+@pytest.mark.long
+@pytest.mark.full("revoke-Refused")
 @pytest.mark.parametrize(("change", "farewell"), [("revoke", Refused), ("rekey", NoSession)])
 def test_the_end_of_a_key_closes_its_connections(
     group: Group, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, change: str, farewell: type
