@@ -79,6 +79,8 @@ def test_false_claims_of_a_rollback_stop_no_station(group, proof):
     assert all(station.running for station in group.stations)
 
 
+@pytest.mark.long
+@pytest.mark.full("True")
 @pytest.mark.parametrize("peers_restart", [False, True])
 def test_a_quiet_station_that_was_rolled_back_stops(group, tmp_path, peers_restart):
     ada, bob = group.agent("ada", "s1"), group.agent("bob", "s1")

@@ -76,6 +76,8 @@ def host_socket(monkeypatch: pytest.MonkeyPatch) -> Iterator[HostSocket]:
     context.destroy(0)
 
 
+@pytest.mark.long
+@pytest.mark.full("mine")
 @pytest.mark.parametrize("brought", [b"", b"mine", b"\0abcd"])
 def test_the_station_chooses_the_id(host_socket: HostSocket, brought: bytes) -> None:
     """Successive clients present the same id."""
