@@ -92,6 +92,7 @@ LIVE_BEFORE_DURABLE_MAX: Final = 32
 """The longest live queue that may delay its host's durable frame by a slice. A longer one is dropped whole."""
 FLOOD_RATIO: Final = 8
 """A `drain` stops once it has read this many live messages for each other frame, so that those are not delayed."""
+FEW_CHANNELS: Final = 8
 
 HELLO_COST: Final = 4
 """The frames that a HELLO counts as in `drain`, because opening a session takes several times as long as a message."""
@@ -186,6 +187,9 @@ class HostPort:
         """The channels with a failed send since the last `report`."""
         self.is_flooded = False
         """Whether the last `drain` stopped amid live messages. Other frames may be among the unread ones."""
+        self.is_dominated = False
+        """Whether the last `drain` read only whole durable or control frames, of at most `FEW_CHANNELS` connections.
+        Connections take turns, so no other one had a frame waiting."""
         self.live_input: FairQueues[int, Waiting] = FairQueues()
         """The live messages that wait for `feed_live`, by host number."""
         self.live_output: LiveOutput[bytes, zmq.Frame] = LiveOutput(
@@ -234,6 +238,8 @@ class HostPort:
         backlogs = self._streams.backlogs
         live = self.live_input
         queued = count = 0
+        has_fragments = False
+        channels: dict[bytes, None] = {}
         while count < limit:
             try:
                 channel = recv(NOBLOCK)
@@ -241,6 +247,7 @@ class HostPort:
                 self._is_behind = False
                 break
             count += 1
+            channels[channel] = None
             part = recv(0, False)
             is_served = guard is None or guard.received(channel, part)
             surplus = part.more
@@ -271,6 +278,7 @@ class HostPort:
                 self._feed_earlier_live(channel, owner.number, now, feed)
             frame = self._decode(channel, owner, data, now)
             if frame is not None and type(frame) in LINK_FRAMES:
+                has_fragments = has_fragments or type(frame) is Fragment
                 frame = self._link_frame(channel, owner, frame, now)
             if frame is not None:
                 feed(channel, owner.number, frame)
@@ -281,6 +289,7 @@ class HostPort:
             if channel in backlogs:
                 self._streams.flush(channel)
         self.is_flooded = queued == limit
+        self.is_dominated = count >= limit and not (queued or has_fragments) and len(channels) <= FEW_CHANNELS
         return count
 
     def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:

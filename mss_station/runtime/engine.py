@@ -356,8 +356,11 @@ class Engine:
         now = self.clock.now()
         feed = self._turn_away if self.committer.state == CLOSED else self._feed_host
         for _ in range(INPUTS_MAX // HOST_CHUNK):
+            stored = self._current.core.stored_bytes
             count = self.hosts.drain(HOST_CHUNK, now, feed)
             self._inputs += count
+            if self.hosts.is_dominated and self._current.core.stored_bytes == stored:
+                return  # a flood that stores nothing gains nothing from a long tick, and delays other hosts by it
             full = self._inputs >= INPUTS_MAX or self.hosts.is_flooded
             if count < HOST_CHUNK or full or self.clock.now() >= now + HOST_READ_MAX:
                 return

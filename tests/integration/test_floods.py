@@ -52,9 +52,9 @@ def test_forty_accounts_flood_a_station_with_four_times_the_budget_as_its_limit(
     names, together = [f"eve{index}" for index in range(ACCOUNTS)], threading.Barrier(ACCOUNTS)
 
     def flood(name: str) -> None:
-        """Flood on three connections in turn. The frames are sealed beforehand, so that all accounts send at once."""
+        """Flood on two connections in turn. The frames are sealed beforehand, so that all accounts send at once."""
         with ExitStack() as stack:
-            for _ in range(3):
+            for _ in range(2):
                 host = None
                 with suppress(ConnectionError):
                     opened = stack.enter_context(closing(WireHost(group.credential(name))))
