@@ -16,7 +16,7 @@ from typing import Any
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model import host_frames as hf
-from roamcast.middleware.model.rows import COUNTER_MAX, Kind
+from roamcast.middleware.model.rows import COUNTER_MAX, FAMILIES_FROM, Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.topics import Topic, Topics
 from roamcast.mss_station.store import StationIdentity, Store
@@ -26,8 +26,8 @@ from roamcast.transport.limits import INT64_MAX
 from roamcast.transport.segment.rows import pack
 from tests.unit.middleware.conftest import WALL
 from tests.unit.middleware.failover.group import Group
-from tests.unit.middleware.failover.test_families import POS
 
+POS = 3 * FAMILIES_FROM
 EDGES = (0, 1, 2, 3, -1, 1_023, hf.JOINED_AT, 1 << 32, COUNTER_MAX, WALL, 1 << 62, INT64_MAX, -1 << 63)
 TOPICS = ("t", "t", "pos.eve", "pos.*", "pos.ann", "$presence/*", "$presence/ann")
 TEXTS = (*TOPICS, "eve", "ann", "*", "pos.", "$presence/", "\0" * 64, "\x7f" * 96, "a" * 94 + ".*", hf.EXPIRED)
