@@ -159,7 +159,8 @@ class Authenticator:
     def ban(self, name: str, until: int) -> None:
         """Refuse the handshakes of the host `name` until the monotonic time `until`, for a protocol violation."""
         if self._registry.named(name) is not None:
-            self._bans[name] = until
+            now = self._now()
+            self._bans = {other: end for other, end in self._bans.items() if end > now} | {name: until}
 
     def allow(self, domain: str, key: str, address: str) -> str | None:
         """Return the User-Id for `key` in the ZAP `domain`, TRY_LATER for a temporary refusal, or None if unknown.

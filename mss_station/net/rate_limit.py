@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Final
 
@@ -39,14 +40,20 @@ class DropList:
 
 
 class Buckets:
-    """Token buckets by key. Each starts full."""
+    """Token buckets by key. Each starts full, so one that is full again need not be kept."""
 
     def __init__(self) -> None:
-        self._buckets: dict[Hashable, tuple[float, int]] = {}
+        self._buckets: OrderedDict[Hashable, tuple[float, int]] = OrderedDict()
+        """(tokens, time of the last use), the oldest first."""
+
+    def __len__(self) -> int:
+        return len(self._buckets)
 
     def take(self, key: Hashable, now: int, burst: int, interval: int) -> bool:
         """Consume a token if one is left. A bucket holds `burst` tokens and gains one per `interval` microseconds."""
-        tokens, since = self._buckets.get(key, (float(burst), now))
+        while self._buckets and next(iter(self._buckets.values()))[1] <= now - burst * interval:
+            self._buckets.popitem(last=False)
+        tokens, since = self._buckets.pop(key, (float(burst), now))
         tokens = min(float(burst), tokens + (now - since) / interval)
         allowed = tokens >= 1
         self._buckets[key] = (tokens - 1 if allowed else tokens, now)

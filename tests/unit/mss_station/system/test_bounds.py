@@ -116,3 +116,11 @@ def test_a_wrong_kill_point_is_refused(text: str) -> None:
 
 def test_without_a_name_nothing_is_killed() -> None:
     KillPoint("").reached("")
+
+
+def test_the_buckets_of_past_keys_are_dropped_and_an_empty_one_is_kept():
+    buckets, allowed = Buckets(), 0
+    for now in range(1_000):
+        assert buckets.take(now, now, 2, 8)
+        allowed += buckets.take("busy", now, 2, 8)
+    assert (len(buckets), allowed) == (1 + 2 * 8, 2 + 999 // 8)
