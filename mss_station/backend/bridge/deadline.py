@@ -6,7 +6,7 @@ A plain deadline would also end a slow statement. The probe asks the server whet
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from typing import Any, Final, Self, cast
 
 import psycopg
@@ -87,9 +87,10 @@ class _ReportingCursor(psycopg.Cursor[Any]):
         with cast(ReportingConnection, self.connection).expecting_answer():
             return super().execute(*arguments, **options)
 
-    def executemany(self, *arguments: Any, **options: Any) -> None:
-        with cast(ReportingConnection, self.connection).expecting_answer():
-            super().executemany(*arguments, **options)
+    def executemany(self, query: Any, params_seq: Any, **options: Any) -> None:
+        is_complete = isinstance(params_seq, list | tuple)  # the server may have to wait for an iterator
+        with cast(ReportingConnection, self.connection).expecting_answer() if is_complete else nullcontext():
+            super().executemany(query, params_seq, **options)
 
 
 def session_probe(

@@ -57,7 +57,8 @@ def test_a_caller_that_is_slow_within_a_stream_a_copy_or_a_pipeline_keeps_its_co
         with db.pipeline():
             db.execute("INSERT INTO numbers VALUES (3)")
             time.sleep(3)
-    assert db.execute("TABLE numbers").fetchall() == [(1,), (2,), (3,)]
+        db.cursor().executemany("INSERT INTO numbers VALUES (%s)", (time.sleep(3) or [n] for n in (4, 5)))
+    assert db.execute("TABLE numbers").fetchall() == [(1,), (2,), (3,), (4,), (5,)]
 
 
 @pytest.mark.long
