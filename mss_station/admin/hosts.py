@@ -318,7 +318,8 @@ class Hosts:
         """Erase the hosts that were last at this station, and have been absent for at least the given time.
 
         Only a host's last station knows when it was last connected, so make this call at every station. The time counts
-        from the end of the last session, or from a later enrolment, rekey or expiry. Revoked hosts are left out.
+        from the end of the last session, or from a later enrolment, rekey or expiry. Revoked hosts and the members of
+        the host group `backend` are left out.
 
         Args:
             absent: The time, of at least one day.
@@ -333,7 +334,7 @@ class Hosts:
         """
         if absent < ABSENCE_MIN:
             raise UsageError(
-                f"an absence of {absent} is too short to erase a host; give at least one day, such as 180d"
+                f"an absence of {absent} is too short (m means minutes); give at least one day, such as 180d"
             )
         duration = {"absent": absent // timedelta(microseconds=1)}
         with session(self._path, "more hosts may be erased; see `hosts list`, and run the command again") as station:

@@ -293,7 +293,7 @@ SETTINGS: Final = {
             Kind.BYTES,
             "Size of one host's backlog beyond which further direct messages to it are refused. No stored message is "
             "discarded. With 0, there is no limit.",
-            0,
+            KIB,
         ),
         _core(
             "retained-bytes-max",

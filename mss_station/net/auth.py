@@ -151,6 +151,12 @@ class Authenticator:
             return Standing.BANNED
         return Standing.TRUSTED if kind == "station" and self.slot_of(name) is not None else Standing.LIMITED
 
+    def is_exempt(self, user: str) -> bool:
+        """Return whether a User-Id belongs to a host to which `sender-byte-rate` does not apply."""
+        if (number := self.number_of(user.removeprefix("host:"))) is None:
+            return False
+        return not self._registry.settings().sender_byte_rate or self._registry.topics().senders.is_exempt(number)
+
     def dismissal_of(self, station: str) -> str | None:
         """Return the refusal text for a station whose membership has ended, or None for any other id."""
         ended = [record for record in self._registry.members() if record.id == station and record.state in ENDED]

@@ -31,6 +31,14 @@ class Connection:
     """Its memory at the last measurement."""
     is_too_large: bool = False
     """Whether the memory budget has shut it down."""
+    is_exempt: bool = False
+    """Whether its host had no quota on bytes at the first frame."""
+    is_stuck: bool = False
+    """Whether its unread input is known to be an unfinished multipart message, which no agent sends."""
+    backed_up: tuple[int, int] | None = None
+    """`read`, and the socket's count of messages, since when it has had more than one largest frame unread."""
+    displaced: dict[bytes, int] | None = None
+    """`read` of the other channels whose frames have named its descriptor."""
 
     @property
     def client(self) -> str:
@@ -39,6 +47,11 @@ class Connection:
         if kind in ("host", "station"):
             return f"{kind} {name.partition('/')[0]!r}"
         return "a joining station" if kind else "an unidentified client"
+
+    @property
+    def size_after_end(self) -> int:
+        """The memory that outlasts the connection. libzmq frees an unfinished message at once."""
+        return 0 if self.is_stuck else self.size
 
     def input_size(self, intake: Intake) -> int:
         """Return the most memory that the unread input can take, once libzmq has taken all of it."""

@@ -25,6 +25,7 @@ from roamcast.mss_station.net.leftovers import Leftover, Leftovers
 from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.memory import resident_bytes
 from roamcast.mss_station.system.metrics import Metrics
+from roamcast.transport.limits import UP_FRAME_BYTES_MAX
 from roamcast.transport.sockets.accepted import Accepted, Intake, wire_bytes
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import HOSTS, WRONG_KEY, HandshakeMonitor
@@ -55,6 +56,8 @@ PATROL_CONNECTIONS: Final = 32
 SWEEP_CONNECTIONS: Final = 256
 """The connections of a port that are measured between two polls while all are due."""
 SRCFD: Final = int(zmq.SRCFD)
+
+_log = logging.getLogger("roamcast.station")
 
 
 class Reason(Enum):
@@ -152,7 +155,9 @@ class PortGuard:
         if connection is None or not (intake is None or intake.is_authenticated):
             self.leftovers.add(channel, Leftover(user))  # it has ended, and another may have its descriptor
             return
-        connection.read = wire_bytes(len(part))
+        if connection.channel:  # one of the two channels belongs to the descriptor's previous connection
+            connection.displaced = {**(connection.displaced or {}), connection.channel: connection.read}
+        connection.read = (connection.displaced or {}).get(channel, 0) + wire_bytes(len(part))
         if intake is not None:
             self._weigh(connection, intake)
         self._identify(connection, channel, user)
@@ -223,18 +228,39 @@ class PortGuard:
             for connection in [each for each in self._holding if each.is_too_large]:
                 self._ended(connection.tcp.descriptor)
 
-    def enforce_budget(self) -> None:
-        """Shut down the connections that exceed the budget. Safe from another thread; `monitor` reports their end."""
-        if self.budget is not None:
-            self.budget.enforce(self._open.copy().values(), self.leftovers.size)
+    def enforce_budget(self, growth: int) -> None:
+        """Shut down the connections that exceed the budget. Safe from another thread; `monitor` reports their end.
+
+        `growth` is that of the process since the loop was held up. A client that sends and hangs up between two calls
+        leaves a queue that only this shows. If such queues exceed the budget, any connection could be the next.
+        """
+        if self.budget is None:
+            return
+        connections = self._open.copy().values()
+        self.budget.enforce(connections, self.leftovers.size)
+        if growth - sum(each.size for each in connections if each.is_too_large or each.tcp.is_open) > self.budget.limit:
+            _log.warning("connections_closed: the station is held up, and has grown by over connection-memory-max")
+            for each in connections:
+                each.tcp.shut_down(discard_output=True)
 
     def _weigh(self, connection: Connection, intake: Intake) -> None:
         if self.budget is not None:
             self.budget.weigh(connection, intake)
+            self._check_stuck(connection, intake.taken - connection.read)
             if connection.size:
                 self._holding[connection] = None
             else:
                 self._holding.pop(connection, None)
+
+    def _check_stuck(self, connection: Connection, unread: int) -> None:
+        """Notice more than a frame of input that yields no message. It must not get a busy agent closed instead."""
+        if unread <= UP_FRAME_BYTES_MAX + HANDSHAKE_BYTES_MAX:
+            connection.is_stuck, connection.backed_up = False, None
+            return
+        if connection.backed_up is None or connection.backed_up[0] != connection.read:
+            connection.is_stuck, connection.backed_up = False, (connection.read, self.leftovers.messages)
+        if connection.backed_up[1] < self.leftovers.rounds_ago(len(self._open)) or not self._listener.poll(0):
+            connection.is_stuck = True
 
     def _is_unfinished(self, connection: Connection, unread: int) -> bool:
         if not connection.channel:
@@ -280,10 +306,13 @@ class PortGuard:
         self._unlist(connection)
         self._unproven.discard(connection)
         self._holding.pop(connection, None)
+        for channel in connection.displaced or ():
+            self._lost.setdefault(channel, self._now())
         if connection.channel:
             self._lost.setdefault(connection.channel, self._now())
             closed = connection.tcp if connection.is_too_large else None
-            self.leftovers.add(connection.channel, Leftover(connection.user, connection.size, closed, bool(closed)))
+            left = connection.size_after_end
+            self.leftovers.add(connection.channel, Leftover(connection.user, left, closed, bool(closed and left)))
         if connection.is_too_large:
             self._report(connection, Reason.MEMORY, f" (up to {connection.size / MIB:.0f} MiB)")
 
@@ -298,9 +327,8 @@ class PortGuard:
     def _identify(self, connection: Connection, channel: bytes, user: str) -> None:
         """Record whose connection this is. A late frame of its descriptor's previous one misleads until the next."""
         self._unlist(connection)
-        if connection.channel:
-            self.leftovers.add(connection.channel, Leftover(connection.user))
         connection.channel, connection.user = channel, user
+        connection.is_exempt = self.budget is not None and self.budget.is_exempt(user)
         self._unproven.discard(connection)
         connections = self._by_user.setdefault(user, [])
         connections.append(connection)
@@ -390,7 +418,7 @@ class GuardSchedule:
         if is_stalled and (resident := self._resident()) >= max(self._lowest, self._covered) + GROWTH_BYTES:
             self._covered = resident
             for guard in self._guards:
-                guard.enforce_budget()
+                guard.enforce_budget(resident - self._lowest)
         elif not is_stalled:
             self._covered = 0
 

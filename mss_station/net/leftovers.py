@@ -63,16 +63,20 @@ class Leftovers:
         leftover.seen_at = self.messages
         leftover.size -= MEMORY_PER_BYTE * size
         leftover.read += size if size > FRAGMENT_BYTES else FRAGMENT_BYTES
-        if leftover.read <= SERVED_BYTES_WHEN_CLOSED:
+        if leftover.read <= (SERVED_BYTES if leftover.tcp is None else SERVED_BYTES_WHEN_CLOSED):
             return True
         if not leftover.is_long:
             leftover.is_long = True
             self.users.add(leftover.user)
-        return leftover.tcp is None and leftover.read <= SERVED_BYTES
+        return False
+
+    def rounds_ago(self, connections: int) -> int:
+        """Return a value of `messages` since which every queue with a whole message has been read from."""
+        return self.messages - ROUNDS * (connections + len(self.by_channel))
 
     def retire(self, connections: int, *, is_socket_empty: bool) -> list[bytes]:
         """Forget the queues that are empty, and return their channels. `connections` are open."""
-        before = self.messages - ROUNDS * (connections + len(self.by_channel))
+        before = self.rounds_ago(connections)
         empty = [
             channel
             for channel, each in self.by_channel.items()

@@ -116,7 +116,7 @@ def open_listeners(
         loop.add_reader(zap.socket, zap.answer)
 
         def guard(domain: str, listener: Listener) -> Callable[[], None]:
-            budget = MemoryBudget(registry.settings) if domain == HOSTS else None
+            budget = MemoryBudget(registry.settings, authenticator.is_exempt) if domain == HOSTS else None
             guards[domain] = PortGuard(listener, domain, authenticator.standing, metrics, loop.clock.now, budget)
             return guards[domain].close
 

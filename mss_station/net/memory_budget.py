@@ -18,46 +18,57 @@ from roamcast.transport.sockets.accepted import Intake
 
 SHARES: Final = 4
 """One key may use this fraction of the budget, and so may all unidentified connections together."""
+EXEMPT_SHARES: Final = 3
+"""The shares of a host without a quota on bytes, such as a backend with a large outbox."""
 SMALL_BYTES: Final = 2 * MIB
 """A connection of this size, which one message can reach, never has to make room for the queues of ended ones."""
 
 
 def excess(connections: Iterable[Connection], limit: int, leftovers: int, ceiling: int) -> list[Connection]:
-    """Return the connections to close, the largest first.
+    """Return the connections to close: the stuck ones before the others, and the largest first.
 
     Args:
         limit: The budget.
         leftovers: The memory of the queues of ended connections.
         ceiling: An independent upper bound of the sum. The sizes overstate large frames and shared ones.
     """
-    ordered = sorted(connections, key=attrgetter("size"), reverse=True)
+    ordered = sorted(connections, key=attrgetter("is_stuck", "size"), reverse=True)
     by_user: Counter[str] = Counter()
     for each in ordered:
         by_user[each.user] += each.size
     chosen, kept = [], []
     for each in ordered:
-        if min(by_user[each.user], ceiling) > limit // SHARES:
+        if min(by_user[each.user], ceiling) > limit // SHARES * (EXEMPT_SHARES if each.is_exempt else 1):
             by_user[each.user] -= each.size
             chosen.append(each)
         else:
             kept.append(each)
     total = by_user.total()
     for each in kept:
-        if min(total + (leftovers if each.size > SMALL_BYTES else 0), ceiling) <= limit:
-            break
-        total -= each.size
-        chosen.append(each)
+        if min(total + (leftovers if each.size > SMALL_BYTES else 0), ceiling) > limit:
+            total -= each.size
+            chosen.append(each)
     return chosen
 
 
 class MemoryBudget:
-    """The sizes of the hosts' connections. A second thread may call `enforce` while the station's is held up."""
+    """The sizes of the hosts' connections. A second thread may call `enforce` while the station's is held up.
 
-    def __init__(self, settings: Callable[[], Settings], resident: Callable[[], int] = resident_bytes) -> None:
+    Args:
+        is_exempt: Returns whether the host with a User-Id has no quota on bytes.
+    """
+
+    def __init__(
+        self,
+        settings: Callable[[], Settings],
+        is_exempt: Callable[[str], bool],
+        resident: Callable[[], int] = resident_bytes,
+    ) -> None:
         self.written: defaultdict[bytes, int] = defaultdict(int)
         """By channel: the size on the wire of the frames that libzmq has accepted. Senders add to it."""
         self.backlog_bytes: Callable[[bytes], int] = lambda channel: 0
         """Returns the size of the frames that wait for room in a channel's queue."""
+        self.is_exempt = is_exempt
         self._settings = settings
         self._resident = resident
 
@@ -75,14 +86,14 @@ class MemoryBudget:
         unsent = self.written.get(channel, 0) + self.backlog_bytes(channel) - intake.sent
         output = max(0, unsent - self._settings().window_bytes - DOWN_FRAME_BYTES_MAX)
         connection.size = connection.input_size(intake) + output
-        return int(MEMORY_PER_BYTE * intake.waiting) + output
+        return int(MEMORY_PER_BYTE * intake.waiting) + min(output, intake.unsent)
 
     def enforce(self, connections: Iterable[Connection], leftovers: int) -> None:
         """Measure the connections, and shut down those that do not fit."""
         measured, outside = [], 0
         for each in connections:
             if each.is_too_large:
-                leftovers += each.size
+                leftovers += each.size_after_end
             elif (intake := each.tcp.intake()) is not None:
                 outside += self.weigh(each, intake)
                 measured.append(each)

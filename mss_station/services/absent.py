@@ -13,8 +13,10 @@ from typing import Final
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.absence import LastSeen
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
+from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 from roamcast.mss_station.errors import NotNow, StationStarting
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.clock import utc_text
@@ -79,8 +81,10 @@ class AbsentHosts:
 
     def _scan(self, client: Client, since: int) -> Iterator[None]:
         names: dict[int, list[str]] = {}
+        backends = self._registry.host_set([GROUP_PREFIX + BACKEND])  # all users' messages may be waiting for one
         for count, number in enumerate(self._engine.core.absences().hosts(), 1):
-            if (host := self._registry.numbered(number)) is not None and (last := self._last_seen(host)).at <= since:
+            host = None if number in backends else self._registry.numbered(number)
+            if host is not None and (last := self._last_seen(host)).at <= since:
                 names.setdefault(last.known_at, []).append(host.name)
             if not count % SLICE_HOSTS:
                 yield

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from roamcast.mh_agent import AgentSettings
 from roamcast.middleware.model.host_frames import Data, Ping
 from roamcast.middleware.model.settings import MIB
 from roamcast.mss_station.testing import LocalGroup
@@ -68,7 +69,7 @@ def test_forty_accounts_flood_a_station_with_four_times_the_budget_as_its_limit(
                             host.tcp.shutdown(socket.SHUT_WR)
             together.wait(5 * TIMEOUT_S)
 
-    settings = {"connection-memory-max": budget_mib * MIB}
+    settings = {"connection-memory-max": budget_mib * MIB, "sender-byte-rate": 0 if budget_mib == 512 else "64KiB"}
     with (
         LocalGroup(1, hosts=[*names, "bystander"], settings=settings, proxies=False) as group,
         ThreadPoolExecutor(ACCOUNTS) as pool,
@@ -109,3 +110,13 @@ def test_agents_send_their_whole_outboxes_at_once(agents, budget_mib):
         (station,) = group.stations
         print(f"peak {peak_bytes(station) // MIB} MiB, {len(closed_for_memory(station))} agents closed")
         assert budget_mib < 512 or not closed_for_memory(station)
+
+
+@pytest.mark.parametrize("settings", [{}, {"sender-byte-rate": "64KiB", "quota-exempt": "backend"}])
+def test_a_backend_sends_an_outbox_of_200_mb_on_one_connection(settings):
+    with LocalGroup(1, hosts=["ann"], settings=settings, proxies=False) as group:
+        backend = group.agent("backend", settings=AgentSettings(outbox_bytes=300 * MIB))
+        backend.suspend()
+        receipts = [backend.send("ann", bytes(250_000)) for _ in range(800)]
+        backend.resume()
+        assert receipts[-1].wait(3 * TIMEOUT_S) == "stored" and not closed_for_memory(group.stations[0])

@@ -175,6 +175,7 @@ def test_only_the_hosts_that_were_absent_all_the_time_are_erased(tmp_path, monke
                 stored(agent.send("unused", "hello"))
         idle = group.agent("idle", "s2")
         s1.admin.hosts.revoke("revoked")
+        s1.admin.hosts.enrol("office", groups=["backend"])
         homes = "SELECT json_extract(CAST(content AS TEXT), '$[7]') FROM host_state"
         until(lambda: query(s1, homes).count(s2.slot) == 2, "s1 knows of the sessions at s2")
 

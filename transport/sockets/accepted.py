@@ -40,6 +40,8 @@ class Intake(NamedTuple):
     """The bytes that the kernel holds for libzmq to read."""
     sent: int
     """The bytes that the client's machine has acknowledged."""
+    unsent: int
+    """The bytes that the kernel holds for the client."""
 
     @property
     def is_authenticated(self) -> bool:
@@ -78,10 +80,13 @@ class Accepted:
             with suppress(OSError, struct.error), borrowed_socket(self.descriptor) as connection:
                 info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size)
                 sent, received = TCP_COUNTS.unpack(info)
-                (waiting,) = struct.unpack("i", fcntl.ioctl(self.descriptor, termios.FIONREAD, bytes(4)))
+                waiting, unsent = self._queued(termios.FIONREAD), self._queued(termios.TIOCOUTQ)
                 if self.is_open:
-                    return Intake(received - waiting, waiting, sent)
+                    return Intake(received - waiting, waiting, sent, unsent)
         return None
+
+    def _queued(self, request: int) -> int:
+        return int.from_bytes(fcntl.ioctl(self.descriptor, request, bytes(4)), sys.byteorder)
 
     def shut_down(self, *, discard_output: bool = False) -> None:
         """End the connection. libzmq then discards its unfinished message, and closes the descriptor."""

@@ -75,6 +75,8 @@ class Holds:
         self._full: Collection[str] = ()
         self._held: set[str] = set()
         """The senders for which an API has accepted a hold."""
+        self._stuck: set[str] = set()
+        """The senders whose failed rows alone fill their share."""
         self._renew_at = self._log_at = -math.inf
         self._has_answered = False
 
@@ -85,6 +87,10 @@ class Holds:
             waiting, failed = full[sender]
             text = "share_full: %s has at least %d waiting and %d failed rows of %d bytes; asking for a hold"
             _log.warning(text, sender, waiting.rows, failed.rows, waiting.size + failed.size)
+        stuck = {sender for sender in wanted if not full[sender][0].rows}
+        for sender in sorted(stuck - self._stuck):
+            _log.warning("share_failed: %s stays held until you retry or delete its failed rows", sender)
+        self._stuck = stuck
         self._full, now = wanted, time.monotonic()
         try:
             if not self._has_answered:  # reveals a wrong address or token before the first flood
@@ -96,6 +102,8 @@ class Holds:
         except NoAnswer as error:
             self.fail(str(error))
         else:
+            if self._progress.are_holds_failing:
+                _log.info("holds_restored: an API accepts holds again")
             self._progress.are_holds_failing = False
         self._progress.senders_over_share = len(wanted)
 

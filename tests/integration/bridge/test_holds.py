@@ -146,16 +146,18 @@ def test_messages_flow_while_the_api_refuses_the_token_or_hangs(site):
     api.process.send_signal(signal.SIGCONT)
     site.wait_held(eve)
     until(lambda: not bridge.metrics()["holds_failing"], "the failure ends")
+    assert "holds_restored" in bridge.output()
 
 
 @pytest.mark.long
 def test_a_sender_whose_rows_were_set_aside_is_held_until_they_are_deleted(site):
-    site.holding_bridge("--share-max=3")
+    bridge = site.holding_bridge("--share-max=3")
     eve = site.phone()
     for _ in range(3):
         store(eve, "bad")
         site.rows(1, "SELECT roamcast.fail(id, 'invalid', attempts_max => 1) FROM roamcast.claim(1)")
     site.wait_held(eve)
+    until(lambda: f"share_failed: {eve.name} " in bridge.output(), "the log has the remedy")
     receipt = eve.send("backend", "good")
     wait_stopped(site.group.station("s1"), eve)
     site.sql(

@@ -33,6 +33,7 @@ def group(make_group: Callable[[int], Group], monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(guard, "GROWTH_BYTES", -1 << 40)  # the test process has freed memory, and need not grow
     group = make_group(1)
     group.configure("connection-memory-max", "32MiB")
+    group.configure("sender-byte-rate", "1GiB")
     group.start("s1")
     return group
 
@@ -96,6 +97,21 @@ def test_small_frames_count_at_their_size_in_memory_even_while_the_loop_is_held_
     connect("eve")
 
 
+def test_an_unfinished_message_is_closed_before_a_larger_burst(group: Group, connect: Connect) -> None:
+    station, ann, names = group.running["s1"], connect("ann"), [f"eve{index}" for index in range(6)]
+    for name in names:
+        connect(name).send(PART, 4, MORE)
+    until(lambda: station.call(lambda engine: all(connection_of(engine, name).is_stuck for name in names)))
+    frames = ann.seal(PING, 44_000)
+
+    def stall(engine: Engine) -> bool:
+        ann.tcp.sendall(frames)
+        until(lambda: any(connection_of(engine, name).is_too_large for name in (*names, "ann")))
+        return connection_of(engine, "ann").is_too_large
+
+    assert not station.call(stall)
+
+
 def test_handshake_properties_count(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "HANDSHAKE_BYTES_MAX", MIB)  # as if no measurement fell into the handshake
     properties = [b"X-%x:1" % number for number in range(21_000)]
@@ -149,3 +165,12 @@ def test_an_agent_that_is_closed_loses_nothing(group: Group) -> None:
             message.ack()
         assert {receipt.wait(PATIENCE_S) for receipt in receipts} == {"stored"}
     assert closed(station)["memory"] >= 1
+
+
+@pytest.mark.parametrize("bystander", [None])
+def test_growth_in_a_stall_that_no_connection_explains_closes_all(group: Group, connect: Connect, caplog) -> None:
+    station, idle = group.running["s1"], connect("idle")
+    station.call(lambda engine: engine.hosts._guard.enforce_budget(31 * MIB))
+    assert "the station is held up" not in caplog.text
+    station.call(lambda engine: engine.hosts._guard.enforce_budget(40 * MIB))
+    idle.wait_closed()

@@ -22,7 +22,8 @@ class Part(bytes):
         return DESCRIPTOR if option == guard.SRCFD else self.decode()
 
 
-def test_the_last_frames_of_a_revoked_host_end_no_other_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def rig(monkeypatch: pytest.MonkeyPatch):
     tcp, clock, revoked = MagicMock(descriptor=DESCRIPTOR), SimpleNamespace(now=0), set()
     monkeypatch.setattr(guard, "HandshakeMonitor", MagicMock())
     monkeypatch.setattr(guard.Accepted, "find", lambda *_: tcp)
@@ -33,6 +34,11 @@ def test_the_last_frames_of_a_revoked_host_end_no_other_connection(monkeypatch: 
         MagicMock(),
         lambda: clock.now,
     )
+    return port, tcp, clock, revoked
+
+
+def test_the_last_frames_of_a_revoked_host_end_no_other_connection(rig) -> None:
+    port, tcp, clock, revoked = rig
     port._accepted(DESCRIPTOR)
     port.received(b"eve", Part(b"host:eve/key"))
     revoked.add("host:eve/key")
@@ -43,3 +49,14 @@ def test_the_last_frames_of_a_revoked_host_end_no_other_connection(monkeypatch: 
     clock.now += guard.FAREWELL
     port.expire()
     tcp.shut_down.assert_not_called()
+
+
+def test_a_late_first_frame_costs_the_next_connection_no_frames_and_no_count(rig) -> None:
+    port, *_ = rig
+    port._accepted(DESCRIPTOR)
+    port._ended(DESCRIPTOR)
+    port._accepted(DESCRIPTOR)
+    port.received(b"ann", ann := Part(b"host:ann/key"))
+    port.received(b"eve", Part(b"host:eve/key"))
+    assert all(port.received(b"ann", ann) for _ in range(5_000))
+    assert port._open[DESCRIPTOR].read == 5_001 * guard.wire_bytes(len(ann))
