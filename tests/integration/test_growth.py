@@ -33,7 +33,7 @@ def test_two_bridges_in_one_database_forward_once_and_in_order(tmp_path, databas
         db = stack.enter_context(psycopg.connect(database, autocommit=True))
         until(lambda: db.execute("SELECT count(*) FROM east.inbox").fetchone()[0] == 3, "the messages to arrive")
         with db.transaction(force_rollback=True):  # a worker that crashes
-            assert db.execute(forward).rowcount == 3
-        assert [db.execute(forward).rowcount for _ in range(2)] == [3, 0]
+            assert db.execute(forward).rowcount == 1
+        assert [db.execute(forward).rowcount for _ in range(4)] == [1, 1, 1, 0]
         received = [bob.receive(TIMEOUT_S) for _ in range(3)]
         assert [(each.text, each.headers["from"]) for each in received] == [(t, "ada") for t in ("one", "two", "three")]
