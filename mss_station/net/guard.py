@@ -33,7 +33,9 @@ from roamcast.transport.sockets.station import HOSTS, WRONG_KEY, HandshakeMonito
 HANDSHAKE_BYTES_MAX: Final = 8 << 10
 FIRST_FRAME_BYTES_MAX: Final = 1 << 20
 UNREAD_BYTES_MAX: Final = 20 << 20
-"""With a budget, this applies only while no frame waits, so that a busy station ends no connection of an agent."""
+"""The limit on a port without a budget."""
+UNFINISHED_BYTES_MAX: Final = 2 << 20
+"""The limit of a stuck connection. If its message ended, all other hosts would wait while its parts are skipped."""
 CONNECTIONS_PER_KEY_MAX: Final = 4
 FIRST_FRAME_WAIT: Final = 60 * SECOND
 """Twice the time for a handshake. Until its first frame, the station cannot tell whose connection it is."""
@@ -265,9 +267,9 @@ class PortGuard:
     def _is_unfinished(self, connection: Connection, unread: int) -> bool:
         if not connection.channel:
             return unread > FIRST_FRAME_BYTES_MAX
-        if unread <= UNREAD_BYTES_MAX or self._standing(connection.user) is Standing.TRUSTED:
-            return False
-        return self.budget is None or not self._listener.poll(0)
+        if self.budget is not None:
+            return connection.is_stuck and unread > UNFINISHED_BYTES_MAX
+        return unread > UNREAD_BYTES_MAX and self._standing(connection.user) is not Standing.TRUSTED
 
     def report_other_protocols(self) -> None:
         """Log the connections that began with something other than a ZeroMQ greeting.

@@ -35,7 +35,7 @@ ROWS = [[cell.strip() for cell in line.split("|")[1:-1]] for line in PAGE.splitl
 FIXED = {
     "Bytes from a client before it is authenticated": guard.HANDSHAKE_BYTES_MAX,
     "Bytes from a client before its first frame is read": guard.FIRST_FRAME_BYTES_MAX,
-    "Bytes of an unfinished multipart message": guard.UNREAD_BYTES_MAX,
+    "Bytes of an unfinished multipart message": guard.UNFINISHED_BYTES_MAX,
     "Surplus parts of one message": hosts.PARTS_MAX,
     "Time until a connection's first frame": guard.FIRST_FRAME_WAIT,
     "Connections of one host that have sent a frame": guard.CONNECTIONS_PER_KEY_MAX,

@@ -30,7 +30,7 @@ ACCOUNTS = 40
 PING = encode_up(Ping(1, 0))
 FLOODS = {
     "unfinished": (bytes(250_000), 76, MORE),
-    "unfinished small parts": (b"x", 150_000, MORE),
+    "unfinished small parts": (b"x", 50_000, MORE),  # below the limit of one message, so that only the sum counts
     "small frames": (PING, 150_000, 0),
     "large frames": (encode_up(Data(1, 1, 0, None, bytes(250_000))), 76, 0),
 }
@@ -42,7 +42,9 @@ def peak_bytes(station: LocalStation) -> int:
 
 
 def closed_for_memory(station: LocalStation) -> set[str]:
-    return set(re.findall(r"connection_closed: host '(\w+)'.*connection-memory-max", station.output()))
+    return set(
+        re.findall(r"connection_closed: host '(\w+)'.*(?:connection-memory-max|finishing a message)", station.output())
+    )
 
 
 @pytest.mark.parametrize(

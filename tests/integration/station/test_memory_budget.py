@@ -11,6 +11,7 @@ import pytest
 from roamcast.mh_agent import Agent
 from roamcast.middleware.model.host_frames import Ping
 from roamcast.middleware.model.settings import MIB
+from roamcast.mss_station import Admin
 from roamcast.mss_station.net import guard
 from roamcast.mss_station.net.connection import Connection
 from roamcast.mss_station.net.hosts import PARTS_MAX
@@ -110,6 +111,15 @@ def test_an_unfinished_message_is_closed_before_a_larger_burst(group: Group, con
         return connection_of(engine, "ann").is_too_large
 
     assert not station.call(stall)
+
+
+def test_an_unfinished_message_is_closed_long_before_the_budget_is_used(group: Group, connect: Connect) -> None:
+    station, eve = group.running["s1"], connect("eve")
+    Admin(group.path("s1")).settings.set("connection-memory-max", "512MiB")
+    with suppress(ConnectionError):
+        eve.send(PART, 9, MORE)
+    eve.wait_closed()
+    assert until(lambda: closed(station)) == {"unfinished": 1}
 
 
 def test_handshake_properties_count(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
