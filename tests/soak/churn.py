@@ -23,6 +23,8 @@ ROUND_WITHOUT_S3 = 4
 SENDERS = 10
 STARTS = 5
 GROWTH_MAX = 1.2
+HISTORY = "SELECT count(*) FROM lan_history WHERE key NOT GLOB 'logs/*' AND key NOT GLOB 'groups/*'"
+"""The last round's memberships are deleted just before the clocks advance, so they may go now or a round later."""
 
 Figures = dict[str, float]
 
@@ -72,7 +74,7 @@ def _measure(group: AgeingGroup) -> Figures:
     return {
         "memory, MiB": resident_kib(s1.process.pid) / 2**10,
         "store, MiB": query(s1, "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")[0] / 2**20,
-        "rows of the history": query(s1, "SELECT count(*) FROM lan_history WHERE key NOT GLOB 'logs/*'")[0],
+        "rows of the history": query(s1, HISTORY)[0],
         "start, s": statistics.median(elapsed for elapsed, _ in starts),
         "start, CPU s": statistics.median(cpu for _, cpu in starts),
     }
