@@ -353,7 +353,8 @@ class PortGuard:
             return
         if connection.channel:
             self.leftovers.by_channel[connection.channel].tcp = connection.tcp
-        connection.tcp.shut_down(discard_output=reason is Reason.SURPLUS)
+        # Without a reset, a client that has filled the TCP window stays blocked in its write.
+        connection.tcp.shut_down(discard_output=reason in (Reason.SURPLUS, Reason.UNFINISHED))
         self._report(connection, reason)
 
     def _report(self, connection: Connection, reason: Reason, detail: str = "") -> None:
