@@ -22,6 +22,8 @@ class Group:
     """Slot of each station that the configuration lists as ended -> slot of its successor, or 0 if it was lost."""
     lost: list[int] = field(default_factory=list)
     """Slots of the stations that an operator has declared lost."""
+    forgotten: dict[int, int] = field(default_factory=dict)
+    """Number of each revoked host whose record the configuration has deleted -> the time of the deletion."""
 
     may_fail_over: bool = False
     """Whether a message can enter the log at two stations. Its timestamp is the same in both, but not its slot."""

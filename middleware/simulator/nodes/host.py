@@ -72,6 +72,8 @@ class HostNode:
         self.radio_on = True
         self.vanished = False
         self.left = False
+        """Whether the membership has ended, at the host's request or by a revocation."""
+        self._wants_to_leave = False
         self.offers_token = False
         """Whether the agent supports the resume token. Otherwise it behaves like one of release 0.1.0."""
         self.offers_wildcards = False
@@ -112,6 +114,11 @@ class HostNode:
         return self.number >> 32
 
     @property
+    def is_revoked(self) -> bool:
+        """Whether an operator has ended the membership."""
+        return self.left and not self._wants_to_leave
+
+    @property
     def is_current(self) -> bool:
         """Whether the agent offers the current host link, and so understands lifetimes."""
         return self.offers_token or self.offers_wildcards
@@ -135,7 +142,7 @@ class HostNode:
         self._trace.report("boot", self.name)
         self.core = self._new_core()
         self.act(lambda core: core.start())
-        if self.left:
+        if self._wants_to_leave:
             self.act(lambda core: core.leave())
 
     def _new_core(self) -> AgentCore:
@@ -182,10 +189,15 @@ class HostNode:
 
     def leave(self) -> None:
         """End the host's membership. The application repeats the request after each restart."""
+        self.revoke()
+        self._wants_to_leave = True
+        self.act(lambda core: core.leave())
+
+    def revoke(self) -> None:
+        """Tell the checker that the membership has ended. The application does not know, and keeps running."""
         if not self.left:
             self.left = True
             self._trace.report("left", self.name)
-        self.act(lambda core: core.leave())
 
     # ---- radio ----
 

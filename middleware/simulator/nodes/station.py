@@ -57,6 +57,11 @@ def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
     """Ignore an effect that is meant for the operator."""
 
 
+def _marks(host: int) -> tuple[tuple[str, tuple[int]], ...]:
+    """Return the inputs by which the configuration marks a host as revoked and erased."""
+    return ("revoke", (host,)), ("erase", (host,))
+
+
 def header_only(row: Row, view: View) -> frozenset[int]:
     """Place no body at any peer, so that every station that needs one must pull it."""
     return frozenset()
@@ -119,6 +124,9 @@ class StationNode:
         self._zero = 0
         self._linked = False
         self._inbox: list[tuple[str, tuple[Any, ...]]] = []
+        self._actions: list[Callable[[StationCore], None]] = []
+        self._forgetting: list[int] = []
+        """The hosts whose record has left the configuration, and whose state may still be on the disk."""
         self._tick_at: int | None = None
         self._channels: dict[Channel, Connection] = {}
         self._full: dict[Channel, None] = {}
@@ -178,6 +186,8 @@ class StationNode:
             self.put("enrol", number, name)
         for method, arguments in self._configuration:
             self.put(method, *arguments)
+        if self._forgetting:
+            self.put("forget", tuple(self._forgetting))
         self._unlogged = []
         if not self.log and self.core.joining_station is None:
             begin_log(self.core.station)
@@ -317,6 +327,26 @@ class StationNode:
         if self.up:
             self.put("enrol", number, name)
 
+    def revoke(self, number: int, erases: bool) -> None:
+        """Revoke a host, now and after every later start. If `erases`, also delete what the station retains of it."""
+        self.configure("revoke", number)
+        if erases:
+            self.configure("erase", number)
+
+    def forget(self, number: int) -> None:
+        """Remove a revoked host from the configuration, and let the core delete its state."""
+        self.known.pop(number, None)
+        self._configuration = [each for each in self._configuration if each not in _marks(number)]
+        self._forgetting.append(number)
+        if self.up:
+            self.put("forget", (number,))
+
+    def in_next_tick(self, action: Callable[[StationCore], None]) -> None:
+        """Call `action` with the core in its next tick, as a service does. Nothing happens if the station is down."""
+        if self.up:
+            self._actions.append(action)
+            self._wake(self._world.now)
+
     def put(self, method: str, *arguments: Any) -> None:
         """Queue a call of the core's `method` and schedule a tick."""
         self._inbox.append((method, arguments))
@@ -383,6 +413,8 @@ class StationNode:
         core.begin(self._world.now - self._zero, WALL_ZERO + self._world.now + self._skew)
         for method, arguments in inbox:
             getattr(core, method)(*arguments)
+        while self._actions:
+            self._actions.pop(0)(core)
         core.expire()
         effects = core.flush()
         self._full.clear()
@@ -415,6 +447,9 @@ class StationNode:
             for number in [number for number in self._enrolling if number in enrolled]:
                 _, done = self._enrolling.pop(number)
                 done()
+        if self._forgetting:
+            self.disk.sync()
+            self._forgetting = [number for number in self._forgetting if number in self.disk.state.hosts]
         if self._late is not None and core.begin_denial_check():
             self._late.begin_check()
         deadline = core.next_deadline()

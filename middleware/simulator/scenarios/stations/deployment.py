@@ -48,6 +48,8 @@ class Deployment:
         """Whether the fault phase has ended."""
         self.enrolled = 0
         """Number of enrolments requested so far."""
+        self.revoked: dict[int, bool] = {}
+        """Number of each host that the configuration marks as revoked -> whether it is also erased."""
         model = options.link_model()
         self.radio = RadioNet(world, trace, model, stream(seed, "radio"))
         self.wired = WiredNet(world, model, stream(seed, "wired"), group.stations)
@@ -103,7 +105,9 @@ class Deployment:
             raise Violation("slot assigned twice", [f"station {sponsor} admits a second station as {slot}"])
         view = View(tuple(sorted((sponsor, slot))), serving=False, sponsor=sponsor)
         node = self._make_station(slot, (), DurableState(view=view))
-        node.known = {host.number: host.name for host in self.group.hosts}
+        node.known = {host.number: host.name for host in self.group.hosts if host.number not in self.group.forgotten}
+        for number, erases in self.revoked.items():
+            node.revoke(number, erases)
         node.faults = self.station_faults()
         self.permissions.initialise(node)
         for ended, successor in self.group.ended.items():

@@ -19,6 +19,7 @@ from roamcast.middleware.simulator.scenarios.stations.deployment import Deployme
 from roamcast.middleware.simulator.scenarios.stations.layouts import draw_layout
 from roamcast.middleware.simulator.scenarios.stations.live_clocks import COMPARE_INTERVAL, WRONG_TIME_MAX, LiveClocks
 from roamcast.middleware.simulator.scenarios.stations.operators import Operators
+from roamcast.middleware.simulator.scenarios.stations.revocations import Revocations
 
 
 class Adversary:
@@ -60,6 +61,7 @@ class Adversary:
         self._repeat("naps", options.naps_count, self._nap)
         self._repeat("wipes", options.wipes_count, self._wipe)
         self._repeat("leaves", options.leaves_count, self._leave)
+        self._repeat("revocations", options.revocations_count, Revocations(self._seed, self._deployment).revoke)
         self._repeat("enrolments", options.late_hosts, self._enrol)
         self._repeat("changes", options.changes_count, self._change)
         self._repeat("rights", options.rights_count, self._permissions.toggle)

@@ -72,6 +72,12 @@ class Options(RunOptions):
     """Deletions of a host's state."""
     leaves_count: int
     """Hosts that end their membership."""
+    revocations_count: int
+    """Hosts that an operator revokes."""
+    erase: float
+    """Probability that a revoked host is also erased."""
+    forget: float
+    """Probability that the stations later forget a revoked host."""
     vanish: bool
     """Whether one host never comes back."""
     away: float
@@ -370,6 +376,9 @@ def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:
         "naps_count": effort * pick("naps", 0, 1, 4),
         "wipes_count": pick("wipes", 0, 0, 0, 0, 1, 2),
         "leaves_count": pick("leaves", 0, 0, 0, 0, 0, 1),
+        "revocations_count": 0,
+        "erase": pick("erase", 0.0, 0.5, 1.0),
+        "forget": pick("forget", 0.5, 1.0),
         "vanish": between("vanish", 0, 9) == 0,
         "away": pick("away", 0.0, 0.3, 0.6, 1.0),
         "restart_empty": pick("restart_empty", True, False),

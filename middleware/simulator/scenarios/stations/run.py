@@ -198,8 +198,9 @@ class Simulation(Run[Options]):
                 host.set_radio(False)
             else:
                 self._bring_back(host)
-        if options.vanish:
-            host = rng.choice(self.hosts)
+        vanishing = [rng.choice(self.hosts)] if options.vanish else []
+        # A revoked agent never stops asking for a session, so the links would not become idle.
+        for host in [*vanishing, *(host for host in self.hosts if host.is_revoked)]:
             host.kill()
             host.vanished = True
         self._wait(
