@@ -1,8 +1,9 @@
 -- The hosts whose history goes beyond what the logs show. doubts.sql draws the conclusions.
 
 -- table clients_ahead if any('journal_rows')
--- The clients whose journals have a session or a position that the logs do not reach. Sessions before a client's first
--- logged one may have been settled, and an earlier day's gap explains what happened during it.
+-- One row for each client whose journal has a session or a position that the stations' logs do not reach, with the
+-- first such delivery. Sessions before the client's first logged one do not count, because they may have been settled.
+-- Nor do deliveries that happened during a gap of an earlier day.
 SELECT g.client, min(g.place) AS place, min_by(g.wall, g.log) AS wall
 FROM {{ ref('journal_rows') }} g
 LEFT JOIN {{ ref('logged_sessions') }} s ON s.client = g.client AND s.epoch = g.epoch
@@ -15,13 +16,19 @@ GROUP BY g.client
 
 -- check journal_ahead if any('clients_ahead')
 -- says the journal of {host} continues at {place:place}, which the stations' logs do not reach
--- Just before midnight, the host's clock may merely be behind the station's.
+-- Finds a lack of evidence: a journal records deliveries beyond the end of the stations' logs. Just before midnight
+-- this is only information, because the host's clock may merely be behind the station's.
+-- Example: ada's journal has a delivery at position 9 of station 1, whose uploaded log ends at position 6.
 SELECT if(wall >= {{ edge }}, 'info', 'undecided') AS severity, client, place, wall
 FROM {{ ref('clients_ahead') }}
 
 -- table orphaned_sessions
--- The sessions that continue a history whose end the logs may lack: the previous session is in no log, its station has
--- logged no handoff, or it belongs to an earlier incarnation. The clocks may disagree on whether one `is_late`.
+-- One row for each session that continues a history whose end the logs may lack. Either the previous session is in no
+-- log, or it was at another station (`former`) that has logged no handoff, or it belongs to an earlier incarnation.
+-- `former` is null in the first and the last case.
+--
+-- A session `is_late` if it began within the margin before midnight. The clocks may disagree on that, so it is also
+-- late if its base covers an entry from that time.
 WITH departures AS (SELECT client, station, max(epoch) AS epoch FROM {{ ref('handoffs') }} GROUP BY client, station),
 late_sessions
     AS (SELECT DISTINCT b.session
@@ -36,5 +43,7 @@ WHERE if(s.previous_epoch = 0, l.turn > 1 OR l.join_rank <> 0, p.epoch IS NULL
     OR (p.station <> s.station AND coalesce(d.epoch, 0) <= p.epoch))
 
 -- view straddlers if until and any('orphaned_sessions', 'is_late')
--- Each log ends at its own midnight, so it may lack what these clients did before they moved. The next night has that.
+-- One row for each client that changed station or incarnation around midnight, and whose earlier history may be
+-- incomplete. Each station ends the day by its own clock, so the client's last events at the old station may be in
+-- tomorrow's log. The next night reads those.
 SELECT DISTINCT client FROM {{ ref('orphaned_sessions') }} WHERE is_late

@@ -3,12 +3,15 @@
 -- Deliveries from a station's order are derived from the audience, so only spools and journals can show another one.
 
 -- view early_bases
--- The sessions whose base does not cover all that was sent before their host's enrolment.
+-- One row for each session and origin for which the base is below the base of the host's enrolment. Such a session may
+-- deliver messages from before the enrolment. Only a host's first incarnation is considered.
 SELECT b.client FROM {{ ref('bases') }} b JOIN {{ ref('lifetimes') }} l ON l.client = b.client
 WHERE l.is_enrolled AND l.turn = 1 AND b.base < {{ pick('l.start', 'b.slot') }}
 
 -- check not_owed if any('journals') or any('early_bases')
 -- says host {host} received {message}, which was sent before it was enrolled
+-- Finds a broadcast that a host received although it was sent before the host's enrolment.
+-- Example: ada broadcasts m, then bob is enrolled. His first session has a base below m, and he acknowledges m.
 SELECT d.client, d.station, d.id AS message, d.place, d.wall
 FROM {{ ref('deliveries') }} d JOIN {{ ref('lifetimes') }} l ON l.client = d.client
 JOIN {{ ref('entries') }} x ON x.id = d.id
@@ -16,7 +19,8 @@ WHERE l.is_enrolled AND l.turn = 1 AND d.position > 0 AND x.kind = {{ Kind.BROAD
     AND {{ n_of('d.id') }} <= {{ pick('l.start', slot_of('d.id')) }}
 
 -- table listed if any('spools') or any('journals')
--- The deliveries that a spool or a journal names.
+-- One row for each delivery that a spool or a journal names explicitly, with the message's audience and sender. All
+-- other deliveries are derived from a range of positions, so they cannot have the wrong audience.
 SELECT d.*, x.scope, x.target, {{ each('x.position#') }}, x.slot, x.n, sender.host AS sender_host, c.host
 FROM {{ ref('deliveries') }} d
 JOIN {{ ref('clients') }} c ON c.client = d.client
@@ -26,7 +30,10 @@ WHERE d.position < 0 OR d.station = 0
 
 -- check invented if any('listed', 'message IS NULL')
 -- says host {host} received {message} by station {station}, but no station has logged that message
--- The only copy may be in a log that is missing or was lost. Just before midnight, it may be in the next day's.
+-- Finds a delivery, in a spool or a journal, of an entry that no station has logged. It is undecided if the only copy
+-- may be in a log that is missing or was lost. Just before midnight it is not reported, because the entry may be in the
+-- next day's log.
+-- Example: bob's spool lists entry 7 of station 1, whose complete log ends with entry 5.
 SELECT client, station, id AS message, place, wall,
     if({{ among(slot_of('id'), gaps_of_day | list + lost | list) }}
         OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), last_unknown, 0) }}, 'undecided', 'violation') AS severity
@@ -35,6 +42,9 @@ WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0)
 
 -- check below_window if floor and any('listed', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
+-- Finds a lack of evidence: a spool or a journal names messages that an earlier night has settled and did not carry for
+-- this host, so their order cannot be checked.
+-- Example: Monday's night settles m and carries nothing for bob. On Tuesday, station 2 replays m from bob's spool.
 SELECT 'undecided' AS severity, d.client, min_by(d.station, d.place) AS station, min_by(d.id, d.place) AS message,
     min(d.place) AS place, min_by(d.wall, d.place) AS wall, count(*) AS count
 FROM {{ ref('listed') }} d JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
@@ -43,14 +53,17 @@ GROUP BY d.client
 
 -- check not_meant if any('listed')
 -- says host {host} received {message}, which is not for it
+-- Finds a delivery of another host's direct message or subscription change, or of an entry that is for no host at all.
+-- Example: ada sends a direct message to bob, and cid's journal shows that cid received it.
 SELECT client, station, id AS message, place, wall
 FROM {{ ref('listed') }}
 WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host)
     OR (scope = {{ TO_SENDER }} AND sender_host <> host)
 
 -- table unsubscribed if any('listed', 'scope = ' ~ TO_TOPIC)
--- Topic messages that no subscription allowed. If no change is known on the topic, or on its wildcard, and the host's
--- history begins before the logs, it may have been subscribed.
+-- One row for each delivery of a topic message, in a spool or a journal, that no known subscription allowed. It
+-- `is_unknown` if the host may have been subscribed all the same: no change is known on the topic, or on its wildcard,
+-- and the host's subscriptions from before these logs are unknown.
 WITH published AS (
     SELECT d.*, s.session, s.station AS session_station, d.n > {{ item('s.base', 'd.slot') }} AS is_uncovered
     FROM {{ with_via(ref('listed'), 'target') }} d
@@ -73,7 +86,8 @@ in_spool AS (
     JOIN {{ ref('changes') }} c ON c.client = sc.client AND c.topic = sc.topic AND c.change = sc.change
     WHERE d.position < 0
     GROUP BY d.client, d.place, d.id, d.via),
--- Without one, it is judged in the earlier session that spooled it, and its SUB must not have ended since.
+-- If no change precedes it in the spool, the earlier session that spooled it decides, and its SUB must not have ended
+-- since.
 origins AS (
     SELECT d.client, d.place, d.id, d.message, d.epoch, d.via, max(s.session) AS session
     FROM published d
@@ -110,8 +124,12 @@ WHERE d.via = d.target AND NOT coalesce(r.is_allowed, false)
 
 -- check not_subscribed if any('unsubscribed')
 -- says host {host} received {message} on {topic:topic} at {place:place} ({station:source}), where it was not subscribed to it
+-- Finds a topic message that a host received while it was not subscribed to the topic.
+-- Example: bob unsubscribes from news, ada then publishes m on news, and bob's journal has m.
 SELECT * FROM {{ ref('unsubscribed') }} WHERE NOT is_unknown
 
 -- check subscription_unknown if any('unsubscribed')
 -- says host {host} received {message} on {topic:topic} at {place:place} ({station:source}), and its earlier subscriptions are unknown
+-- Finds a lack of evidence: a host received a topic message, and may have subscribed before the logs begin.
+-- Example: the logs begin with bob's fifth session, and show no SUB of his. His journal has ada's message on news.
 SELECT 'undecided' AS severity, * FROM {{ ref('unsubscribed') }} WHERE is_unknown

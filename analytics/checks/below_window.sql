@@ -3,13 +3,15 @@
 -- A settled entry is carried only for the clients that awaited it then. An event with `seg = 0` is a carried one.
 
 -- view running_origins
--- A base may leave out a station that has ended.
+-- One row for each station that has not ended, with the last of its entries that an earlier night has settled. Stations
+-- that have ended are left out, because a base need not mention them.
 SELECT slot, {{ lookup('slot', floor, 1) }} - 1 AS last_settled
 FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }}
 
 -- view revived_clients
--- An earlier night has dropped the host's backlog after an expiry or a departure, yet a session goes on without the
--- notice of a gap. A correct station may have admitted the host before it learned of that.
+-- One row for each host whose backlog an earlier night dropped after an expiry or a departure, and which then went on
+-- in a session without the notice of a gap. `client` is the incarnation in that session. This need not be a fault: a
+-- correct station may have admitted the host before it learned of the expiry or departure.
 WITH carried AS (
     SELECT host, max_by(incarnation, wall) AS incarnation, max(wall) AS wall
     FROM {{ ref('session_events') }} WHERE seg = 0 GROUP BY host),
@@ -25,8 +27,10 @@ GROUP BY s.host
 HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
 
 -- view repeating_clients
--- A host's floor lags, so a new incarnation may begin before settled entries that another one has acknowledged. If a
--- carried session shows that an earlier night knew of this, that night has passed on the doubt or seen it end.
+-- One row for each client with a session that begins before settled entries which another incarnation of its host has
+-- acknowledged. That can be correct, because the host's replicated floor lags behind its acknowledgements. There is no
+-- row if a carried session shows that an earlier night knew of this, because that night has passed on the doubt or seen
+-- it end.
 SELECT DISTINCT s.client
 FROM {{ ref('logged_sessions') }} s
 JOIN {{ ref('clients') }} own ON own.client = s.client
@@ -37,7 +41,9 @@ ANTI JOIN {{ ref('session_events') }} k ON k.seg = 0 AND k.host = s.host AND k.i
 WHERE {{ item('s.base', 'm.slot') }} > 0 OR NOT {{ among('m.slot', cuts) }}
 
 -- view discovered_clients
--- Because of a gap, entries were settled before the audit knew the host, or a session for its subscriptions.
+-- One row for each client that starts before the last settled entry of some origin (`station`), and whose host the
+-- previous night did not know well enough to carry a backlog. Because of a gap, those entries were settled before the
+-- audit knew the host, or knew a session to which its subscriptions could apply.
 WITH known AS (
     SELECT host FROM {{ ref('session_events') }} WHERE seg = 0
     UNION
@@ -53,14 +59,20 @@ JOIN {{ ref('running_origins') }} k
 GROUP BY l.client
 
 -- table uncarried_clients if floor or any('doubts')
+-- One row for each client and each reason for which it may receive settled entries that were not carried for it.
+-- `doubt` is the carried doubt that says so, or null if this night has found the reason.
 SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_window'
 {% if floor %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('revived_clients') }}{% endif %}
 {% if any('carried_marks') %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('repeating_clients') }}{% endif %}
 {% if gap_ends %}UNION ALL SELECT client, NULL, station FROM {{ ref('discovered_clients') }}{% endif %}
 
 -- view uncarried_backlogs if any('uncarried_clients')
--- Such a backlog affects every day on which the client or a later incarnation advances, until that `is_past` the settled
--- entries: by the delivery of an unsettled one, by its position, or by a base.
+-- One row for each client and each reason for which its backlog was not carried, with whether that `affects_day`, and
+-- the time at which the doubt ends. `ends_at` is `NEVER` while it lasts, and 0 if the host is no longer active.
+--
+-- Such a backlog affects every day on which the client or a later incarnation advances, until that `is_past` the
+-- settled entries. The delivery of an unsettled entry shows this, and so does an acknowledged position or a base beyond
+-- the settled entries.
 WITH affected AS (
     SELECT u.*, c.host, coalesce(i.turn, 0) AS turn
     FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client
@@ -94,7 +106,8 @@ LEFT JOIN progress p ON p.affected_client = u.client
 LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('lifetimes') }} GROUP BY host) l ON l.host = u.host
 
 -- view unknown_backlogs
--- The entries were not carried, or are in no log.
+-- One row for each client and each reason for which it may receive entries that this night does not have: they were
+-- settled and not carried for it, or a gap has removed them from all logs.
 SELECT client, doubt, station, affects_day, ends_at FROM {{ ref('uncarried_backlogs') }}
 UNION ALL
 SELECT s.client, NULL, min(k.slot), true, 0

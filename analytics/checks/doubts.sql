@@ -4,13 +4,15 @@
 -- "The day" includes the days before it whose nights were skipped.
 
 -- view log_gaps
--- Only a message that was sent up to `horizon` can have been delivered in the gap. The margin allows for the clocks.
+-- One row for each gap in a station's log. Only a message that was sent up to `horizon` can have been delivered in the
+-- gap. That is the gap's end plus a margin for the differences between clocks.
 SELECT *, least(gap_end, {{ NEVER - margin }}) + {{ margin }} AS horizon, cause = 'log_lost' AS is_lost
 FROM {{ ref('doubts') }} WHERE client IS NULL
 
 -- table broken_chains if any('doubts')
--- The sessions whose predecessor may be in a gap. If that gap's station is still running, the predecessor may have gone
--- on until the next restatement.
+-- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
+-- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
+-- station is still running, that session may have gone on after the gap, until the next restatement.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, max(p.wall) AS last_known
     FROM {{ ref('logged_sessions') }} s
@@ -27,8 +29,9 @@ SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
 FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
 
 -- table catching_up if any('doubts')
--- The sessions that acknowledged positions during the day which may lie in or before a gap of their station's order. If
--- their earlier acknowledgements are in that gap, a restatement may show how far they had come, also as a `base`.
+-- One row for each session that acknowledged positions during the day which may lie in or before a gap in its station's
+-- order. If its earlier acknowledgements are in that gap, a restatement may show how far it had come. `base` is then
+-- the restated one, and otherwise the session's own.
 WITH progress AS (
     SELECT client, epoch, max(if(wall < {{ unjudged_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
         min(if(wall >= {{ unjudged_from }}, cursor, NULL)) AS first_of_day
@@ -50,8 +53,9 @@ LEFT JOIN last_hidden g ON g.station = s.station
 WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
 
 -- view last_reports
--- What a host reported of a session when it began the next one. The session has delivered nothing that was sent after
--- `idle_from`, unless the host's `token` covers it. The acknowledgement of an adopted session has no true time.
+-- One row for each session whose final position the host itself reported when it began the next one, at the time
+-- `wall`. The session has delivered nothing that was sent after `idle_from`, unless the host's resume `token` covers
+-- it. An adopted session is left out if it has only the adopted acknowledgement, whose time is not the true one.
 WITH chain AS (
     SELECT *, lead(session) OVER (PARTITION BY client ORDER BY session) AS successor
     FROM {{ ref('logged_sessions') }} WHERE seen)
@@ -64,7 +68,8 @@ LEFT JOIN {{ ref('resumptions') }} r ON r.client = t.client AND r.epoch = t.epoc
 WHERE NOT t.gap AND (s.given <= 0 OR s.previous_epoch <> {{ UNKNOWN_EPOCH }} OR a.wall > s.wall)
 
 -- view unplaced_passings if any('passings')
--- The topic messages that a host passes as a possible subscriber, and whose position its station's log lacks.
+-- One row for each client and each topic message that it passes as a possible subscriber, if a gap in the log of its
+-- station hides the message's position. Without the position, the audit cannot tell whether the subscription applied.
 SELECT DISTINCT p.client, p.message
 FROM {{ ref('passings') }} p
 JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
@@ -73,12 +78,12 @@ WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.
     AND {{ in_gap('v.station', 'm.first_wall') }} AND NOT {{ among('v.station', lost) }}
 
 -- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_passings'))
--- The undelivered messages that a host may have received all the same: the log of the station that had to deliver one
--- lacks its position, or a session covers it whose predecessor is in a gap. It `affects_day` if that was during the
--- day.
+-- One row for each client and each message that no log shows as delivered, but that the client may have received in a
+-- gap (`doubt`). Mostly, the log of the station that had to deliver it lacks its position, or a session covers it whose
+-- predecessor is in a gap. The row `affects_day` if the delivery may have happened during the day.
 --
--- A gap does not excuse a message that `is_denied` by the host's own report. A topic message is only in doubt even
--- then, because the gap may also hide a change of the subscription.
+-- A gap does not excuse a message that the host's own report rules out (`is_denied`). A topic message stays in doubt
+-- even then, because the gap may also hide a change of the subscription.
 WITH unproved AS (
     SELECT client, message, fate FROM {{ ref('undelivered') }} WHERE fate IN ('pending', 'missing', 'unverified')
     UNION ALL
@@ -137,8 +142,9 @@ FROM (
 WHERE turn = 1
 
 -- table unknown_sessions
--- The sessions of which the logs have only acknowledgements, those of the day for the positions in (`low`, `high`].
--- Sessions before a client's first logged one may have been settled.
+-- One row for each session of which the logs have acknowledgements but not the start. The day's acknowledgements are
+-- for the positions in (`low`, `high`]. Sessions before a client's first logged one are left out if they may have been
+-- settled.
 WITH oldest AS (
     SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
 SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unjudged_from }}, greatest(a.cursor, 0), 0)) AS low,
@@ -151,7 +157,9 @@ WHERE a.epoch > coalesce(o.epoch, 0)
 GROUP BY c.client, c.host, a.epoch, a.station
 
 -- view unknown_deliveries
--- The broadcasts and direct messages at those positions, unless `doubtful_messages` counts them.
+-- One row for each session whose start is in no log, with the number of broadcasts and direct messages for its host at
+-- the positions that it acknowledged during the day. Messages that `doubtful_messages` already counts are left out, and
+-- there is no row if none remain.
 WITH audiences AS (
     SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('unknown_sessions') }}
     UNION ALL
@@ -164,8 +172,10 @@ ANTI JOIN {{ ref('doubtful_messages') }} d ON d.client = a.client AND d.message 
 GROUP BY a.client, a.epoch
 
 -- view interruptions
--- The hosts of which a gap may hide something. That ends when one acknowledges after `gap_end`, or from session
--- `epoch` on.
+-- One row for each client and each reason for which a gap may hide part of its history. The client had a session at the
+-- gap's station, was handed off to it or was enrolled there; or an earlier night has carried the doubt; or the start of
+-- one of its sessions is in no log. The doubt ends when the host acknowledges something after `gap_end`, or in session
+-- `epoch` or a later one.
 WITH visits AS (
     SELECT client, station, epoch + 1 AS epoch, wall, 'it had a session at' AS what FROM {{ ref('logged_sessions') }}
     UNION ALL
@@ -191,8 +201,9 @@ FROM {{ ref('unknown_sessions') }} u
 LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch = u.epoch
 
 -- view unknown_subscribers
--- An entry that is in no log may be a SUB. Until a restatement, an older host may therefore have received the day's
--- messages on any topic that it has not changed since.
+-- One row for each client that acknowledged something during the day and may have a subscription that no log shows. An
+-- entry that is in no log may be a SUB. Until a restatement, a host that was enrolled before the gap ended may
+-- therefore have received the day's messages on any topic on which it has no known change.
 WITH used AS (
     SELECT DISTINCT target AS topic
     FROM {{ ref('entries') }} WHERE scope = {{ TO_TOPIC }} AND wall >= {{ unjudged_from }}),
@@ -209,7 +220,10 @@ WHERE coalesce(k.topics, 0) < (SELECT count(*) FROM used)
 GROUP BY c.client
 
 -- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unknown_sessions') or any('uncarried_clients')
--- All reasons for doubt about clients, each up to the time `ends_at`. `doubt` is the row that one follows from.
+-- One row for each client and each reason to doubt that the logs show its whole history. The doubt lasts until
+-- `ends_at`, and makes this night undecided if it `affects_day`. `doubt` identifies the row of `doubts` from which it
+-- follows, if any. `witness` is its text in the report, and `deliveries` counts the deliveries that it leaves
+-- unchecked.
 WITH sightings AS (
     SELECT s.host, s.client, s.epoch, a.wall
     FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
@@ -259,7 +273,8 @@ FROM (
 JOIN short_logs l ON coalesce(s.station = l.station, true)
 
 -- query listed_host_doubts if any('host_doubts')
--- No finding about a client can be older than its `oldest` session.
+-- One row for each client and each reason for doubt about it, sorted for the report. `oldest` is the start of the
+-- client's oldest known session; no finding about the client can be older than that.
 SELECT d.*, coalesce(s.oldest, 0) AS oldest
 FROM {{ ref('host_doubts') }} d
 LEFT JOIN (SELECT client, min(wall) AS oldest FROM {{ ref('logged_sessions') }} GROUP BY client) s
@@ -267,7 +282,8 @@ LEFT JOIN (SELECT client, min(wall) AS oldest FROM {{ ref('logged_sessions') }} 
 ORDER BY d.client, NOT d.affects_day, coalesce(d.witness, ''), coalesce(d.doubt, -1)
 
 -- view surely_pending
--- The pending messages that a host certainly has not received.
+-- One row for each client and each pending message that it certainly has not received: neither a gap nor a move around
+-- midnight can hide the delivery.
 SELECT p.client, p.message
 FROM {{ ref('pending') }} p
 {% if any('host_doubts') %}

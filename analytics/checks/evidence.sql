@@ -1,16 +1,19 @@
 -- Gaps in the evidence that only the events show. completeness.py checks the files. All findings are undecided.
 
 -- table claimed_streams
--- The highest entry of each origin that some base covers.
+-- One row for each origin, with the highest of its entries that any session's base covers.
 SELECT slot, max(base) AS claimed FROM {{ ref('bases') }} GROUP BY slot
 
 -- query mentioned_stations
+-- One row for each station that is the origin of an unsettled entry, has entries that a base covers, or has asked for a
+-- handoff. The audit expects a log of each.
 SELECT slot FROM {{ ref('streams') }}
 UNION SELECT slot FROM {{ ref('claimed_streams') }} WHERE claimed > 0
 UNION SELECT slot FROM {{ ref('handoff_events') }}
 
 -- view unknown_entries
--- The highest unsettled entry of each origin that is in no log, although a later one is or a base or repair covers it.
+-- One row for each origin that has an unsettled entry which is in no log, with the highest such entry. The entry must
+-- have existed, because a later one is logged, or because a base or a repair covers it.
 SELECT u.slot, max(u.n) AS n
 FROM (
     SELECT slot, n - 1 AS n FROM {{ ref('runs') }}
@@ -24,7 +27,9 @@ WHERE u.n >= {{ lookup('u.slot', floor, 1) }}
 GROUP BY u.slot
 
 -- query gap_extents
--- `last_unplaced` is the time of the last entry that a station's log lacks, by the clocks of the others.
+-- One row for each station, with two measures of what its log lacks. `last_unknown` is the highest of its own entries
+-- that is in no log. `last_unplaced` is the time of the last entry that other stations have logged and it has not, by
+-- their clocks. Each is 0 if there is no such entry.
 SELECT k.slot AS station, coalesce(u.n, 0) AS last_unknown, coalesce({{ pick('x.wall', 'k.slot') }}, 0) AS last_unplaced
 FROM {{ all_slots('k') }}
 CROSS JOIN (
@@ -33,11 +38,16 @@ CROSS JOIN (
 LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = k.slot
 
 -- query next_position
+-- One row in all, with the first position that `station` logged at or after `time`, or 0 if there is none. The caller
+-- supplies both variables.
 SELECT coalesce(min(position), 0) AS position FROM {{ ref('orders') }} WHERE station = {{ station }} AND wall >= {{ time }}
 
 -- check positions_missing if any('position_gaps')
 -- says the order of station {station} has no {positions} in its log
--- A log begins with the entries that its station has at that moment. Positions may be missing among and after those.
+-- Finds a lack of evidence: a range of positions is absent from the middle of a station's logged order. A log begins
+-- with the entries that its station has at that moment, and positions may rightly be missing among and directly after
+-- those.
+-- Example: a segment of station 1 was not uploaded, so its log goes from position 40 to position 61.
 WITH beginnings AS (SELECT station, min_by(wall, position) AS wall FROM {{ ref('orders') }} GROUP BY station)
 SELECT {{ weighed('low.wall', 'g.station', otherwise='undecided') }} AS severity,
     g.station, g.low + 1 AS place, g.high - 1 AS other_place, high.wall,
@@ -52,6 +62,9 @@ WHERE low.seg <> 1 OR low.wall <> b.wall
 
 -- check order_short if not floor
 -- says hosts of station {station} have acknowledged its order up to position {place}, but its log ends at {logged}
+-- Finds a lack of evidence: hosts have acknowledged positions beyond the end of their station's logged order. It runs
+-- only if no earlier night has settled anything.
+-- Example: bob has acknowledged position 12 at station 1, whose log has entries only up to position 9.
 SELECT {{ weighed('min(s.wall)', 's.station', otherwise='undecided') }} AS severity,
     s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM {{ ref('logged_sessions') }} s LEFT JOIN {{ ref('order_extents') }} x ON x.station = s.station

@@ -4,7 +4,9 @@
 -- if a base covers it or the host acknowledged a later entry of its origin. Otherwise it is pending.
 
 -- view owed
--- A contested message is optional: some stations deliver it and others only its refusal.
+-- One row for each client and each message that it must receive: the broadcasts and direct messages after its starting
+-- point, those in its carried backlog, and what its subscriptions require. A message beyond the cut of a lost station
+-- has no row. Nor has a contested one, because some stations deliver it and others only its refusal.
 WITH audiences AS (
     SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('lifetimes') }}
     UNION ALL
@@ -24,7 +26,9 @@ SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN required 
 {% endif %}
 
 -- view ledger
--- For a client with a journal, `claimed` counts the stations' claims and `acks` the journal's rows.
+-- One row for each message that a client must receive (`is_owed`), and one for each acknowledged delivery. Summed by
+-- client and message, `acks` and `claimed` both count the deliveries. They differ only for a client with a journal, for
+-- which `acks` counts the journal's rows and `claimed` the stations' claims.
 SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM {{ ref('owed') }}
 UNION ALL
 SELECT client, message, 1, if(station = 0, 0, 1), false FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
@@ -34,15 +38,17 @@ SELECT client, message, 0, 1, false FROM {{ ref('journal_claims') }} WHERE acked
 {% endif %}
 
 -- table unbalanced
--- The stretches of an origin's messages in which a client did not simply acknowledge what it is owed. Elsewhere the
--- salted hashes of both sides cancel out, so deliveries are summed up where they are and not matched one by one.
+-- One row for each client and each `stretch` of consecutive message ids in which the client did not acknowledge exactly
+-- what it must receive. In all other stretches the counts and the salted hashes of both sides cancel out. Deliveries
+-- are thus summed up where they are stored, and only these stretches are matched message by message.
 SELECT client, shiftright(message, {{ bucket_bits }}) AS stretch
 FROM {{ ref('ledger') }}
 GROUP BY client, shiftright(message, {{ bucket_bits }})
 HAVING bool_or(acks <> claimed) OR sum(if(is_owed, 1, -1)) <> 0 OR bit_xor({{ hash_function }}({{ salt }}, message)) <> 0
 
 -- table imbalances if any('unbalanced')
--- The messages that a client did not acknowledge exactly once.
+-- One row for each client and each message that it acknowledged more than once, or that it must receive and has not
+-- acknowledged. With a journal, a required message also has a row if only the journal or only the stations show it.
 SELECT g.client, g.message, sum(g.acks) AS acks, sum(g.claimed) AS claimed, bool_or(g.is_owed) AS is_owed
 FROM {{ ref('ledger') }} g
 SEMI JOIN {{ ref('unbalanced') }} u ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
@@ -51,7 +57,10 @@ HAVING sum(g.acks) > 1 OR (bool_or(g.is_owed) AND (sum(g.acks) = 0 OR sum(g.clai
 
 -- check duplicate if any('imbalances', 'acks > 1')
 -- says host {host} acknowledged {message} {acks} times: at {other_place:place} ({first_station:source}) and {place:place} ({station:source})
--- After the loss of a station, an agent without a token may fail to recognise a resent message by its id.
+-- Finds a message that a client acknowledged more than once. After the loss of a station, an agent without a resume
+-- token may fail to recognise a resent message by its id, so two deliveries under different ids are then undecided.
+-- Example: bob acknowledges m at station 1 and moves to station 2, whose base does not cover m. He acknowledges m
+-- again.
 SELECT client, id AS message, acks, station, place, wall, first_place AS other_place, first_station,
     if(id <> first_id AND {{ 'true' if lost else 'false' }}, 'undecided', 'violation') AS severity
 FROM (
@@ -63,8 +72,10 @@ FROM (
 WHERE turn = 2
 
 -- table host_progress
--- Per client and origin: the highest entry that it is past, that a gap notice gave up, and that is covered by the base
--- of a session whose predecessor is in no log. `claimed` is `passed` without the journal.
+-- One row for each client and origin, with four entry numbers of that origin. `passed` is the highest entry that the
+-- client is past, by a base or by an acknowledged delivery. `claimed` is the same without the journal's evidence.
+-- `given_up` is the highest entry that the notice of a gap has discarded. `unverified` is the highest that is covered
+-- by the base of a session whose predecessor is in no log.
 SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up,
     max(unverified) AS unverified
 FROM (
@@ -87,14 +98,24 @@ FROM (
 GROUP BY client, slot
 
 -- view inherited_messages
--- The messages that an earlier incarnation has acknowledged. The client may receive them again, but need not.
+-- One row for each client and each acknowledged delivery to an earlier incarnation of its line. The client may receive
+-- that message again, but need not.
 SELECT l.client, d.message
 FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
 WHERE l.client <> l.ancestor AND d.acked
 
 -- table undelivered if any('imbalances', 'is_owed AND (acks = 0 OR claimed = 0)')
--- The `fate` of each message that a client must receive and has not acknowledged. `by_journal` marks those that only
--- its journal has. A vector covers a resent message if it covers any of its entries.
+-- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks the
+-- messages that its journal has but the stations do not claim. A vector covers a resent message if it covers any of its
+-- entries.
+--
+-- `fate` is one of:
+-- - 'pending': the client can still receive it. That includes a message that it seems to have passed if it moved around
+--   midnight.
+-- - 'void': the client is not past it, but has left, has expired or was replaced.
+-- - 'given up': the client was notified of a gap that covers it.
+-- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
+-- - 'missing': the client is past it, and none of the above explains that.
 WITH unpaid AS (
     SELECT b.client, b.message, b.acks > 0 AS by_journal
     FROM {{ ref('imbalances') }} b
@@ -144,11 +165,16 @@ LEFT JOIN (
 {% endif %}
 
 -- view pending if any('undelivered')
+-- One row for each client and each message that it must receive and is still waiting for.
 SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE fate = 'pending' AND NOT by_journal
 
 -- table skipped if any('undelivered', "fate IN ('missing', 'unverified')")
--- The messages that a client went past, with the first session whose base covers each. If a gap accounts for all its
--- unknown sessions, then a message that this gap cannot have held is missing.
+-- One row for each client and each message that it went past without acknowledging it, with the first session whose
+-- base covers the message, if there is one. `place` is that session's epoch.
+--
+-- `fate` is 'unverified' if missing evidence may hide the delivery, and otherwise 'missing'. If known gaps account for
+-- all of the client's unknown sessions, a message that these gaps cannot have held is missing. A message that an
+-- earlier day's gap explains has no row.
 WITH passed AS (
 {% if any('doubts') %}
     SELECT u.client, u.message, u.by_journal, u.wall,
@@ -177,10 +203,17 @@ FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.sessio
 
 -- check missing if any('skipped')
 -- says host {host} never acknowledged {message}, and {reason}
+-- Finds a lost message: a host went past a message that it had to receive, never acknowledged it, and was not notified
+-- of a gap.
+-- Example: ada broadcasts m while bob is away. He returns at station 2, whose base for his session already covers m.
 SELECT client, message, station, place, wall, reason FROM {{ ref('skipped') }} WHERE fate = 'missing' AND NOT by_journal
 
 -- check unverified if any('skipped')
 -- says no log shows that host {host} acknowledged {message}, although {reason}; {lack}
+-- Finds a lack of evidence: a host is past a message that no log shows it to have acknowledged, but the log that would
+-- show the delivery is incomplete.
+-- Example: bob's session 2 at station 2 has a base that covers m, and the segment with his session 1 at station 1 is
+-- missing.
 SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place, k.wall, k.reason,
     if(k.previous_epoch > 0 AND k.previous_epoch < {{ E_LIMIT // 2 }} AND p.client IS NULL,
         concat('the log of its earlier session ', k.previous_epoch, ' is missing'),
@@ -190,12 +223,18 @@ WHERE k.fate = 'unverified' AND NOT k.by_journal
 
 -- check given_unclaimed if any('journals') and any('skipped')
 -- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that
+-- Finds a message that the stations skipped according to their logs, but that the host's journal has. Journals are not
+-- signed, so this is undecided.
+-- Example: bob acknowledges nothing at station 1, and his next base at station 2 covers m. His journal has m.
 SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped') }}
 WHERE fate = 'missing' AND by_journal
 
 -- check base_too_low if any('carried_marks')
 -- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
--- Settled entries yield no claims, so the base alone shows this. A base may leave out a station that has ended.
+-- Finds a session that begins before a settled message which the host had acknowledged on an earlier day, and so
+-- delivers it again. No deliveries are derived for settled entries, so only the base can show this. A base may leave
+-- out a station that has ended.
+-- Example: bob acknowledges m on Monday. On Tuesday he acknowledges positions of a new session whose base is below m.
 SELECT s.client, min_by(s.station, s.session) AS station, min(s.epoch) AS place, min(s.wall) AS wall,
     {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
 FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_marks') }} m ON m.client = s.client AND m.epoch < s.epoch
@@ -203,7 +242,8 @@ WHERE s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('
 GROUP BY s.client, m.slot, m.n, m.epoch
 
 -- table regressions
--- The sessions whose base is below what the client's sessions so far marked as delivered for good.
+-- One row for each session and origin for which the base is below `marked`, the highest entry that the client's
+-- sessions so far have marked as delivered for good.
 SELECT client, epoch, slot, marked
 FROM (
     SELECT client, epoch, slot, base,
@@ -213,6 +253,9 @@ WHERE base < marked
 
 -- check base_unearned if any('regressions')
 -- says session {marking_epoch} of host {host} at station {station} marks {message} as delivered, but it was delivered in session {epoch}
+-- Finds a session whose base marked a message as delivered that the host received only in a later session.
+-- Example: the base of bob's session 2 covers m, which he has not received. His session 3 has a lower base and delivers
+-- m.
 SELECT d.client, d.id AS message, d.epoch, d.place, d.wall, min(b.epoch) AS marking_epoch,
     min_by(b.station, b.session) AS station
 FROM {{ ref('deliveries') }} d
@@ -223,10 +266,13 @@ WHERE d.acked AND d.position > 0 AND d.message IS NOT NULL
 GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 
 -- table gap_notices if any('logged_sessions', 'gap AND seen')
--- Each gap of which a host was notified must follow from an expiry, a new incarnation or the loss of a station. An
--- expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit. A loss is logged
--- after its notices, so just before midnight the next night decides. It no longer explains a gap once the host has had
--- a session without one, a grace period later.
+-- One row for each session in which the host was notified of a gap, with the `reason` that allows the notice, or null.
+-- The valid reasons are an expiry, a new incarnation and the loss of a station. `given_up` counts the client's
+-- discarded messages, on its first notice only.
+--
+-- An expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit. A loss is logged
+-- after its notices, so just before midnight the next night decides. A loss no longer explains a gap once the host has
+-- had a session without one, more than the grace period after the loss.
 WITH inherited AS (
     SELECT DISTINCT l.client
     FROM {{ ref('lifetimes') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
@@ -261,10 +307,14 @@ LEFT JOIN (SELECT client, count(*) AS given_up FROM {{ ref('undelivered') }} WHE
 
 -- check discontinuity if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {given_up} messages discarded
+-- Finds, as information, the notice of a gap that has a valid reason.
+-- Example: bob stays away until station 1 expires him. When he returns, he is notified that messages were discarded.
 SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
--- A group reports a loss only once all its stations are upgraded, which no log shows.
+-- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
+-- is undecided: a group reports a loss only once all its stations are upgraded, and no log shows when that was.
+-- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT '{{ 'undecided' if lost else 'violation' }}' AS severity, client, station, place, wall
 FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ edge }}

@@ -2,6 +2,9 @@
 
 -- check claim_not_given if any('journals')
 -- says station {station} counts {message} as acknowledged by {host} at {place:place}, but the journal does not have it{remark}
+-- Finds a message that the stations count as acknowledged, but that the host's journal lacks without a valid reason. It
+-- is undecided if the journal ends before that delivery.
+-- Example: bob acknowledges ada's m1, m2 and m3 at station 1, and his journal has only m1 and m3.
 SELECT client, station, id AS message, place, wall, if(is_after_journal, 'undecided', 'violation') AS severity,
     if(is_after_journal, ', which ends before', '') AS remark
 FROM {{ ref('journal_claims') }}
@@ -9,12 +12,17 @@ WHERE acked AND message IS NOT NULL AND log IS NULL AND NOT (is_before_journal O
 
 -- check journal_hole if any('journals') and any('holes')
 -- says the journal of {host} has a hole where its agent was killed: the stations' logs are used for {count} messages
+-- Finds, as information, the deliveries for which the stations' logs stand in because a killed agent lost part of its
+-- journal.
+-- Example: bob's agent is killed before it has written m2 to the journal, which continues with m3 after the restart.
 SELECT 'info' AS severity, client, count(*) AS count, max(wall) AS wall
 FROM {{ ref('journal_claims') }} WHERE is_in_hole
 GROUP BY client
 
 -- check given_not_claimed if any('journals')
 -- says the journal of {host} has {count} messages that no station counts as acknowledged
+-- Finds, as information, messages in a journal for which the stations' logs imply no delivery.
+-- Example: bob's application acknowledges m, and his connection breaks before station 1 learns of that.
 SELECT 'info' AS severity, g.client, count(*) AS count, min_by(g.id, g.log) AS message, max_by(g.wall, g.log) AS wall
 FROM {{ ref('journal_rows') }} g
 ANTI JOIN {{ ref('journal_claims') }} c ON c.client = g.client AND c.message = g.message
@@ -22,7 +30,9 @@ GROUP BY g.client
 
 -- check claim_order_differs if any('journals')
 -- says {host} received {message} before {other} by its journal, and after it by its stations
--- A message that a later session repeats counts at its first delivery only.
+-- Finds two messages that a journal has in one order and the stations' logs in the other. A message that a later
+-- session repeats counts at its first delivery only.
+-- Example: station 1 orders m1 before m2 and bob acknowledges both, but his journal has m2 before m1.
 WITH confirmed
     AS (SELECT * FROM {{ ref('journal_claims') }} WHERE acked AND NOT is_before_journal AND journal_epoch >= epoch)
 SELECT c.client, c.id AS message, g.id AS other, c.place, c.wall
@@ -32,12 +42,17 @@ WHERE c.log < c.latest
 
 -- check journal_facts_differ if any('journals')
 -- says {host} received {message} as number {journaled} of its sender, the stations say {logged}
+-- Finds a message whose sequence number in a journal differs from the one in the stations' logs.
+-- Example: station 1 logs its entry 5 as ada's number 3, and bob's journal has that entry as number 4.
 SELECT g.client, g.id AS message, x.wall, g.number AS journaled, x.number AS logged
 FROM {{ ref('journal_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = g.id
 WHERE g.message IS NOT NULL AND g.number <> x.number AND x.client IS NOT NULL
 
 -- check taken_differs if any('journals')
 -- says {host} had received {other_place:place} when it sent {message}; station {station} says {place:place}
+-- Finds a message whose sender had received more, by its journal, than the station logged. The logs then understate the
+-- message's causes.
+-- Example: ada's journal says that she sent m after position 8, and station 1 logs that she sent it after position 5.
 SELECT x.client, x.slot AS station, x.id AS message, x.place, s.place AS other_place, x.wall
 FROM {{ ref('journal_sends') }} s
 JOIN {{ ref('entries') }} x ON x.client = s.client AND x.number = s.number AND x.is_sent
@@ -45,8 +60,12 @@ WHERE x.place < s.place
 
 -- check skipped_early if any('skips')
 -- says host {host} skipped {message} as expired at {place:place}, but {reason}
--- An agent goes by its station's clock, which may have stepped back since, so the host's own clock must agree. If
--- another station logged the acknowledgement, its clock may be behind by the margin.
+-- Finds a message that an agent skipped as expired although it had no lifetime, or its lifetime had not ended.
+--
+-- An agent goes by its station's clock, which may have stepped back since, so the skip must be early by the host's own
+-- clock too. The tolerance is a second. If another station logged the acknowledgement, it is the margin, by which that
+-- station's clock may be behind.
+-- Example: ada's message m expires at 12:00. At 11:00, bob's agent skips m and station 1 logs the acknowledgement.
 WITH latest AS (
     SELECT k.client, k.id, k.place, k.wall,
         max(if(c.wall > 0, greatest(c.wall, k.wall) + if(a.client IS NULL, {{ margin }}, {{ SECOND }}), NULL)) AS skipped_by

@@ -3,6 +3,8 @@
 -- A log may omit live events, so every finding rests on rows that are present. A live message is named (slot, stamp).
 
 -- view live_rows
+-- One row for each `live` event, in which station `slot` accepted a live message from a client. `log` sorts a station's
+-- events in the order in which they were written.
 SELECT l.station AS slot, l.stamp, c.client, l.host, l.epoch, l.number, l.kind, l.addressee, l.delta, l.deadline,
     l.horizon,
     l.past, l.floor, l.wall, l.seg, l.off, f.log + l.off AS log
@@ -10,23 +12,28 @@ FROM {{ ref('live_events') }} l JOIN {{ ref('clients') }} c USING (host, incarna
 JOIN {{ ref('files') }} f ON f.file = l.file
 
 -- view heard_rows
+-- One row for each `heard` event in the journal of a known client, which records the delivery of a live message.
+-- `remaining` is the time that was left until its deadline, and `after` is the number of the client's own last message.
 SELECT f.client, f.log + h.off AS log, h.epoch, h.cursor, h.slot, h.stamp, h.after, h.remaining, h.wall, f.is_usable
 FROM {{ ref('heard_events') }} h JOIN {{ ref('files') }} f ON f.file = h.file
 WHERE f.client IS NOT NULL
 
 -- table accepted if any('live_events')
+-- One row for each live message whose acceptance is logged, from the first event that records it.
 SELECT * FROM (SELECT *, row_number() OVER (PARTITION BY slot, stamp ORDER BY log) AS turn FROM {{ ref('live_rows') }})
 WHERE turn = 1
 
 -- table handed if any('handed_events')
--- The deliveries by stations. The columns from `accepted` are null if no log has the acceptance.
+-- One row for each delivery of a live message by a station to its hosts, after the entry at `position` of its order.
+-- `sender`, `number`, `deadline` and `floor` are null if no log has the message's acceptance.
 SELECT h.station, h.slot, h.stamp, h.position, h.reading, h.hosts, h.wall, h.seg, h.off, f.log + h.off AS log,
     a.client AS sender, a.number, a.deadline, a.floor
 FROM {{ ref('handed_events') }} h JOIN {{ ref('files') }} f ON f.file = h.file
 LEFT JOIN {{ ref('accepted') }} a ON a.slot = h.slot AND a.stamp = h.stamp
 
 -- table heard if any('heard_events')
--- The deliveries in journals.
+-- One row for each delivery of a live message in a usable journal. `client` and `host` are the receiver. The columns
+-- from `sender` on are null if no log has the message's acceptance.
 SELECT h.client, h.log, {{ place('h.epoch', 'h.cursor') }} AS place, h.slot, h.stamp, h.after, h.remaining, h.wall,
     listener.host,
     a.client AS sender, a.host AS sender_host, a.number, a.kind, a.addressee, a.floor
@@ -36,23 +43,31 @@ WHERE h.is_usable
 
 -- check live_untold if any('untold_events')
 -- says station {station} had more live messages than its log lists
+-- Finds, as information, a station that only counted some live events instead of logging them. Those cannot be checked.
+-- Example: station 1 has 1,500 live events in one second, logs 1,000 of them and counts the other 500.
 SELECT 'info' AS severity, station, sum(taken + handed) AS count, max(wall) AS wall
 FROM {{ ref('untold_events') }} GROUP BY station
 
 -- check live_late if any('handed')
 -- says station {station} delivered live message {message} {excess} us after its deadline, by its own clock
+-- Finds a live message that a station delivered after its deadline, by the station's own clock.
+-- Example: ada's live message has a deadline of 100 ms, and station 2 delivers it 150 ms after its timestamp.
 SELECT station, slot, stamp AS n, position AS place, wall, reading - stamp - deadline AS excess
 FROM {{ ref('handed') }} WHERE reading > stamp + deadline
 
 -- check live_twice if any('handed')
 -- says station {station} delivered live message {message} again
+-- Finds a live message that one station delivered more than once.
+-- Example: station 2 logs two `handed` events for the same live message of ada.
 SELECT station, slot, stamp AS n, position AS place, wall
 FROM (SELECT *, row_number() OVER (PARTITION BY station, slot, stamp ORDER BY log) AS turn FROM {{ ref('handed') }})
 WHERE turn > 1
 
 -- check live_early if any('handed')
 -- says station {station} delivered live message {message} before it had ordered {other}, which comes before it
--- The floor lists the log entries that precede the message. It counts only as far back as the station's log goes.
+-- Finds a live message that a station delivered before it had ordered a durable entry in the message's `floor`. The
+-- floor lists the log entries that precede the message. It counts only as far back as the station's log goes.
+-- Example: ada receives bob's durable m and then sends a live message. Station 2 delivers that before it orders m.
 WITH probes AS (
     SELECT station, log, pair_slot AS slot, least(pair_value, {{ lookup('pair_slot', cuts, NEVER) }}) - 1 AS had
     FROM {{ pairs('(SELECT station, log, floor FROM ' ~ ref('handed') ~ ')', 'floor') }})
@@ -66,9 +81,10 @@ JOIN (SELECT station, slot, min(n) AS lowest FROM {{ ref('runs') }} GROUP BY sta
 WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
 
 -- table live_neighbours if any('handed')
--- For each delivery by a station and each host that sent or heard the message after its own `number`: the last position
--- there of that host's messages up to that number, and the first one of its later messages. A suppressed
--- duplicate is no delivery, even if the log lacks the message's first entry.
+-- One row for each delivery of a live message by a station (`log`), with the positions between which it belongs in that
+-- station's order. `earlier` is the last position of a durable message that the sender had sent before it. `later` is
+-- the first position of a durable message that a host sent after it had sent or received the live one. A suppressed
+-- duplicate is no delivery and does not count, even if the log lacks the message's first entry.
 WITH probes AS (
     SELECT station, sender AS client, number, log, true AS is_sender FROM {{ ref('handed') }} WHERE sender IS NOT NULL
     UNION ALL
@@ -97,6 +113,8 @@ GROUP BY log
 
 -- check live_early if any('live_neighbours')
 -- says station {station} delivered live message {message} before a message that its sender had sent before
+-- Finds a live message that a station delivered before a durable message which the same host had sent earlier.
+-- Example: ada sends the durable m and then a live message. Station 2 delivers the live one and then orders m.
 SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
 FROM {{ ref('handed') }} h JOIN {{ ref('live_neighbours') }} b ON b.log = h.log
 JOIN {{ ref('orders') }} o ON o.station = h.station AND o.position = b.earlier
@@ -104,6 +122,8 @@ WHERE b.earlier > h.position
 
 -- check live_overtaken if any('live_neighbours')
 -- says station {station} delivered live message {message} after a message that comes after it
+-- Finds a live message that a station delivered after a durable message which causally follows it.
+-- Example: ada sends a live message and then the durable m. Station 2 orders m and then delivers the live one.
 SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS other, o.position AS other_place
 FROM {{ ref('handed') }} h JOIN {{ ref('live_neighbours') }} b ON b.log = h.log
 JOIN {{ ref('orders') }} o ON o.station = h.station AND o.position = b.later
@@ -111,27 +131,36 @@ WHERE b.later <= h.position
 
 -- check live_twice if any('heard')
 -- says {host} received live message {message} again, at {place:place}
+-- Finds a live message that a host received more than once, according to its journal.
+-- Example: bob receives ada's live message at station 1, moves to station 2 and receives it again.
 SELECT client, slot, stamp AS n, place, wall
 FROM (SELECT *, row_number() OVER (PARTITION BY client, slot, stamp ORDER BY log) AS turn FROM {{ ref('heard') }})
 WHERE turn > 1
 
 -- check live_late if any('heard')
 -- says {host} received live message {message} after its deadline, at {place:place}
+-- Finds a live message that a host received after its deadline, according to its journal.
+-- Example: bob's journal records ada's live message with -5 ms left until the deadline.
 SELECT client, slot, stamp AS n, place, wall FROM {{ ref('heard') }} WHERE remaining < 0
 
 -- check live_not_meant if any('heard')
 -- says {host} received live message {message} though it was not for it, at {place:place}
+-- Finds a live message that was delivered to its own sender, or to a host other than its addressee.
+-- Example: ada sends a live message to bob, and cid's journal records it.
 SELECT client, slot, stamp AS n, place, wall
 FROM {{ ref('heard') }} WHERE sender_host = host OR (kind = {{ Kind.MAIL }} AND addressee <> host)
 
 -- view journaled_entries
--- The first row of each message in a journal.
+-- One row for each client and each unsettled entry in its journal, with the place of the first delivery, and with the
+-- entry's sender and sequence number.
 SELECT g.client, min(g.place) AS place, x.slot, x.n, x.client AS sender, x.number
 FROM {{ ref('journal_rows') }} g JOIN {{ ref('entries') }} x ON x.id = g.id
 GROUP BY g.client, x.slot, x.n, x.client, x.number
 
 -- check live_early if any('heard') and any('journal_rows')
 -- says {host} received live message {message} before a message that comes before it, at {place:place}
+-- Finds a live message that a host received before a durable entry in the message's `floor`, according to its journal.
+-- Example: ada receives cid's durable m and then sends a live message. bob's journal has the live one before m.
 WITH merged AS (
     SELECT client, pair_slot AS origin, place, log, pair_value AS needed, CAST(NULL AS BIGINT) AS given
     FROM {{ pairs(ref('heard'), 'floor') }}
@@ -144,6 +173,9 @@ SEMI JOIN {{ scan('merged', 'client, origin', 'place', ties='log IS NULL', min={
 
 -- check live_overtaken if any('heard') and any('journal_rows')
 -- says {host} received live message {message} after a message that its sender sent later, at {place:place}
+-- Finds a live message that a host received after a durable message which the same sender sent later, according to the
+-- receiver's journal.
+-- Example: ada sends a live message and then the durable m. bob's journal has m before the live one.
 WITH merged AS (
     SELECT client, sender, place, log, CAST(NULL AS BIGINT) AS given FROM {{ ref('heard') }} WHERE sender IS NOT NULL
     UNION ALL
@@ -155,8 +187,12 @@ JOIN {{ scan('merged', 'client, sender', 'place', ties='log IS NOT NULL', max={'
 WHERE m.highest > h.number
 
 -- groups live_inversions if any('handed') or any('heard')
--- A live message expires after delta, so their order is checked in independent parts by stamp, each with the two deltas
--- before it. live_order.py checks one part in a task.
+-- One row for each acceptance or delivery of a live message, in each `part` of the day that needs it. live_order.py
+-- checks each part in a task, and its result has one row for each delivery that follows the delivery of one of its
+-- effects.
+--
+-- A live message expires after the time `delta`, so the parts can be checked independently. Messages are divided by
+-- their timestamps, and each part also gets those of the two deltas before it.
 WITH merged AS (
     SELECT {{ LIVE_ACCEPTED }} AS event, slot AS owner, log, slot, stamp, client, epoch, number, delta, past,
         CAST(0 AS BIGINT) AS place, wall
@@ -177,10 +213,14 @@ FROM (
 
 -- check live_causal if any('live_inversions')
 -- says station {station} delivered live message {message} after live message {other}, which comes after it
+-- Finds two live messages that a station delivered against their causal order.
+-- Example: bob receives ada's live message and answers with another. Station 2 delivers the answer first.
 SELECT owner AS station, slot, n, other_slot, other_n, place, other_place, wall
 FROM {{ ref('live_inversions') }} WHERE event = {{ LIVE_HANDED }}
 
 -- check live_causal if any('live_inversions')
 -- says {host} received live message {message} after live message {other}, which comes after it, at {place:place}
+-- Finds two live messages that a host received against their causal order, according to its journal.
+-- Example: bob receives ada's live message and answers with another. cid's journal has the answer first.
 SELECT owner AS client, slot, n, other_slot, other_n, place, other_place, wall
 FROM {{ ref('live_inversions') }} WHERE event = {{ LIVE_HEARD }}

@@ -2,6 +2,9 @@
 
 -- check sent_twice if any('sends', 'copies > 1 AND NOT is_resent')
 -- says sequence number {number} of host {host} is {other} and {message}
+-- Finds two entries with the same sequence number of one client that are not a correctly suppressed resend.
+-- Example: ada sends her number 4 to station 1, fails over and resends it to station 2. A station delivers both
+-- entries.
 SELECT x.client, x.number, x.id AS message, s.id AS other, x.wall
 FROM {{ ref('sends') }} s
 JOIN {{ ref('entries') }} x ON x.client = s.client AND x.number = s.number AND x.is_sent AND x.id <> s.id
@@ -9,8 +12,11 @@ WHERE NOT s.is_resent
 
 -- check sent_twice if floor and any('entries', 'repeats_settled')
 -- says station {station} delivered {message}, although an earlier night has settled number {number} of host {host}
--- Every station had ordered the settled entry before this day began, so it must suppress this one. The exception is
--- an entry from a gap, which a station that joins may be the first to log.
+-- Finds an entry that a station did not suppress, although an earlier night has settled its sequence number. Every
+-- station had ordered the settled entry before this day began, so it must suppress the new one. The exception is an
+-- entry from a gap, which a station that joins may be the first to log.
+-- Example: Monday's night settles ada's number 4. She resends it on Tuesday, and station 2 does not mark it as a
+-- duplicate.
 SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall
 FROM {{ ref('entries') }} x JOIN {{ ref('placements') }} p ON p.id = x.id
 ANTI JOIN {{ ref('suppressed') }} d ON d.station = p.station AND d.id = p.id
@@ -19,14 +25,19 @@ WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
 GROUP BY x.client, x.number, x.id
 
 -- table clients_of_lost if lost
--- The clients that may have had a session at a lost station, even after it was declared lost.
+-- One row for each client that may have had a session at a lost station, even after that was declared lost. Either a
+-- log shows such a session, or one of the client's sessions has no logged predecessor.
 SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
 UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL
 
 -- check send_lost if any('sends', 'number > previous + 1')
 -- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between
--- A lost station takes its last entries with it. That explains nothing that was sent later by a host whose sessions were
--- all at other stations.
+-- Finds sequence numbers that are missing between two logged messages of one client. It is undecided if a gap in a log
+-- may hide them.
+--
+-- A lost station takes its last entries with it, so it is only information if that can explain them. A loss explains
+-- nothing that was sent later by a host whose sessions were all at other stations.
+-- Example: the logs are complete and have ada's numbers 1, 2 and 4, but no station has logged her number 3.
 SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s.number - s.previous - 1 AS count,
     CASE
         WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
@@ -46,7 +57,9 @@ WHERE s.number > greatest(s.previous, c.settled_number) + 1
 
 -- check send_lost if floor
 -- says host {host}: nothing is known of sequence numbers {low} to {high}
--- They were sent after the settled one, so only a later gap or loss may have them.
+-- Finds sequence numbers that are missing between a client's last settled number and its first unsettled message. They
+-- were sent after the settled one, so only a later gap or a later loss of a station can explain them.
+-- Example: Monday's night settles ada's messages up to number 7, and her first message in Tuesday's logs has number 9.
 SELECT
     CASE
         WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'

@@ -10,8 +10,9 @@
 -- Vector timestamps only add links. A false one can cause more work, but can neither hide a violation nor cause one.
 
 -- table sender_links
--- The links to the sender's previous message, unless that is an earlier entry of the same origin. If it was resent, the
--- link leads to the entry that the later message's station ordered first.
+-- One row for each entry that needs a link to its sender's previous message (`cause`). It needs none if that is an
+-- earlier entry of the same origin, because the origin's own order covers that. If the previous message was resent, the
+-- link leads to the entry that the later message's origin ordered first.
 SELECT id, cause
 FROM (
     SELECT y.id, min_by(x.id, coalesce({{ pick('x.position', 'y.slot') }}, {{ PLACE_ZERO }} + x.slot)) AS cause
@@ -22,7 +23,12 @@ FROM (
 WHERE cause > id OR {{ slot_of('cause') }} <> {{ slot_of('id') }}
 
 -- view links
--- Each entry is also linked to the previous one of its origin. `runs` shows where a station breaks those links.
+-- One row for each link from an entry (`id`) to an entry that must precede it (`cause`): the last entry of each origin
+-- that its sender had received since its previous send, the sender's previous message, and each changed component of
+-- its vector timestamp. A link may occur more than once.
+--
+-- Each entry must also follow the previous one of its origin. Those links have no rows, because `runs` shows where a
+-- station breaks them.
 SELECT x.id, {{ id('k.slot', pick('c.received', 'k.slot')) }} AS cause
 FROM {{ ref('causes') }} c JOIN {{ ref('entries') }} x ON x.client = c.client AND x.number = c.number AND x.is_sent
 CROSS JOIN {{ all_slots('k') }}
@@ -33,7 +39,8 @@ UNION ALL
 SELECT {{ id('slot', 'n') }}, {{ id('entry', 'value') }} FROM {{ ref('stamp_changes') }} WHERE value > 0
 
 -- table unproved_stations
--- The stations that ordered an entry without first ordering all that it is linked to.
+-- One row for each station whose order the links do not prove correct. It ordered an entry without first ordering all
+-- that the entry is linked to, omitted or swapped entries of one origin, or suppressed the first entry of a message.
 SELECT station
 FROM (
     SELECT {{ each('bool_or(y.position# IS NOT NULL AND coalesce(x.position# >= y.position#, true)) AS early#') }}
@@ -55,6 +62,8 @@ WHERE {{ pick('x.position', 'd.station') }} = {{ pick('m.position', 'd.station')
 {% endif %}
 
 -- table unproved_clients if any('unproved_stations') or any('regressions') or any('spools') or any('journals')
+-- One row for each client that cannot inherit the proof of its stations' orders, so that its deliveries must be checked
+-- one by one. It had a session at an unproved station, a spool or a base that went back, or it has a journal.
 SELECT client
 FROM {{ ref('logged_sessions') }}
 WHERE size(spool) > 0 OR station IN (SELECT station FROM {{ ref('unproved_stations') }})
@@ -62,8 +71,12 @@ UNION SELECT client FROM {{ ref('regressions') }}
 {% if any('journals') %}UNION SELECT client FROM {{ ref('journals') }}{% endif %}
 
 -- fixpoint pasts
--- past# bounds the entries of origin # in an entry's past. The stamps of a correct log are already closed, so one round
--- confirms them. Later rounds also jump to the bounds found so far, which doubles the length of the chains covered.
+-- One row for each unsettled entry, with a vector that covers at least its causal past: no entry of origin # above
+-- past# precedes it.
+--
+-- Round 0 starts from the vector timestamps, and each further round adds the pasts of the linked entries. The
+-- timestamps of a correct log already include those, so one round confirms them. Later rounds also jump to the bounds
+-- found so far, which doubles the length of the chains covered.
 {% if round == 0 %}
 SELECT x.id, x.slot, x.n, {{ each('if(x.slot = #, x.n - 1, t.stamp#) AS past#') }}, true AS has_changed
 FROM {{ ref('entries') }} x JOIN {{ ref('stamps') }} t ON t.id = x.id
@@ -88,8 +101,9 @@ FROM {{ scan('merged', 'slot', 'n', max=vector('past#', 'new#')) }}
 {% endif %}
 
 -- table sequences if any('unproved_stations') or any('unproved_clients')
--- The first delivery of each message at each unproved receiver: a client, or a station as -1 - slot. Messages that the
--- receiver has yet to get follow all others.
+-- One row for each unproved receiver and each message, with the place of its first delivery there. `receiver` is a
+-- client, or -1 - slot for a station. A message that the receiver has yet to get has the place `NEVER`, so it follows
+-- all others.
 SELECT receiver, message, min(place) AS place, min_by(turn, place) AS turn, min_by(id, place) AS id
 FROM (
     SELECT -1 - station AS receiver, message, position AS place, 0 AS turn, id
@@ -119,7 +133,8 @@ ANTI JOIN (SELECT id FROM {{ ref('entries') }} WHERE is_resent AND kind = {{ Kin
 GROUP BY receiver, message
 
 -- table late if any('sequences')
--- received# bounds the deliveries before the late message, and their pasts.
+-- One row for each receiver and each message that may have reached it too late, because an earlier delivery or the past
+-- of one covers it. received# is the highest entry of origin # among those earlier deliveries and their pasts.
 WITH bounded AS (
     SELECT s.*, {{ each('if(s.place = ' ~ NEVER ~ ', 0, greatest(p.past#, if(p.slot = #, p.n, 0))) AS value#') }}
     FROM {{ ref('sequences') }} s JOIN {{ ref('pasts') }} p ON p.id = s.id)
@@ -134,8 +149,9 @@ LEFT JOIN {{ ref('aliases') }} a ON a.message = s.message
 WHERE {{ n_of(entry) }} <= {{ pick('s.received', slot_of(entry)) }}
 
 -- table suspects if any('late') or (any('sequences') and any('pasts', 'n <= ' ~ pick('past', 'slot')))
--- The late messages, and those that may be in their own past. The effects that matter lie in (low#, high#] of each
--- origin. The cheapest suspects are examined, as far as the budget goes.
+-- One row for each message whose real effects will be followed: it may have been delivered too late, or may be in its
+-- own past. The effects that matter lie in (low#, high#] of each origin #. `cost` is the number of those entries. Only
+-- the cheapest messages have a row, as far as the budget goes.
 WITH highs AS (
     SELECT message, {{ each('max(received#) AS high#') }}
     FROM (
@@ -159,7 +175,8 @@ cheapest AS (
 SELECT * FROM (SELECT *, sum(cost) OVER (ORDER BY cost, message) AS spent FROM cheapest) WHERE spent <= {{ search_max }}
 
 -- table candidates if any('suspects')
--- The messages that may be effects of a suspect.
+-- One row for each suspect and each message that may be one of its effects, with that message's sender (`client`), its
+-- sequence number and the place at which it was sent.
 WITH stretches AS (
     SELECT s.message, k.slot, {{ pick('s.low', 'k.slot') }} AS low, {{ pick('s.high', 'k.slot') }} AS high
     FROM {{ ref('suspects') }} s CROSS JOIN {{ all_slots('k') }})
@@ -169,15 +186,16 @@ JOIN {{ ref('entries') }} x ON x.slot = r.slot AND {{ in_bucket('x.n', 'r.bucket
 LEFT JOIN {{ ref('sends') }} d ON d.client = x.client AND d.number = x.number AND x.is_sent
 
 -- table relevant_receipts
+-- One row for each client and each suspect or candidate that it has received, with the place of the first delivery.
 SELECT client, message, min(place) AS place
 FROM {{ ref('receipts') }}
 WHERE message IN (SELECT message FROM {{ ref('candidates') }} UNION SELECT message FROM {{ ref('suspects') }})
 GROUP BY client, message
 
 -- fixpoint effects
--- The candidates that a suspect really precedes. Their sender had `via` at `via_place`, which is the suspect or one of
--- its effects. Both are null for a later message of the suspect's own sender. Each round follows the chains to one more
--- host.
+-- One row for each suspect and each candidate (`message`) that it really precedes. Before sending the candidate, its
+-- sender had received `via` at `via_place`, and `via` is the suspect or another of its effects. `via` is null for a
+-- later message of the suspect's own sender. Each round follows the chains to one more host.
 {% if round == 0 %}
 WITH received
     AS (SELECT s.message AS suspect, r.*
@@ -206,8 +224,9 @@ ANTI JOIN {{ ref('effects') }} f ON f.suspect = c.suspect AND f.message = c.mess
 {% endif %}
 
 -- table inversions if any('suspects')
--- Each late message with the first earlier delivery that should have followed it, per kind of order. A message that
--- precedes itself has no causal order.
+-- One row for each receiver, each message that it got too late and each ordering `rule` that this breaks. `other` is
+-- the first earlier delivery that should have followed the message. `place` is 0 if the message has not arrived at all.
+-- A message that precedes itself has no causal order, and is reported as `history_cycle` instead.
 WITH inverted AS (
     SELECT l.receiver, l.id, l.place, y.id AS other, y.place AS other_place, y.turn AS other_turn, f.via, f.via_place,
         c.client AS sender, c.number AS other_number, c.place AS sent_place, s.number,
@@ -245,32 +264,49 @@ GROUP BY ALL
 
 -- check fifo_origin if any('inversions')
 -- says {receiver} received {other} {other_place:at}, before {message} {place:at}: both of station {slot}
+-- Finds two entries of one origin that a station or a host received in reverse order.
+-- Example: station 1 accepts m1 from ada and then m2 from bob. Station 2 orders m2 before m1.
 SELECT * FROM {{ ref('inversions') }} WHERE rule = 'fifo_origin'
 
 -- check fifo_sender if any('inversions')
 -- says {receiver} received {other} {other_place:at}, before {message} {place:at}: both of host {sender:host}, numbers {other_number} and {number}
+-- Finds two messages of one sender that a station or a host received in reverse order.
+-- Example: ada sends m1 at station 1, moves to station 2 and sends m2. bob receives m2 and then m1.
 SELECT * FROM {{ ref('inversions') }} WHERE rule = 'fifo_sender'
 
 -- check causal if any('inversions')
 -- says {receiver} received {other} {other_place:at} and {message} {place:at}; {sender:host} sent both, {message} first
+-- Finds a message that was delivered while an earlier message of the same sender was still outstanding. If the earlier
+-- one has arrived since, the finding is `fifo_sender` instead.
+-- Example: ada broadcasts m1 at station 1 and then m2 at station 2. bob has received m2, and m1 is still pending for
+-- him.
 SELECT * FROM {{ ref('inversions') }} WHERE rule = 'causal' AND via IS NULL
 
 -- check causal if any('inversions')
 -- says {receiver} received {other} {other_place:at} and {message} {place:at}; {sender:host}, who sent {other} at {sent_place:place}, had {message} at {via_place:place}
+-- Finds a message that was delivered before one that its sender had received before sending it.
+-- Example: bob receives ada's question and broadcasts an answer. cid receives the answer before the question.
 SELECT i.* FROM {{ ref('inversions') }} i JOIN {{ ref('entries') }} x ON x.id = i.message
 WHERE i.rule = 'causal' AND i.via = x.message
 
 -- check causal if any('inversions')
 -- says {receiver} received {other} {other_place:at} and {message} {place:at}; {sender:host} had message {via:message}, sent after {message}, at {via_place:place} and sent at {sent_place:place}
+-- Finds a message that was delivered before one that precedes it through a chain of other messages.
+-- Example: ada broadcasts m1 and then writes to bob, who reads that and broadcasts m2. cid receives m2 before m1.
 SELECT i.* FROM {{ ref('inversions') }} i JOIN {{ ref('entries') }} x ON x.id = i.message
 WHERE i.rule = 'causal' AND i.via <> x.message
 
 -- check causal_stamp if any('inversions')
 -- says {receiver} received {other} {other_place:at} and {message} {place:at}; only the stamp of {other} says that it came first
+-- Finds, as information, two messages that were delivered against their vector timestamps although neither caused the
+-- other.
+-- Example: station 1 orders ada's m1 and then accepts m2 from bob, who has not received m1. cid receives m2 before m1.
 SELECT 'info' AS severity, * FROM {{ ref('inversions') }} WHERE rule = 'causal_stamp'
 
 -- check history_cycle if any('suspects')
 -- says logs contradict each other: {message} was sent after one of its own effects had been received; {count} messages are in such cycles
+-- Finds logs that contradict each other, because by them a message was sent after one of its own effects.
+-- Example: by the logs, ada sent m1 after she had received m2, and bob sent m2 after he had received m1.
 SELECT min(x.id) AS message, min_by(x.client, x.id) AS client, min_by(x.wall, x.id) AS wall, count(*) AS count
 FROM {{ ref('effects') }} f JOIN {{ ref('entries') }} x ON x.id = f.message
 WHERE f.suspect = f.message
@@ -278,6 +314,9 @@ HAVING count(*) > 0
 
 -- check order_unverified if any('late')
 -- says {receiver} received {count} messages, from {message} on, after others that may follow them; there are too many to examine
+-- Finds a lack of evidence: a receiver has messages that may be out of order, and the budget did not suffice to follow
+-- their effects.
+-- Example: station 2 orders 20,000 messages too late, and only the 10,000 cheapest are examined.
 SELECT 'undecided' AS severity, if(receiver < 0, NULL, receiver) AS client,
     if(receiver < 0, -1 - receiver, 0) AS station,
     min(id) AS message, count(*) AS count

@@ -3,8 +3,13 @@
 
 -- check restatement_differs if restatements
 -- says the restatement of station {station} {difference}
--- Another station may have logged the cause of a difference, so those just before midnight are left to the next day's
--- restatement. One about a host's replicated state is certain only if no log has a gap that is not repaired by then.
+-- Finds a restatement that contradicts the logs and the carried state. It omits a host or a subscription, has an
+-- incarnation, session, expiry or departure that no log shows, or has a host further on than the host has acknowledged.
+--
+-- Another station may have logged the cause of a difference, so differences just before midnight are left to the next
+-- day's restatement. A difference in a host's replicated state is certain only if every gap in the logs had been
+-- repaired by then.
+-- Example: bob has acknowledged position 4 of his session at station 1, which restates that session at position 6.
 WITH compared AS (SELECT * FROM {{ ref('restatements') }} WHERE wall >= {{ since }} AND wall < {{ edge }}),
 hosts AS (
     SELECT h.*, c.client

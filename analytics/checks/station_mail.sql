@@ -5,7 +5,9 @@
 -- the mail's past, and whatever it counts for a station must have arrived there before.
 
 -- table posts if any('posted_events')
--- Rows that the last night carried replace those that are read again. It carries a settled post with addressee 0.
+-- One row for each `posted` event, in which station `slot` accepted its mail number `n`. The rows that the previous
+-- night carried replace the events that are read again. A carried post with the addressee 0 is settled, and only marks
+-- how far that night came. `log` identifies the event, and sorts a station's events.
 SELECT p.station AS slot, p.number AS n, {{ id('p.station', 'p.number') }} AS id, p.addressee, p.after, p.size,
     p.vector,
     p.wall, p.seg, p.off, f.log + p.off AS log, p.seg = 0 AS is_carried
@@ -16,10 +18,13 @@ LEFT JOIN (SELECT station, max(number) AS number FROM {{ ref('posted_events') }}
 WHERE p.seg = 0 OR p.number > coalesce(c.number, -1)
 
 -- view first_posts
+-- One row for each mail that was posted, with its first `posted` event (`log`) and that event's addressee.
 SELECT id, min(log) AS log, min_by(addressee, log) AS addressee FROM {{ ref('posts') }} GROUP BY id
 
 -- table arrivals if any('arrived_events')
--- `post` is the log position of the mail's post, or null if no log has it.
+-- One row for each `arrived` event, in which mail (`slot`, `n`) entered the inbox of `station` at `position`. The rows
+-- that the previous night carried replace the events that are read again. `post` identifies the mail's `posted` event.
+-- It is null, like `addressee`, if no log has that event or the mail is settled.
 SELECT a.station, a.position, a.slot, a.number AS n, {{ id('a.slot', 'a.number') }} AS id, a.wall, a.seg, a.off,
     f.log + a.off AS log, a.seg = 0 AS is_carried, p.log AS post, p.addressee
 FROM {{ ref('arrived_events') }} a
@@ -30,7 +35,9 @@ LEFT JOIN {{ ref('first_posts') }} p ON p.id = {{ id('a.slot', 'a.number') }} AN
 WHERE a.seg = 0 OR a.position > coalesce(c.position, -1)
 
 -- table mail_origins
--- Every station that mail mentions: its numbers in the logs, the last one that is settled, and how far its log reaches.
+-- One row for each station that sent mail, is an addressee, or occurs in a header. `lowest` and `highest` are the
+-- numbers of its known posts, `settled` is the last number that the previous night handled, and `reach` is the time up
+-- to which its log extends.
 SELECT slot, coalesce(min(n), 0) AS lowest, coalesce(max(n), 0) AS highest,
     coalesce(max(if(is_carried, n, NULL)), 0) AS settled,
     coalesce(max(if(is_carried, wall, NULL)), 0) AS settled_at, {{ lookup('slot', reach, 0) }} AS reach
@@ -42,7 +49,9 @@ FROM (
 GROUP BY slot
 
 -- table mail_headers
--- The header of each post, one row per origin. The sender's own component is the number before the mail's.
+-- One row for each post and each station (`origin`), with the number of that station's mails that the header counts in
+-- the post's past. Headers are logged as changes, so a running maximum restores them. The sender's own component is the
+-- number before the mail's.
 WITH changed AS (
     SELECT slot, n, log, origin, max(value) AS value
     FROM (
@@ -54,7 +63,9 @@ SELECT log AS post, origin, if(origin = slot, n - 1, highest) AS value
 FROM {{ scan('changed', 'slot, origin', 'n', ties='log', max={'highest': 'value'}) }}
 
 -- table mail_fates if any('posts')
--- Each post with its first arrival, and the first arrival at its addressee that has it in its past.
+-- One row for each post, with what became of it. `arrived_at` is its first position in its addressee's inbox.
+-- `overtaken_at` is the first position there of mail that has it in its past, if that came first. It `is_excused` if
+-- its sender or addressee has ended, and `is_in_flight` if it is unsettled and none of these applies.
 WITH merged AS (
     SELECT a.station, h.origin, h.value, a.position, CAST(NULL AS BIGINT) AS post
     FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_headers') }} h ON h.post = a.post
@@ -78,6 +89,8 @@ SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT
 
 -- check mail_numbers if any('posts') or any('arrivals')
 -- says station {station} has {what} {number} of station mail next to {previous} in its log
+-- Finds mail numbers or inbox positions that skip, repeat or go back in a station's log.
+-- Example: station 1 logs that it posted its mails 1, 2 and 4.
 WITH numbered AS (
     SELECT slot AS station, 'number' AS what, n AS number, log, wall, is_carried FROM {{ ref('posts') }}
     UNION ALL
@@ -90,7 +103,9 @@ WHERE NOT is_carried AND (number <> previous + 1 OR log < previous_log)
 
 -- check mail_invented if any('arrivals')
 -- says mail {message} arrived at station {station}, and station {slot} {reason}
--- Mail that its sender's log lacks is undecided until that log continues with a higher number or for the grace period.
+-- Finds mail that arrived although its sender did not post it, or posted it to another station. Mail that its sender's
+-- log lacks is undecided until that log continues with a higher number or for the grace period.
+-- Example: station 1 posts its mail 3 to itself, and that mail arrives at station 2.
 SELECT if(is_certain, {{ weighed('posted_after', 'slot') }}, {{ weighed('posted_after', 'slot', otherwise='undecided') }})
         AS severity,
     station, id AS message, position AS place, wall,
@@ -105,7 +120,9 @@ WHERE is_certain OR wall <= {{ edge }}
 
 -- check mail_twice if any('arrivals')
 -- says mail {message} arrived at station {station} again{remark}
--- Mail that was posted in a gap may arrive at any later time.
+-- Finds mail that arrived at a station twice, or that arrived after an earlier night had settled it. The latter is
+-- undecided if the sender's log has had a gap, because mail that was posted in a gap may arrive at any later time.
+-- Example: mail 3 of station 1 enters the inbox of station 2 at position 5, and again at position 6.
 SELECT if(a.turn = 1 AND {{ among('a.slot', gap_ends) }}, 'undecided', {{ weighed(NEVER, 'a.station', 'a.slot') }})
         AS severity,
     a.station, a.id AS message, a.position AS place, a.wall,
@@ -117,6 +134,8 @@ WHERE NOT a.is_carried AND (a.turn > 1 OR (
     a.post IS NULL AND a.n <= o.settled AND NOT {{ among('a.slot', ended) }} AND NOT {{ among('a.station', ended) }}))
 
 -- table overtaken_mail if any('mail_fates', 'overtaken_at IS NOT NULL')
+-- One row for each mail (`message`) that was overtaken: mail that has it in its past (`other`) reached its addressee
+-- first. `place` is its own position in that inbox, or null if it never arrived.
 SELECT {{ weighed('p.wall', 'p.addressee', 'p.slot') }} AS severity,
     p.addressee AS station, p.id AS message, a.id AS other,
     p.arrived_at AS place, p.overtaken_at AS other_place, coalesce(p.arrival_wall, a.wall) AS wall, p.is_excused
@@ -124,15 +143,23 @@ FROM {{ ref('mail_fates') }} p JOIN {{ ref('arrivals') }} a ON a.station = p.add
 
 -- check mail_causal if any('overtaken_mail')
 -- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that came at {place}
+-- Finds mail that arrived after mail which causally follows it.
+-- Example: station 1 posts mails 1 and 2 to station 2, where mail 2 arrives before mail 1.
 SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NOT NULL
 
 -- check mail_lost if any('overtaken_mail')
 -- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that never came
+-- Finds mail that never arrived, although mail which causally follows it has. Mail from or to a station that has ended
+-- is exempt.
+-- Example: station 1 posts mails 1 and 2 to station 2, where only mail 2 arrives.
 SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NULL AND NOT is_excused
 
 -- check mail_waiting if any('mail_fates', 'is_in_flight')
 -- says mail {message} to station {station} has not arrived there
--- Mail may wait for a full inbox, so it is only undecided, once both logs continue for the grace period.
+-- Finds mail that has neither arrived nor been overtaken. Mail may wait for a full inbox, so this is never a violation.
+-- It is undecided once both stations' logs continue for the grace period. Before that it is information, and only in a
+-- run without an end time.
+-- Example: station 1 posts mail to station 2 on Monday. Both logs reach Wednesday, and it has not arrived.
 SELECT if(is_overdue, {{ weighed('wall', 'addressee', otherwise='undecided') }}, 'info') AS severity,
     addressee AS station, id AS message, wall
 FROM (
@@ -143,8 +170,12 @@ WHERE is_overdue OR {{ until }} = 0
 
 -- check mail_header if any('posts') and any('arrivals')
 -- says the header of mail {message} counts {value} mails of station {origin}, and its sender had {had} in its past
--- A header can be shown to count too much only if every log is complete from its first mail on. Headers are logged
--- as changes, so after a gap a component is unknown until it changes again.
+-- Finds a header that differs from what its sender had in its past when it posted the mail.
+--
+-- A header can be shown to count too much only if every log is complete from its first mail on; otherwise only one that
+-- counts too little is found. Headers are logged as changes, so after a gap a component is unknown until it changes
+-- again, and the finding is undecided.
+-- Example: station 2 receives mail 1 of station 1, and then posts mail whose header counts no mail of station 1.
 {% set is_complete = not gap_ends
     and not any('mail_origins', 'lowest > 1 OR settled > 0')
     and not any('arrivals', 'is_carried OR post IS NULL')
@@ -170,4 +201,5 @@ WHERE h.value {{ '<>' if is_complete else '<' }} m.had
 GROUP BY p.slot, p.id, p.log, p.wall
 
 -- view inboxes
+-- One row for each station at which mail has arrived, with the lowest and highest known position of its inbox.
 SELECT station, min(position) AS lowest, max(position) AS highest FROM {{ ref('arrivals') }} GROUP BY station

@@ -2,10 +2,14 @@
 
 -- check order_conflict if any('displaced')
 -- says station {station} has two messages at position {place} of its order: {message} and {other}
+-- Finds two different entries at the same position of one station's order.
+-- Example: the log of station 1 has both ada's m1 and bob's m2 at position 7.
 SELECT station, holder AS message, id AS other, position AS place, wall FROM {{ ref('displaced') }} WHERE id <> holder
 
 -- check facts_differ if any('testimonies')
 -- says stations {station} and {other_station} disagree about message {message}: {differences}
+-- Finds an entry whose facts, such as its sender, kind or addressee, differ between two `order` events.
+-- Example: station 1 logs its entry 5 as a direct message to bob, and station 2 logs it as one to cid.
 SELECT station, other_station, message, wall, differences, count
 FROM (
     SELECT *, count(*) OVER (PARTITION BY message) AS count,
@@ -21,10 +25,13 @@ WHERE rank = 1
 
 -- check ordered_twice if any('repeats')
 -- says station {station} ordered {message} again at {place}
+-- Finds an entry that one station has at more than one position of its order.
+-- Example: station 2 orders entry 5 of station 1 at position 7, and again at position 9.
 SELECT station, id AS message, position AS place, wall FROM {{ ref('repeats') }}
 
 -- table position_gaps if any('order_extents', 'has_gaps')
--- A station's log has no positions between `low` and `high`.
+-- One row for each range of positions that is absent from a station's log. The log has the positions `low` and `high`,
+-- and none between them.
 WITH present AS (
     SELECT station, lowest, highest FROM {{ ref('order_words') }} WHERE bit_count(bits) = 32
     UNION ALL
@@ -37,7 +44,8 @@ WHERE lowest > low + 1
 
 -- check order_hole if any('runs', 'follows_gap AND n > ' ~ lookup('slot', floor, 1))
 -- says station {station} ordered {other} at {place}, {previous:message} at {previous_position}, and nothing between
--- A station skipped entries although its log has all positions in between.
+-- Finds entries of an origin that a station skipped, although its log has all positions between their neighbours.
+-- Example: station 2 orders entries 4 and 6 of station 1 at positions 10 and 11, and never orders entry 5.
 WITH neighbours AS (
     SELECT station, slot, n, id, position, wall,
         {{ id('slot', 'previous_n') }} AS previous
@@ -52,7 +60,9 @@ ANTI JOIN {{ ref('position_gaps') }} g ON g.station = x.station
 
 -- check beyond_cut if cuts
 -- says {message} was ordered, but the stream of station {station} was cut at {cut}
--- What only lost stations had ordered was lost with them, although their hosts may have received it.
+-- Finds an entry beyond the cut of a station that has ended, which another station has ordered. Entries that only lost
+-- stations had ordered do not count: they were lost with those stations, although their hosts may have received them.
+-- Example: station 1 is declared lost with its stream cut at entry 8, and station 2 orders its entry 9.
 SELECT slot AS station, id AS message, wall, {{ lookup('slot', cuts, NEVER) }} AS cut
 FROM {{ ref('entries') }}
 WHERE NOT is_within_cut
@@ -60,8 +70,12 @@ WHERE NOT is_within_cut
         OR (position{{ slot }} > 0 AND slot <> {{ slot }}){% endfor %})
 
 -- table disowned if any('entries', 'NOT has_origin')
--- Entries that are absent from their origin's log. That is a violation once the log continues for the grace period.
--- Just before midnight it is nothing: the origin orders an entry after its peers do, or its clock is ahead.
+-- One row for each origin and severity, with the number of entries that other stations have ordered but the origin's
+-- own log lacks, and the first of them.
+--
+-- That is a violation once the origin's log continues for the grace period, information if the origin was lost, and
+-- otherwise undecided. An entry does not count if an earlier day's gap explains it. Nor does it just before midnight,
+-- because the origin may order an entry after its peers do, or its clock may be ahead.
 WITH reach AS (SELECT {{ each('max(wall#) AS wall#') }} FROM {{ ref('streams') }}),
 graded AS (
     SELECT x.slot, x.id, x.wall,
@@ -85,14 +99,23 @@ GROUP BY slot, severity
 
 -- check invented if any('disowned')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
+-- Finds entries that a station has ordered but their origin never logged, although the origin's log is complete and
+-- continues for the grace period.
+-- Example: station 2 orders entry 6 of station 1. The log of station 1 goes on for days and has no such entry.
 SELECT * FROM {{ ref('disowned') }} WHERE severity = 'violation'
 
 -- check origin_log_missing if any('disowned')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
+-- Finds a lack of evidence: entries are absent from their origin's log, which is incomplete or ends too soon to prove a
+-- fault. If the origin was lost, this is only information.
+-- Example: station 2 orders entry 6 of station 1, whose segment with that entry was not uploaded.
 SELECT * FROM {{ ref('disowned') }} WHERE severity <> 'violation'
 
 -- check messages_unknown
 -- says no log has {count} of station {station}'s messages {n} to {highest}
+-- Finds a lack of evidence: entries of an origin are in no log, although a later entry is logged or a base covers them.
+-- It is not reported if an earlier day's gap explains them.
+-- Example: the base of bob's session covers station 1 up to entry 9, and the logs have only its entries 1 to 6.
 SELECT 'undecided' AS severity, slot AS station, slot, lowest AS n, highest, highest - lowest + 1 - known AS count
 FROM (
     SELECT t.slot, t.lowest, t.known, greatest(t.highest, b.claimed) AS highest

@@ -1,8 +1,9 @@
 -- Checks that the clock and the vector timestamp of each message exceed everything that its sender had received.
 
 -- table outdated
--- The entries that fail either check. prior# and `clock` are the highest entry of origin # and the highest clock before
--- them.
+-- One row for each entry whose hybrid clock or vector timestamp is behind what its sender knew. prior# is the highest
+-- entry of origin # that the sender had received before it sent, and `clock` is the highest clock that it had received
+-- or sent.
 WITH fresh AS (
     SELECT client, number, hlc
         {% for slot in slots %},
@@ -17,6 +18,8 @@ WHERE x.hlc <= p.clock OR {{ each('t.stamp# < p.prior#', ' OR ') }}
 
 -- check clock_not_extension if any('outdated', 'hlc <= clock')
 -- says {message} of host {host} has clock {hlc}, but the host had {other} with clock {clock} before it sent at {place:place}
+-- Finds a message whose hybrid clock does not exceed that of a message which its sender had received or sent before.
+-- Example: bob receives ada's m1 with clock 500 and then sends m2, to which station 2 gives clock 490.
 WITH known AS (SELECT client, hlc, id FROM {{ ref('receipts') }} UNION ALL SELECT client, hlc, id
     FROM {{ ref('sends') }})
 SELECT y.client, y.slot AS station, y.id AS message, min(x.id) AS other, s.place, y.wall, y.hlc, y.clock
@@ -28,9 +31,12 @@ GROUP BY y.client, y.slot, y.id, s.place, y.wall, y.hlc, y.clock
 
 -- check stamp_understated if any('outdated')
 -- says host {host} had {other} at {other_place:place} when it sent {message} at {place:place}, but its stamp says {stamped} of station {origin}
--- Stamps are logged as changes, so a component is known only if the origin's log is unbroken since its start or since
--- the last change. A station that knows of another one's end leaves it out, because everybody has its whole stream.
--- An incomplete log may lack the event of such an end, and a station that joined later never logs it.
+-- Finds a message whose vector timestamp does not cover an entry that its sender had received.
+--
+-- Timestamps are logged as changes, so a component is known only if the origin's log is unbroken since its start or
+-- since the last change. A station that knows of another one's end leaves that component out, because every station has
+-- the whole stream. An incomplete log may lack the event of such an end, and a station that joined later never logs it.
+-- Example: bob receives entry 5 of station 1 and then sends m at station 2. The timestamp of m has 4 for station 1.
 WITH understated AS (
     SELECT y.id, y.slot, y.n, y.client, y.number, y.wall, k.origin, {{ pick('y.stamp', 'k.origin') }} AS stamped,
         {{ pick('y.prior', 'k.origin') }} AS had, max(r.n) AS unbroken_from

@@ -4,7 +4,10 @@
 -- it: the others received it in sessions that are no longer known.
 
 -- table backlog_entries
--- A station that has joined since then logs its own position. The stored columns have short names.
+-- One row for each settled log entry that the previous night carried because some host still awaited it. position#,
+-- wall# and stamp# are its position and time at station #, and component # of its vector timestamp. A station that has
+-- joined since then has no carried position, so the one in its own log is used. The carried file has short column
+-- names, which are expanded here.
 SELECT b.id, {{ slot_of('b.id') }} AS slot, {{ n_of('b.id') }} AS n, b.wall, b.has_origin,
     {% for fact, stored in FACTS.items() %}b.{{ stored }} AS {{ fact }}, {% endfor %}
     coalesce(t.placings, 0) AS placings
@@ -20,7 +23,9 @@ SELECT b.id, {{ slot_of('b.id') }} AS slot, {{ n_of('b.id') }} AS n, b.wall, b.h
 FROM {{ ref('carried_entries') }} b LEFT JOIN {{ ref('tallies') }} t ON t.id = b.id
 
 -- view backlog if any('carried_owed')
--- A later incarnation of the host may inherit a message. As for any other message, audience and base decide.
+-- One row for each carried entry and each client that may still receive it: the client for which it was carried, and
+-- the later incarnations of the same host, which may inherit it. As for any other message, the audience and a session's
+-- base decide whether it is delivered.
 WITH heirs AS (
     SELECT c.host, c.incarnation, l.client
     FROM {{ ref('clients') }} c
@@ -33,7 +38,8 @@ JOIN heirs h ON h.host = o.host AND h.incarnation = o.incarnation
 JOIN {{ ref('all_entries') }} x ON x.id = o.id AND x.is_backlog
 
 -- view order_ends
--- The last known position of each station. On a day without messages, only the backlog has positions.
+-- One row for each station, with the last known position of its order. The carried entries count too, because on a day
+-- without messages only they have positions.
 SELECT station, max(highest) AS highest
 FROM (
     SELECT station, highest FROM {{ ref('order_extents') }}
@@ -45,5 +51,6 @@ FROM (
 GROUP BY station
 
 -- view known_stamps
+-- One row for each entry that is unsettled or carried in a backlog, with its vector timestamp in the columns stamp#.
 SELECT id, {{ each('stamp#') }} FROM {{ ref('stamps') }} WHERE {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }}
 {% if any('carried_entries') %}UNION ALL SELECT id, {{ each('stamp#') }} FROM {{ ref('backlog_entries') }}{% endif %}

@@ -1,8 +1,10 @@
 -- The direct causes of each message: what its sender had received or sent before. No stamp or clock is used for them.
 
 -- table sends
--- One row per number of a client. `place` is where it sent, by its journal if it has one, and never decreases.
--- `previous` is its preceding number, and `previous_clock` the highest clock of its earlier messages.
+-- One row for each sequence number that a client has used in an unsettled entry. `copies` counts the entries with that
+-- number, and `id` is the lowest of them. `place` is how far the client had received when it sent, according to its
+-- journal if it has one, and never decreases from one number to the next. `previous` is the client's preceding number
+-- in the logs, and `previous_clock` is the highest hybrid clock of its earlier messages.
 WITH numbered AS (
     SELECT x.client, x.number, min(x.id) AS id, count(*) AS copies, bool_and(x.is_resent) AS is_resent,
         min(if(x.is_within_cut AND NOT x.repeats_settled, x.hlc, NULL)) AS hlc,
@@ -23,9 +25,12 @@ FROM {{ scan('numbered', 'client', 'number', exclusive=true,
              max={'previous_place': 'own_place', 'previous': 'number', 'previous_clock': 'hlc'}) }}
 
 -- table causes
--- One row per send. received# is the highest entry of origin # that the sender received since its previous send, and
--- `hlc` the highest clock that it received meanwhile or sent before. No other station can know the entries beyond the
--- cut of a lost one, so `hlc` leaves them out, and so does the additional column within# of a station that has ended.
+-- One row for each message that a client sent, with what the client knew when it sent it. received# is the highest
+-- entry of origin # that it had received since its previous send. `hlc` is the highest hybrid clock among the messages
+-- that it received in that time or had sent before.
+--
+-- No other station can know the entries beyond the cut of a lost station, so `hlc` leaves them out. For each station
+-- that has ended, the additional column within# is received# without those entries.
 WITH known AS (
     SELECT client, number, hlc, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n,
         id IS NULL OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), cuts, NEVER) }} AS is_within_cut
@@ -43,7 +48,9 @@ WHERE number IS NOT NULL
 GROUP BY client, number
 
 -- table stamp_changes
--- From entry `n` of `slot` on, its vector timestamp has `value` for the origin `entry`.
+-- One row for each change of one component of an origin's vector timestamps: from entry `n` of origin `slot` on, the
+-- component for origin `entry` is `value`. Origins log only the changes, so the previous night supplies the values at
+-- the last settled entry.
 SELECT slot, pair_slot AS entry, n, pair_value AS value
 FROM {{ pairs('(SELECT slot, n, stamp FROM ' ~ ref('order_events') ~ ' WHERE station = slot)', 'stamp') }}
 WHERE n >= {{ lookup('slot', floor, 0) }}
@@ -51,8 +58,9 @@ UNION ALL
 SELECT slot, entry, n, value FROM {{ ref('carried_stamps') }}
 
 -- table stamps
--- The vector timestamp stamp# of each entry. A station delivers an origin's entries in order, so no component ever
--- falls.
+-- One row for each unsettled entry, with its whole vector timestamp in the columns stamp#. The last settled entry of an
+-- origin has a row too if its timestamp was carried. A station delivers each origin's entries in order, so no component
+-- ever falls, and a running maximum of the logged changes restores the vector.
 WITH changed AS (
     SELECT slot, n, {{ each('max(if(entry = #, value, 0)) AS value#') }}
     FROM (SELECT slot, n, entry, value FROM {{ ref('stamp_changes') }} UNION ALL SELECT slot, n, slot, n

@@ -2,7 +2,8 @@
 -- and order. It is only no delivery.
 
 -- table deadlines if any('expiry_events') or any('carried_entries', 'expires IS NOT NULL')
--- A host may ask for any lifetime, so the time is limited to what a timestamp can hold.
+-- One row for each logged or carried entry that has a lifetime, with the time at which it expires. A host may ask for
+-- any lifetime, so the time is limited to what a timestamp can hold.
 SELECT id, greatest(least(min(expires), {{ TIME_MAX }}), 0) AS expires
 FROM (
     SELECT {{ id('slot', 'n') }} AS id, expires FROM {{ ref('expiry_events') }}
@@ -11,7 +12,8 @@ FROM (
 GROUP BY id
 
 -- table skips if any('skipped_events') and any('journals')
--- The messages that an agent has acknowledged in its application's place.
+-- One row for each delivery in a journal that the agent skipped as expired. The agent acknowledged the message itself,
+-- and the application never got it. Messages that no log has are left out.
 SELECT g.client, g.place, g.id, g.message, g.wall
 FROM {{ ref('journal_rows') }} g
 SEMI JOIN (SELECT f.client, {{ id('s.slot', 's.n') }} AS id

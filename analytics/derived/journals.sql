@@ -1,20 +1,26 @@
 -- Agent journals, and the stations' claims that a journal need not confirm. Only unbroken journals are used.
 
 -- view given_rows
--- `log` is the order of a journal's events.
+-- One row for each `given` event in the journal of a known client: the application acknowledged entry (`slot`, `n`),
+-- which was delivered at position `cursor` of session `epoch`. `log` sorts a journal's events in the order in which
+-- they were written. `is_usable` is false if the journal has missing or damaged segments.
 SELECT f.client, f.log + g.off AS log, g.epoch, g.cursor, g.slot, g.n, g.host32, g.number, g.wall, g.seg, g.off, f.path,
     f.is_usable
 FROM {{ ref('given_events') }} g JOIN {{ ref('files') }} f ON f.file = g.file
 WHERE f.client IS NOT NULL
 
 -- view sent_rows
+-- One row for each `sent` event in the journal of a known client: the application sent its message `number` when it had
+-- received up to position `cursor` of session `epoch`.
 SELECT f.client, f.log + s.off AS log, s.number, s.epoch, s.cursor, s.addressee, s.wall, f.is_usable
 FROM {{ ref('sent_events') }} s JOIN {{ ref('files') }} f ON f.file = s.file
 WHERE f.client IS NOT NULL
 
 -- table reused_ids if any('given_events') and (lost or gaps_of_day)
--- The rows whose id stands for another message in the logs. A station that starts from an old copy assigns ids again
--- until it notices, and then counts as lost. If its log is missing, so may be the record of that loss.
+-- One row for each delivery in a journal whose entry id stands for a different message in the stations' logs. A station
+-- that starts from an old copy of its directory assigns the same ids again until it notices, and then counts as lost.
+-- If its log is missing, the record of that loss may be missing too, so an origin with a gap on this day is also
+-- considered.
 SELECT g.client, g.log, x.id
 FROM {{ ref('given_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = {{ id('g.slot', 'g.n') }}
 LEFT JOIN {{ ref('clients') }} s ON s.client = x.client
@@ -23,7 +29,9 @@ WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', gaps_of_day) }} AND NO
         OR (x.is_sent AND (s.incarnation & {{ 2 ** 32 - 1 }}) <> g.host32))
 
 -- table journal_rows if any('given_events')
--- The rows are in the order of delivery whatever they say about positions, so `place` never decreases.
+-- One row for each delivery in a usable journal, unless an earlier night has settled the message and it is not in that
+-- client's backlog. `message` is null if no log has the entry, or if its id was reused. A journal is written in the
+-- order of delivery, whatever positions it states, so `place` is a running maximum and never decreases.
 WITH unsettled AS (
     SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
     FROM {{ ref('given_rows') }} g
@@ -37,12 +45,15 @@ SELECT client, log, epoch, cursor, place, id, message, hlc, number, wall, seg, o
 FROM {{ scan('unsettled', 'client', 'log', max={'place': place('epoch', 'cursor')}) }}
 
 -- view journal_sends
+-- One row for each sequence number in a usable journal, with the place up to which the client had received when it
+-- first sent that number.
 SELECT client, number, min_by({{ place('epoch', 'cursor') }}, log) AS place FROM {{ ref('sent_rows') }} WHERE is_usable
 GROUP BY client, number
 
 -- table journals if any('given_events') or any('sent_events')
--- The clients that are judged by their journals, and the places at which those begin and end. A journal may begin with
--- settled messages.
+-- One row for each client that is checked by its journal, with the places at which the journal begins and ends. A
+-- journal may begin with settled messages, which count for `first_place` only. A client whose journal has no sends and
+-- only such messages has no row.
 SELECT client, min(first_place) AS first_place, max(last_place) AS last_place
 FROM (
     SELECT client, place AS first_place, place AS last_place FROM {{ ref('journal_rows') }}
@@ -54,10 +65,12 @@ GROUP BY client
 HAVING count(extents.last_place) > 0
 
 -- query journaled_clients if any('journals')
+-- One row for each client that is checked by its journal.
 SELECT client FROM {{ ref('journals') }}
 
 -- table holes if any('files', 'is_cut_short')
--- The places between a segment that a killed agent left and the next one.
+-- One row for each journal segment that a killed agent left unfinished. The journal may lack the deliveries between the
+-- places `low`, the last one recorded up to that segment, and `high`, the first one recorded after it.
 WITH extents AS (
     SELECT client, log - off AS log, min({{ place('epoch', 'cursor') }}) AS low,
         max({{ place('epoch', 'cursor') }}) AS high
@@ -69,7 +82,9 @@ WHERE f.is_cut_short
 GROUP BY f.client, f.log
 
 -- table withheld if any('journals') and any('changes')
--- Topic messages that an agent may acknowledge in a session without passing them to the application.
+-- One row for each session and topic message that the client's journal lacks for a valid reason: the agent may
+-- acknowledge the message in that session without passing it to the application. The two branches of the union are the
+-- two reasons.
 WITH offered AS (
     SELECT c.client, s.session, c.message
     FROM {{ ref('claims') }} c JOIN {{ ref('logged_sessions') }} s USING (client, epoch, station)
@@ -83,7 +98,8 @@ absent AS (
     ANTI JOIN {{ ref('journal_rows') }} g ON g.client = o.client AND g.message = o.message
     JOIN {{ ref('messages') }} m ON m.message = o.message AND m.scope = {{ TO_TOPIC }}
     JOIN {{ ref('logged_sessions') }} s ON s.session = o.session)
--- Presence that is older than what the application may have, possibly as a retained message, which no journal records.
+-- The message is presence that is older than what the application may already have. The newer presence may have
+-- come as a retained message, which no journal records.
 SELECT a.client, a.session, a.epoch, a.message
 FROM absent a
 JOIN {{ ref('known_entries') }} newer ON newer.scope = {{ TO_TOPIC }} AND newer.target = a.topic
@@ -94,7 +110,7 @@ WHERE a.kind >= {{ Kind.ONLINE }} AND (
     g.client IS NOT NULL OR {{ pick('newer.position', 'a.station') }} < a.position
     OR newer.n <= {{ item('a.base', 'newer.slot') }})
 UNION
--- A message that precedes, at this station, an unsubscription which the application saw in an earlier session.
+-- At this station, the message precedes an unsubscription that the application saw in an earlier session.
 SELECT a.client, a.session, a.epoch, a.message
 FROM {{ with_via('absent', 'topic', any('wildcards')) }} a
 JOIN {{ ref('session_changes') }} sc ON sc.session = a.session AND sc.topic = a.via
@@ -103,14 +119,20 @@ JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.message = c.change
 WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 
 -- table orphans if lost
--- The messages that a journal has from beyond the cut of a lost station. The agent drops them if they are resent.
+-- One row for each client and each message (`sender`, `number`) that its journal has from beyond the cut of a lost
+-- station. If the sender resends such a message, the agent drops the second copy, so the journal will not show it.
 SELECT DISTINCT g.client, s.client AS sender, g.number
 FROM {{ ref('given_rows') }} g JOIN {{ ref('clients') }} s ON (s.incarnation & {{ 2 ** 32 - 1 }}) = g.host32
 WHERE g.n > {{ lookup('g.slot', cuts, NEVER) }}
 
 -- table journal_claims if any('journals')
--- The stations' claims about clients with journals. `log` is the first row of the journal with that message. A journal
--- may end before a message that the application still holds, and at midnight, if the host's clock is ahead.
+-- One row for each claim (a delivery that the stations' logs imply) about a client that is checked by its journal.
+-- `log` identifies the journal's first row with that message, and is null if the journal lacks it.
+--
+-- Three flags say that the journal need not confirm the claim. `is_before_journal`: it precedes the journal's
+-- beginning. `is_in_hole`: a killed agent may have lost the record. `is_withheld`: the agent need not have passed the
+-- message on, or the journal may end before it. A journal may end before a message that the application still holds,
+-- and at midnight if the host's clock is ahead.
 WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) AS epoch FROM {{ ref('journal_rows') }}
     GROUP BY client, message)
 SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,

@@ -5,7 +5,9 @@
 -- continue each other form a line.
 
 -- view joins
--- The BIND entry of a host's first incarnation, or the JOIN entry with its rank. With failover, the first may join too.
+-- One row for each client that has an unsettled BIND or JOIN entry. A BIND entry marks a host's first incarnation. A
+-- JOIN entry marks an incarnation that takes over the host's name, and `join_rank` is its rank among those, or 0
+-- without one. After a failover, the first incarnation may have a JOIN entry too.
 SELECT client, bool_or(kind = {{ Kind.BIND }}) AS is_bound, max(if(kind = {{ Kind.JOIN }}, id, NULL)) AS join_id,
     coalesce(max(if(kind = {{ Kind.JOIN }}, number, NULL)), 0) AS join_rank
 FROM {{ ref('entries') }}
@@ -13,8 +15,12 @@ WHERE kind IN ({{ Kind.BIND }}, {{ Kind.JOIN }}) AND client IS NOT NULL
 GROUP BY client
 
 -- table incarnations
--- A host that never had a session is represented by incarnation 0. A JOIN entry may be settled, abandoned or not
--- ordered yet. An incarnation without one follows those that began before it, by the stations' clocks.
+-- One row for each client that has had a session. A host that never had one is represented by incarnation 0. `turn`
+-- numbers a host's incarnations from 1, oldest first, and `turns` counts them. `line` is the turn of the incarnation
+-- that began this one's line: the host's first, or the latest that began with the notice of a gap.
+--
+-- JOIN entries give the order, but such an entry may be settled, abandoned or not ordered yet. An incarnation without
+-- one follows those that began before it, by the stations' clocks.
 WITH attendance AS (
     SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall,
         min_by(gap, session) AS first_gap,
@@ -42,8 +48,10 @@ SELECT *, max(if(turn = 1 OR first_gap, turn, NULL)) OVER (PARTITION BY host ORD
 FROM ranked
 
 -- table lifetimes
--- Nothing up to start# of origin # is pending for the client. It `is_active` unless it left, expired or was replaced.
--- It `has_rejoined` if it has a JOIN entry and is not known to be the host's first incarnation.
+-- One row for each client whose starting point is known, from the host's enrolment or from the base of the first
+-- session of its line. The client need not receive the entries of origin # up to start#. It `is_active` unless it has
+-- left, has expired without returning, or was replaced. It `has_rejoined` if it has a JOIN entry and is not known to be
+-- the host's first incarnation.
 WITH enrolments AS (
     SELECT host, bool_or(what = {{ ENROLLED }}) AS is_enrolled, bool_or(what = {{ LEFT }}) AS has_left,
         max(if(what <> {{ ENROLLED }} AND incarnation = 0, wall, NULL)) AS ended_unbound,
@@ -67,6 +75,7 @@ FROM joined
 WHERE is_enrolled OR base IS NOT NULL
 
 -- view lineage
--- Each client with itself and the earlier incarnations whose deliveries count for it.
+-- One row for each client and each `ancestor` whose deliveries count for it: the client itself, and the earlier
+-- incarnations of its line.
 SELECT l.client, a.client AS ancestor
 FROM {{ ref('lifetimes') }} l JOIN {{ ref('lifetimes') }} a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn

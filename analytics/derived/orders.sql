@@ -4,13 +4,16 @@
 -- has one row per entry and a column per station.
 
 -- table order_words
--- The positions that occur, as bit sets of 32. Counting bits finds repeated and missing positions without a sort.
+-- One row for each station and block of 32 positions in which it has logged an entry. `bits` has one bit for each
+-- position that occurs. Counting the bits finds repeated and missing positions without a sort.
 SELECT station, shiftright(position, 5) AS word, count(*) AS events, min(position) AS lowest, max(position) AS highest,
     bit_or(shiftleft(CAST(1 AS BIGINT), CAST(position & 31 AS INT))) AS bits
 FROM {{ ref('order_events') }}
 GROUP BY ALL
 
 -- table order_extents
+-- One row for each station that has logged an entry, with its lowest and highest position, and with whether any
+-- position in that range is repeated or missing.
 SELECT station, min(lowest) AS lowest, max(highest) AS highest,
     sum(events) > sum(bit_count(bits)) AS has_repeats,
     sum(bit_count(bits)) <= max(highest) - min(lowest) AS has_gaps
@@ -18,7 +21,8 @@ FROM {{ ref('order_words') }}
 GROUP BY station
 
 -- table displaced if any('order_extents', 'has_repeats')
--- Events for a position that an earlier event holds.
+-- One row for each `order` event whose position an earlier event of the same station already holds. `id` is this
+-- event's entry, and `holder` is the entry that keeps the position.
 SELECT file, off, station, position, wall, id, holder
 FROM (
     SELECT *, row_number() OVER same AS turn, first_value(id) OVER same AS holder
@@ -27,6 +31,8 @@ FROM (
 WHERE turn > 1
 
 -- view order_rows
+-- One row for each `order` event, with the id of its entry. `is_placed` is false if an earlier event holds its
+-- position.
 {% if any('displaced') %}
 SELECT o.*, {{ id('o.slot', 'o.n') }} AS id, d.file IS NULL AS is_placed
 FROM {{ ref('order_events') }} o LEFT JOIN {{ ref('displaced') }} d ON d.file = o.file AND d.off = o.off
@@ -35,12 +41,15 @@ SELECT *, {{ id('slot', 'n') }} AS id, true AS is_placed FROM {{ ref('order_even
 {% endif %}
 
 -- view orders
--- Includes the entries that an earlier night has settled.
+-- One row for each station and logged position of its order, with the entry at that position. This includes the entries
+-- that an earlier night has settled.
 SELECT station, position, id, slot, n, wall, file, seg, off FROM {{ ref('order_rows') }} WHERE is_placed
 
 -- table tallies
--- What all stations logged about each entry. position# and wall# are its first position and its time at station #. The
--- facts are compared by a salted hash, so that few bytes per event are shuffled.
+-- One row for each entry in the logs that were read, with a summary of what all stations logged about it. position# and
+-- wall# are its first position and time at station #, and `placings` counts its positions at all stations. It
+-- `is_doubtful` if the stations disagree on its facts (such as sender, kind and addressee), or if its origin did not
+-- log it exactly once. The facts are compared by a salted hash, so that few bytes per event are shuffled.
 SELECT id, min(digest) <> max(digest) OR count(if(station = {{ slot_of('id') }}, 1, NULL)) <> 1 AS is_doubtful,
     count(position) AS placings,
     {{ each('min(if(station = #, position, NULL)) AS position#') }},
@@ -52,13 +61,15 @@ FROM (
 GROUP BY id
 
 -- table testimonies if any('tallies', 'is_doubtful')
--- The events of entries on whose facts stations disagree, or which the origin did not log exactly once. The one with
--- turn 1 counts: the origin's, else the earliest.
+-- One row for each `order` event of an entry on whose facts the stations disagree, or which its origin did not log
+-- exactly once. The audit goes by the event with `turn` 1, which is the origin's if there is one, and otherwise the
+-- earliest.
 SELECT o.*, row_number() OVER (PARTITION BY o.id ORDER BY o.station <> o.slot, o.wall, o.station, o.seg, o.off) AS turn
 FROM {{ ref('order_rows') }} o SEMI JOIN {{ ref('tallies') }} t ON t.id = o.id AND t.is_doubtful
 
 -- view facts
--- One row per entry of the logs or of the backlog.
+-- One row for each entry in the logs or in the carried backlog, with the version of its facts that the audit goes by,
+-- and with its position and time at each station. `has_origin` says whether the origin's own log has the entry.
 {% set columns = 'id, slot, n, wall, station = slot AS has_origin, ' ~ FACTS | join(', ') %}
 SELECT r.id, r.slot, r.n, r.wall, r.has_origin, {{ FACTS | join(', ') }}, t.placings,
     {{ each('t.position#, t.wall#') }},
@@ -76,9 +87,15 @@ FROM {{ ref('backlog_entries') }}
 {% endif %}
 
 -- table all_entries
--- `message` identifies a message: the entry's id, or the lowest id of a message that was resent (see resends.sql).
--- (`scope`, `target`) is the audience. For presence, which has no sender, `place` is the rank of the host's
--- incarnation. `sent_at` is the time of acceptance, which precedes replication; a hybrid clock may also be ahead.
+-- One row for each entry in the logs or in the carried backlog, settled or not, with its sender (`client`) and
+-- audience.
+--
+-- `message` identifies the message: it is the entry's id, or the lowest id of a message that was resent (see
+-- resends.sql). (`scope`, `target`) is the audience: everybody, a host, a topic, the sender itself or nobody. `place`
+-- is how far the sender had received when it sent. Presence has no sender, so there it is the rank of the host's
+-- incarnation. `sent_at` is the time of acceptance. It is the earlier of the logged time, which may follow replication,
+-- and the hybrid clock, which may be ahead. An entry `repeats_settled` if it has a sequence number that an earlier
+-- night has settled, or repeats a message whose first entry is in no log.
 SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.placings,
     {{ each('f.position#, f.wall#') }},
     least(f.hlc, f.wall) AS sent_at, c.client,
@@ -113,14 +130,16 @@ LEFT JOIN {{ ref('clients') }} c ON c.host = f.host AND c.incarnation = f.incarn
 {% if any('unlogged_repeats') %}LEFT JOIN {{ ref('unlogged_repeats') }} r ON r.id = f.id{% endif %}
 
 -- view entries
+-- One row for each entry that no earlier night has settled. These are the entries that this night checks in full.
 SELECT * FROM {{ ref('all_entries') }} WHERE NOT is_settled
 
 -- view known_entries
--- `entries` and those of the backlog (see backlog.sql).
+-- One row for each entry that is unsettled, or that is settled but carried in some host's backlog (see backlog.sql).
 SELECT * FROM {{ ref('all_entries') }} WHERE NOT is_settled OR is_backlog
 
 -- view placements
--- `entries` with one row per station that ordered the entry.
+-- One row for each unsettled entry and each station that has ordered it, with its first position there and the time
+-- (`placed_at`).
 SELECT *
 FROM (
     SELECT k.station, {{ pick('x.position', 'k.station') }} AS position, {{ pick('x.wall', 'k.station') }} AS placed_at,
@@ -130,14 +149,16 @@ FROM (
 WHERE position IS NOT NULL
 
 -- table repeats if any('tallies', 'placings > ' ~ each('if(position# IS NULL, 0, 1)', ' + '))
--- The further positions of entries that a station ordered more than once.
+-- One row for each further position of an entry that a station has ordered more than once.
 SELECT o.station, o.position, o.wall, o.id
 FROM {{ ref('orders') }} o JOIN {{ ref('tallies') }} t ON t.id = o.id
 WHERE o.position > {{ pick('t.position', 'o.station') }}
 
 -- table runs
--- A run is a stretch of one origin's entries that a station ordered without a gap and in sequence. This table has the
--- first entry of each run. A correct log has one run per origin, apart from the backlog of a station that joined.
+-- One row for the first entry of each run. A run is a stretch of one origin's unsettled entries that a station ordered
+-- in sequence and without omitting any. It `follows_gap` if the preceding entry is settled or has no position at that
+-- station; otherwise the station ordered that entry later. A correct log has one run per origin, apart from the backlog
+-- with which the log of a joining station begins.
 SELECT station, slot, n, id, position, previous IS NULL AS follows_gap
 FROM (
     SELECT k.station, x.slot, x.n, x.id,
@@ -148,15 +169,18 @@ FROM (
 WHERE position IS NOT NULL AND (previous IS NULL OR previous > position)
 
 -- table streams
--- The entries of each origin that are in some log. From `first_late` on, they are within the margin before midnight.
+-- One row for each origin that has unsettled entries in some log, with the range of their numbers and how many of them
+-- are `known`. `lowest_own` is the first one in the origin's own log. From `first_late` on, they are within the margin
+-- before midnight. wall# is the last time at which station # ordered one of them.
 SELECT slot, min(n) AS lowest, max(n) AS highest, count(*) AS known, min(if(has_origin, n, NULL)) AS lowest_own,
     min(if(hlc >= {{ edge }}, n, NULL)) AS first_late, {{ each('max(wall#) AS wall#') }}
 FROM {{ ref('entries') }}
 GROUP BY slot
 
 -- table station_progress
--- The highest entry of each origin that a station ordered. The log of a station that joined begins with its backlog,
--- which lacks the entries that nobody needed, so it does not show how far that station had come.
+-- One row for each station and origin, with the highest unsettled entry of that origin that the station has ordered.
+-- The log of a station that joined begins with its backlog, which lacks the entries that nobody needed. That part does
+-- not show how far the station had come, so it is left out, and `highest` may be null.
 WITH beginnings AS (SELECT station, min_by(placed_at, position) AS began FROM {{ ref('placements') }} GROUP BY station),
 origins AS (
     SELECT station, slot, max(n) AS highest, max(if(placed_at <> began, n, NULL)) AS highest_later,
@@ -168,7 +192,8 @@ FROM origins
 WINDOW whole AS (PARTITION BY station)
 
 -- view unordered
--- The entries that a running station with a complete log has yet to order. A repair shows where a gap has ended.
+-- One row for each unsettled entry and each running station that has yet to order it. If a gap in the station's log may
+-- hide the entry, there is a row only if the restatement after the gap shows that the station had not ordered it.
 SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled
 FROM {{ ref('entries') }} x JOIN {{ ref('station_progress') }} p ON p.slot = x.slot AND x.n > p.highest
 WHERE x.is_within_cut AND NOT {{ among('p.station', cuts) }} AND (NOT {{ in_gap('p.station', 'x.sent_at') }}

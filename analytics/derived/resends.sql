@@ -4,15 +4,17 @@
 -- duplicates, and a vector that covers any entry covers the message.
 
 -- view suppressed
--- The entries that a station marked as duplicates.
+-- One row for each station and each entry that it marked as a duplicate of a message that it had already ordered.
 SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM {{ ref('duplicate_events') }}
 
 -- table aliases if any('duplicate_events') or any('resumed_events', 'alone <> 0')
--- The entries of messages that were resent and correctly suppressed. Other entries with one number are `sent_twice`.
+-- One row for each entry of a message that was resent and correctly suppressed: its entries agree in kind, addressee
+-- and size, and no station delivered more than one. `message` is the lowest of their ids, and `copies` counts them.
+-- Other entries that share a sequence number are reported as `sent_twice`.
 --
 -- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut
--- of a lost station, which no other station has seen. A message is contested if one station accepted it and one refused
--- it.
+-- of a lost station, which no other station has seen. A message `is_contested` if one station accepted it and another
+-- refused it.
 WITH marks AS (SELECT id, {{ each('bool_or(station = #) AS marked#') }} FROM {{ ref('suppressed') }} GROUP BY id),
 sent AS (
     SELECT f.*, m.id IS NOT NULL AS is_marked,
@@ -43,7 +45,8 @@ SELECT c.id, if(c.is_separate, c.id, r.message) AS message, if(c.is_separate, 1,
 FROM sent c JOIN resent r USING (host, incarnation, number)
 
 -- view messages
--- One row per message, including those of the backlog, with its first position at each station.
+-- One row for each message that is unsettled or carried in a backlog, with its first position at each station. The
+-- entries of a resent message are merged into one row, and repetitions of a settled message are left out.
 {% if any('aliases') %}
 SELECT message, min(scope) AS scope, min(target) AS target, min(kind) AS kind, min(client) AS client,
     min(number) AS number, min(place) AS place, min(addressee) AS addressee, min(copies) AS copies, min(hlc) AS hlc,

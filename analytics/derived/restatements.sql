@@ -4,7 +4,9 @@
 -- held, with the columns of `EVENT_events`. Nothing that a log shows is replaced.
 
 -- view restatements
--- The complete ones. `delivered#` is the last entry of origin # that the station had ordered when it began.
+-- One row for each complete restatement in the logs. `first_event` and `last_event` delimit it in its station's log,
+-- and delivered# is the last entry of origin # that the station had ordered when it began. It `is_repair` if it is the
+-- first after a gap. `backdated` is a time before it began, which the events that are adopted from it get.
 SELECT *
 FROM (VALUES (CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), false,
     {{ each('CAST(0 AS BIGINT)') }})
@@ -15,18 +17,23 @@ FROM (VALUES (CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS BIGINT), CAST(0 AS
 WHERE station > 0
 
 -- view restated_hosts
+-- One row for each host in each complete restatement, with the state that the station reports for it.
 SELECT x.*, r.first_event, r.backdated, r.is_repair, {{ each('r.delivered#') }}
 FROM {{ ref('restated_host_events') }} x JOIN {{ ref('restatements') }} r
     ON r.station = x.station AND shiftleft(x.seg, 31) + x.off BETWEEN r.first_event AND r.last_event
 
 -- table repaired_hosts
--- The row with `turn` 1 is the most recent. Every station orders every entry, so their positions are comparable.
+-- One row for each host in each repair. A host's row with `turn` 1 is its most recent. Every station orders every
+-- entry, so the positions of different stations show which row that is.
 SELECT *, row_number() OVER (PARTITION BY host ORDER BY position DESC, station, first_event) AS turn
 FROM {{ ref('restated_hosts') }} WHERE is_repair
 
 -- table unlogged_sessions
--- A session that a successor has taken over keeps the positions of the retired station. No station has a record of a
--- session at a lost one, so the host's replicated state stands in. A replaced incarnation is dated before the newest.
+-- One row for each session that a repair shows and whose start is in no log.
+--
+-- A session that a successor has taken over keeps the positions of the retired station, so it counts as that station's.
+-- No station has a record of a session at a lost station, so the host's replicated state stands in for one. The session
+-- of a replaced incarnation is dated before that of the newest, so that the incarnations keep their order.
 WITH restated AS (
     SELECT x.file,
         if(h.epoch = x.epoch AND h.incarnation = x.incarnation AND {{ among('h.home', restated_ends) }}, h.home,
@@ -56,16 +63,20 @@ FROM (
 WHERE turn = 1
 
 -- table adopted_session
--- Its previous session is in no log, so what its base covers counts as unchecked and never as delivered.
+-- One row for each session whose start only a repair shows, as a `session` event. Its previous session is in no log, so
+-- what its base covers counts as unchecked and never as delivered.
 SELECT file, station, seg, off, wall, host, incarnation, epoch, -1 AS opening, {{ UNKNOWN_EPOCH }} AS previous_epoch,
     0 AS cursor, 0 AS gap, base, spool
 FROM {{ ref('unlogged_sessions') }} CROSS JOIN (SELECT collect_list(CAST(NULL AS BIGINT)) AS spool) no_spool
 
 -- table adopted_resumed
+-- One row for each adopted session of a host that uses resume tokens, as a `resumed` event.
 SELECT file, station, seg, off, wall, host, incarnation, epoch, 0 AS alone, acked
 FROM {{ ref('unlogged_sessions') }} WHERE tokens <> 0
 
 -- table adopted_ack
+-- One row for each adopted session whose WELCOME the host has received, as an `ack` event for the restated position.
+-- There is no row if the logs have an acknowledgement of that session at or below that position.
 SELECT s.file, s.station, s.seg, s.off, s.wall, s.host, s.incarnation, s.epoch, s.cursor
 FROM {{ ref('unlogged_sessions') }} s
 ANTI JOIN {{ ref('ack_events') }} a
@@ -73,10 +84,15 @@ ANTI JOIN {{ ref('ack_events') }} a
 WHERE s.confirmed <> 0
 
 -- table adopted_member
--- A host with a session needs no enrolment: its messages are those beyond that session's base. An expiry from which
--- the host has returned is dated before all its sessions; it only explains the notice of a gap. A logged expiry that a
--- session has followed is not the one that is restated. The station of a host's last session decides its expiry, so a
--- gap cannot hide that if intact logs have `witnessed` every attempt of the host to attach.
+-- One row for each enrolment, expiry or departure of a host that a repair shows and the logs lack, as a `member` event.
+--
+-- The first branch adopts enrolments. A host with a session needs none, because its messages are those beyond that
+-- session's base.
+--
+-- The second branch adopts expiries and departures. An expiry from which the host has returned is dated before all its
+-- sessions, because it only explains the notice of a gap. A logged expiry that a session has followed is not the one
+-- that is restated. The station of a host's last session decides its expiry, so a gap cannot hide an expiry if intact
+-- logs have every attempt of the host to attach (`witnessed`).
 WITH latest AS (SELECT * FROM {{ ref('repaired_hosts') }} WHERE turn = 1),
 witnessed AS (
     SELECT host, min(incarnation) AS incarnation, max(epoch) AS epoch
@@ -108,7 +124,8 @@ ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w
 WHERE h.what <> {{ ENROLLED }} OR h.life > 0
 
 -- table named_changes
--- The changes of subscriptions that the logs name. A carried SUB precedes those that are read.
+-- One row for each change of a subscription (SUB, UNSUB or NOSUB) that the logs or the carried state name. A SUB from a
+-- `subscribed` event gets the sequence number 0, so that it precedes the changes that are read from the logs.
 SELECT DISTINCT host, incarnation, addressee AS topic, slot, n, number, kind = {{ Kind.SUB }} AS is_sub
 FROM {{ ref('order_events') }} WHERE {{ among('kind', SUBSCRIPTION_KINDS) }}
 UNION
@@ -120,7 +137,9 @@ FROM {{ ref('carried_entries') }} WHERE {{ among('kind', SUBSCRIPTION_KINDS) }}
 {% endif %}
 
 -- table unlogged_subs
--- Such a SUB is the host's last change on its topic up to its message `number`.
+-- One row for each subscription that a repair shows as in force, and whose SUB neither the logs nor the carried state
+-- name. Its own sequence number is unknown, but it is the host's last change on that topic up to the host's message
+-- `number`.
 SELECT *
 FROM (
     SELECT x.file, x.station, x.seg, x.off, h.backdated AS wall, x.host, x.incarnation, x.topic, x.slot, x.n, h.number,
@@ -134,12 +153,16 @@ FROM (
 WHERE turn = 1
 
 -- table adopted_subscribed
+-- One row for each subscription that only a repair shows, as a `subscribed` event.
 SELECT file, station, seg, off, wall, host, incarnation, topic, slot, n FROM {{ ref('unlogged_subs') }}
 
 -- table adopted_ended
--- A SUB that a repair lacks has ended in the gap, at an unknown position. That station's word does not count against
--- that of the host's own station, which would log the end. Nor can a gap hide the end if all the host's sessions are in
--- intact logs.
+-- One row for each known SUB that a repair omits although its station had ordered it, as an `ended` event. Such a
+-- subscription has ended in the gap, at an unknown position.
+--
+-- There is no row if a later change or a logged end explains the omission. Nor is there one if the host's own station,
+-- which would log the end, still restates the subscription, or if all the host's sessions are in intact logs
+-- (`witnessed`), so that no gap can hide the end.
 WITH witnessed AS (
     SELECT s.host, s.incarnation, max(s.epoch) AS epoch
     FROM {{ ref('session_events') }} s
@@ -171,6 +194,8 @@ SELECT file, station, seg, off, 0 AS wall, host, incarnation, topic, slot, n, ep
 FROM lapsed WHERE turn = 1
 
 -- table adopted_closed
+-- One row for each repair and each station that has ended according to it but not according to the logs, as a `closed`
+-- event.
 SELECT 0 AS file, station, 0 AS seg, 0 AS off, wall, slot, heir, cut
 FROM (VALUES (0, 0, 0, 0, 0)
     {% for r in repairs %}{% for slot, (heir, cut) in r.closed.items() if slot not in cuts %}
@@ -179,13 +204,15 @@ FROM (VALUES (0, 0, 0, 0, 0)
 WHERE station > 0
 
 -- view restated_numbers
--- The last message of each client that all repairs know, and that some repair knows. It may be in no log.
+-- One row for each client in a repair, with the sequence number of its last message. All repairs know its messages up
+-- to `lowest`, and some repair knows those up to `highest`. These messages may be in no log.
 SELECT c.client, min(h.number) AS lowest, max(h.number) AS highest
 FROM {{ ref('repaired_hosts') }} h JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation
 GROUP BY c.client
 
 -- view unlogged_repeats if repairs and any('duplicate_events')
--- The entries that repeat a message whose first entry is in no log. They count like repetitions of a settled one.
+-- One row for each entry that a station marked as a duplicate, and whose message's first entry is in no log although a
+-- repair covers its sequence number. Such an entry counts like the repetition of a settled message.
 SELECT f.id
 FROM {{ ref('facts') }} f
 SEMI JOIN {{ ref('suppressed') }} d ON d.id = f.id

@@ -1,6 +1,8 @@
 -- The stations and hosts that the events mention. roster.py numbers them.
 
 -- query logged_slots
+-- One row for each pair of a station (`slot`) and a station that its events mention (`other`), which may be itself.
+-- Every station in either column gets a column in the audit's vectors.
 SELECT DISTINCT station AS slot, slot AS other FROM {{ ref('order_events') }}
 {% for event in ('session', 'member') if any(event ~ '_events') %}
 UNION SELECT station, station FROM {{ ref(event ~ '_events') }}
@@ -10,6 +12,7 @@ UNION SELECT station, slot FROM {{ ref(event ~ '_events') }}
 {% endfor %}
 
 -- query logged_clients
+-- One row for each host and incarnation that a station's event or a carried entry mentions.
 SELECT DISTINCT host, incarnation FROM {{ ref('order_events') }} WHERE host <> 0
 {% for event in ('session', 'ack', 'member', 'handoff', 'ended', 'subscribed', 'live', 'resumed')
     if any(event ~ '_events') %}
@@ -19,7 +22,8 @@ UNION SELECT host, incarnation FROM {{ ref(event ~ '_events') }}
 FROM {{ ref('carried_entries') }} WHERE host <> 0{% endif %}
 
 -- query logged_names if any('host_events')
--- The last name of each host.
+-- One row for each host that has a logged name, with the last such name. A name in a log takes precedence over a
+-- carried one.
 SELECT host, name
 FROM (SELECT *, row_number() OVER (PARTITION BY host ORDER BY seg > 0 DESC, station DESC, seg DESC, off DESC, name)
     AS turn
@@ -27,5 +31,8 @@ FROM (SELECT *, row_number() OVER (PARTITION BY host ORDER BY seg > 0 DESC, stat
 WHERE turn = 1
 
 -- query logged_closures if any('closed_events')
+-- One row for each `closed` event, in which `station` records that station `slot` has ended at entry `cut`. `heir` is
+-- its successor, or 0 if it was lost. The event `precedes_logs` if it was carried or adopted instead of read from a
+-- log.
 SELECT station, slot, heir, cut, wall, seg = 0 AS precedes_logs
 FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir

@@ -1,7 +1,8 @@
 -- Sessions, how far each was acknowledged, and what its base covers. A client is one incarnation of a host.
 
 -- table acks
--- The earliest event for each position. A HELLO acknowledges the position that it reports for the previous session.
+-- One row for each position (`cursor`) that a client has acknowledged in a session, with the earliest event that shows
+-- it. The HELLO that begins a session acknowledges the position that it reports for the previous session (`is_hello`).
 SELECT client, epoch, cursor, station, wall, seg, off, is_hello
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, cursor ORDER BY wall, is_hello, seg > 0, station, seg, off)
@@ -15,9 +16,13 @@ FROM (
 WHERE turn = 1
 
 -- table logged_sessions
--- `session` sorts by (client, epoch). `reported` is the acknowledged position; `given` is higher if a send says so.
--- A session that the host has not `seen` never got its WELCOME through, and its base claims nothing. `last_wall` is
--- the time of its start or of its last `ack` event.
+-- One row for each session, identified by client, epoch and station. `session` packs the three into one integer that
+-- sorts in that order.
+--
+-- `reported` is the highest position that the host has acknowledged. `given` is the highest that it is known to have
+-- received, which is higher if one of its sends says so. A session is `seen` if an acknowledgement or a send refers to
+-- it. Otherwise its WELCOME never reached the host, and its base proves nothing. `last_wall` is the time of its start
+-- or of its last `ack` event.
 WITH progress AS (
     SELECT client, epoch, max(acked) AS acked, max(taken) AS taken, max(wall) AS wall
     FROM (
@@ -40,7 +45,9 @@ LEFT JOIN progress p ON p.client = s.client AND p.epoch = s.epoch
 WHERE s.turn = 1
 
 -- table resumptions if any('resumed_events')
--- The sessions that began with a resume token. `given` is the host's own report; version 0.2.0 did not log it.
+-- One row for each session that began with a resume token. The vector `acked` covers what the application had
+-- acknowledged. The vector `given` is the host's own report of what it had received, and is null in logs of version
+-- 0.2.0. `alone` means that the host's former station did not answer.
 SELECT client, station, epoch, alone <> 0 AS alone, acked, given, wall
 FROM (
     SELECT c.client, r.*, t.given,
@@ -53,13 +60,16 @@ FROM (
 WHERE turn = 1
 
 -- query unlogged_tokens if any('resumptions', 'given IS NULL')
+-- One row in all, with the number of the day's sessions that began with a resume token whose report was not logged.
+-- Clients that are checked by their journals do not count.
 SELECT count(*) AS count
 FROM {{ ref('resumptions') }} {% if any('journals') %}ANTI JOIN {{ ref('journals') }} USING (client){% endif %}
 WHERE given IS NULL AND wall >= {{ since }}
 
 -- table token_bases if any('resumptions')
--- The base of a token session covers what the application has `received`, acknowledged or not. An agent that restarts
--- goes back to its last acknowledgement, so only the part that no later base goes back on is `kept`.
+-- One row for each session that began with a resume token and each origin (`slot`). The base of such a session covers
+-- what the application has `received`, whether or not it has `acked` it. An agent that restarts goes back to its last
+-- acknowledgement, so a later base can be lower. `kept` is the part of the base that no later base goes back on.
 WITH tokens AS (
     SELECT s.session, s.client, s.previous_epoch, s.seen, s.gap, s.wall, k.slot,
         {{ item('s.base', 'k.slot') }} AS base, {{ item('r.acked', 'k.slot') }} AS acked,
@@ -72,8 +82,9 @@ FROM tokens
 WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED PRECEDING)
 
 -- table token_progress if any('token_bases')
--- How far a session came according to the token of the session that continues it. What that session's base
--- covers beyond the host's own report was skipped, not delivered.
+-- One row for each session that a later session continued with a resume token. `acked` and `given` are the positions up
+-- to which it was acknowledged and received according to that token, and `left_at` is when the later session began.
+-- What the later base covers beyond the host's own report was skipped, so it does not count as delivered.
 WITH probes AS (
     SELECT p.session, p.client, t.session AS successor, t.wall, p.station, t.slot, v.is_ack,
         least(t.given, CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept ELSE t.acked END) AS had
@@ -88,7 +99,10 @@ FROM (
 GROUP BY session
 
 -- view sessions
--- `left_at` is the time at which a token session continued this one.
+-- One row for each session, with its progress according to both its acknowledgements and any later resume token.
+-- `reported` is the position that the host acknowledged explicitly, `acked` adds what the token confirms, and `given`
+-- adds what the host received without acknowledging it. `left_at` is the time at which a session with a token continued
+-- this one, or 0.
 SELECT s.session, s.client, s.host, s.epoch, s.station, s.opening, s.previous_epoch, s.cursor, s.gap, s.base, s.spool,
     s.wall, s.seg, s.off,
     s.seen, s.reported,
@@ -101,7 +115,8 @@ FROM {{ ref('logged_sessions') }} s
 {% endif %}
 
 -- view bases
--- One row per session and origin. `final_base` is the part of the base that no later session delivers again.
+-- One row for each session and origin (`slot`). `base` is the last entry of that origin that the session treats as
+-- already delivered. `final_base` is the part of it that no later session delivers again after the agent has restarted.
 SELECT s.session, s.client, s.epoch, s.previous_epoch, s.station, s.seen, s.gap, s.wall, k.slot,
     {{ item('s.base', 'k.slot') }} AS base,
 {% if any('token_bases') %}
@@ -114,7 +129,8 @@ FROM {{ ref('logged_sessions') }} s CROSS JOIN {{ all_slots('k') }}
 {% endif %}
 
 -- table spools if any('session_events', 'size(spool) > 0')
--- The messages that a session replays at positions below 0. `message` is null if no log has the entry.
+-- One row for each entry in a session's spool, which the session replays at a position below 0. `message` is null if no
+-- log has the entry, or if it is settled and not in this client's backlog.
 SELECT s.session, s.client, s.epoch, s.pair_index - shiftright(size(s.spool), 1) AS position,
     {{ id('s.pair_slot', 's.pair_value') }} AS id, x.message, x.scope, x.kind, x.addressee, x.hlc, x.sent_at,
     coalesce(x.repeats_settled, false) AS repeats_settled
@@ -126,9 +142,12 @@ LEFT JOIN {{ ref('known_entries') }} x ON x.id = {{ id('s.pair_slot', 's.pair_va
     {% if any('carried_owed') %}AND (NOT x.is_backlog OR b.id IS NOT NULL){% endif %}
 
 -- view members
+-- One row for each `member` event, with its client. `what` says whether the host was enrolled, has expired or has left.
 SELECT client, host, incarnation, station, what, base, wall
 FROM {{ ref('member_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
 
 -- view handoffs
+-- One row for each `handoff` event: station `successor` asked `station` for the client's position, in order to begin
+-- session `epoch`.
 SELECT client, station, epoch, slot AS successor, wall
 FROM {{ ref('handoff_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)

@@ -5,12 +5,17 @@
 -- is judged twice, by the changes on the member and by those on the wildcard, and either subscription suffices.
 
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
--- A `subscribed` event carries a SUB from before the log; its number is 0 unless a station has ordered it for this
--- incarnation. It also carries a SUB that is inherited after a new key, which precedes all changes of the heir. A
--- change that every station suppressed repeats one that an earlier night has settled.
+-- One row for each change of a subscription that the logs or the carried state show, by client and topic. `change` is
+-- the id of its message, `number` the client's sequence number, and position# its position at station #.
 --
--- A SUB that no log has precedes them all. If a station has ordered a change during a gap in its log, a SUB counts from
--- the restatement on and any other change from the start, so that no delivery is assumed that may not have happened.
+-- A `subscribed` event supplies a SUB from before the log (`is_carried`). Its number is 0 unless a station has ordered
+-- it for this incarnation. Such an event also supplies a SUB that a new incarnation inherits after a new key, which
+-- precedes all of that incarnation's own changes. A change that every station suppressed is left out, because it
+-- repeats one that an earlier night has settled.
+--
+-- A SUB that no log has precedes all the logged changes. If a station ordered a change during a gap in its log, the
+-- position is unknown. A SUB then counts from the restatement on and any other change from the start, so that no
+-- delivery is assumed that may not have happened.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
@@ -46,7 +51,9 @@ FROM sources
 GROUP BY client, topic, change
 
 -- table changes if any('logged_changes')
--- A settled change that precedes all unsettled entries at every station counts only if the last night has carried it.
+-- One row for each change of a subscription that counts tonight. `turn` numbers a client's changes on one topic in the
+-- order in which it made them. A settled change that precedes all unsettled entries at every station counts only if the
+-- previous night has carried it.
 SELECT c.*, row_number() OVER (PARTITION BY c.client, c.topic ORDER BY c.number, c.change) AS turn
 FROM {{ ref('logged_changes') }} c
 CROSS JOIN (SELECT {{ each('min(position#) AS position#') }} FROM {{ ref('entries') }}) unsettled
@@ -54,11 +61,11 @@ WHERE c.is_carried OR c.is_backlog OR NOT c.is_settled
     OR {{ each('coalesce(c.position# >= unsettled.position#, false)', ' OR ') }}
 
 -- table wildcards if any('changes', 'topic >= ' ~ FAMILIES_FROM)
--- The wildcards that some host uses.
+-- One row for each wildcard of a topic family on which some client has a change.
 SELECT DISTINCT topic FROM {{ ref('changes') }} WHERE topic >= {{ FAMILIES_FROM }} AND topic % {{ FAMILIES_FROM }} = 0
 
 -- view change_ids
--- The entries of each change.
+-- One row for each log entry (`id`) of each change. A change has several entries if it was resent.
 SELECT client, topic, change, change AS id FROM {{ ref('changes') }}
 {% if any('aliases') %}
 UNION
@@ -66,14 +73,17 @@ SELECT c.client, c.topic, c.change, a.id FROM {{ ref('changes') }} c JOIN {{ ref
 {% endif %}
 
 -- view held_bases
--- The highest entry of each origin that a session's base covers. A base that once covered an entry of a lost station
--- still covers it.
+-- One row for each session and origin, with the highest entry `n` that the session's base covers. Once the base of a
+-- session that the host saw has covered an entry of a lost station, the client's later sessions count as covering it
+-- too.
 SELECT session, client, slot, greatest(base, max(if(seen AND {{ among('slot', lost) }}, base, 0)) OVER earlier) AS n
 FROM {{ ref('bases') }}
 WINDOW earlier AS (PARTITION BY client, slot ORDER BY session ROWS UNBOUNDED PRECEDING)
 
 -- table busy_sessions if any('changes')
--- The sessions, numbered by `turn`, of the clients for which pairing every session with every change costs too much.
+-- One row for each session of a busy client: one with so many sessions and changes that pairing every session with
+-- every change would cost too much. `turn` numbers the client's sessions, `turns` counts them, and `previous_seen` is
+-- the last earlier session that the host saw.
 SELECT session, client, epoch, station, turn, turns, previous_seen
 FROM (
     SELECT session, client, epoch, station, row_number() OVER earlier AS turn,
@@ -86,8 +96,9 @@ JOIN (SELECT client, count(*) AS change_count FROM {{ ref('changes') }} GROUP BY
 WHERE turns * change_count > {{ 2 ** bucket_bits }}
 
 -- table horizons if any('busy_sessions')
--- For each busy session and each station that orders for it: the last position whose subscriptions any step looks up.
--- That is a delivery, or a topic message that the session passes, that its journal has, or that the next one replays.
+-- One row for each session of a busy client and each station that orders for it (its own or a successor), with the last
+-- position at which any step looks up the session's subscriptions. That is the position of a delivery, or of a topic
+-- message that the session passes, that the journal has for it, or that the next session replays.
 WITH named AS (
     SELECT session, message FROM {{ ref('passings') }}
     {% if any('spools') %}
@@ -114,10 +125,12 @@ WHERE position IS NOT NULL
 GROUP BY client, turn, station
 
 -- table change_reach if any('busy_sessions')
--- The sessions `first_turn` to `last_turn` of a busy client in which a change can matter. It begins to matter once a
--- base covers it, a horizon reaches it or the journal has it. It stops once all bases cover it and a later change.
+-- One row for each change of a busy client, with the sessions `first_turn` to `last_turn` in which it can matter. It
+-- begins to matter once a base covers it, a session looks up a position at or beyond it, or the journal has it. It
+-- stops once all further bases cover both it and a later change on the topic.
 --
--- Each `axis` sorts marks of sessions together with the changes: by entry number, by position, or by session number.
+-- To avoid a join of sessions with changes, both are sorted together along each `axis`: by entry number, by position,
+-- and by session number.
 WITH busy_changes AS (SELECT * FROM {{ ref('changes') }} SEMI JOIN {{ ref('busy_sessions') }} USING (client)),
 merged AS (
     SELECT h.client, 'entry' AS axis, h.slot, h.n AS value, s.turn, CAST(NULL AS BIGINT) AS change
@@ -160,8 +173,11 @@ JOIN (SELECT DISTINCT client, turns FROM {{ ref('busy_sessions') }}) t ON t.clie
 WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
 
 -- view wipes
--- The sessions at whose start the station had ended all of the host's subscriptions. After the loss of a station, a
--- gap may only report that loss, so the logged ends alone decide. At midnight the loss may not be logged yet.
+-- One row for each session at whose start the station had ended all of the host's subscriptions. Either the session
+-- notified the host of a gap, or an `ended` event with the id (0, 0) precedes it.
+--
+-- After the loss of a station, the notice of a gap may merely report that loss, so only the `ended` events count. The
+-- same holds just before midnight, when the loss may not be logged yet.
 SELECT session, client, epoch
 FROM {{ ref('logged_sessions') }} WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
 {% if any('cancellations') %}
@@ -172,7 +188,9 @@ WHERE x.is_seen AND x.slot = 0 AND x.cursor = {{ BEFORE }}
 {% endif %}
 
 -- table session_changes
--- Each session with each change of its client; for a busy client, only with those that can matter in the session.
+-- One row for each session and each change of its client. For a busy client, only the changes that can matter in the
+-- session have a row. `is_covered` says whether the session's base covers the change, and `spool_position` is its
+-- position in the session's spool, if it has one.
 WITH pairings AS (
     SELECT s.session, s.client, c.topic, c.change
     FROM {{ ref('logged_sessions') }} s
@@ -202,9 +220,12 @@ JOIN {{ ref('held_bases') }} h ON h.session = k.session AND h.slot = {{ slot_of(
 GROUP BY k.session, k.client, k.topic, k.change
 
 -- table cancellations if any('changes') and any('ended_events')
--- The `ended` events. One in a session that the host never saw counts only if that station or a predecessor had the
--- host's last session, and then applies before the next one. One is stale if the station had handed the host over, and
--- unconfirmed if the host failed over from that session, which the station may not have noticed.
+-- One row for each `ended` event, in which a station ends a subscription, with flags that say whether it counts.
+--
+-- An event in a session that the host never saw (not `is_seen`) counts only if that station, or one that it succeeds,
+-- had the host's last session (`has_custody`). It then applies before the host's next session. An event `is_stale` if
+-- the station had already handed the host over. It `is_unconfirmed` if the host failed over from that session, which
+-- the station may not have noticed.
 WITH logged AS (
     SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, x.station, x.wall
     FROM {{ ref('ended_events') }} x JOIN {{ ref('clients') }} h ON h.host = x.host AND h.incarnation = x.incarnation),
@@ -219,7 +240,8 @@ attended AS (
             SELECT client, epoch, NULL, NULL FROM logged) known
         GROUP BY client, epoch) numbered
     WINDOW earlier AS (PARTITION BY client ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
--- The same per station, with the time of its first handoff to a later session that the host saw.
+-- One row per client, station and session number, with the time of that station's first handoff to a later session
+-- that the host saw.
 departures AS (
     SELECT client, station, epoch, min(wall) OVER later AS left_at
     FROM (
@@ -246,9 +268,12 @@ LEFT JOIN {{ ref('succession') }} o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND 
 LEFT JOIN failovers f ON f.client = x.client AND f.previous_epoch = x.epoch
 
 -- table ends if any('changes') and (any('cancellations') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
--- The SUBs that a station ended. Delivery is required up to the first end, at (`epoch`, `cursor`), and allowed up to
--- `last` of the first certain end, at (`final_epoch`, `final_cursor`). `last_seen` is the last session with the host
--- before the first end.
+-- One row for each SUB that a station has ended or may have ended, or that another station refused.
+--
+-- Delivery is required up to the first possible end, at position `cursor` of session `epoch`. It is allowed up to
+-- position `last` of the first certain end, which is at (`final_epoch`, `final_cursor`); these are null if no end is
+-- certain. `is_wipe` says that the first end applied to all of the host's subscriptions. `last_seen` is the last
+-- session that the host saw before the first end.
 WITH endings AS (
     -- A gap ends all SUBs that the station knew. One that was still in transit may have survived.
     SELECT c.client, c.topic, c.change, w.epoch, {{ BEFORE }} AS cursor, {{ BEFORE }} AS last, true AS is_wipe,
@@ -299,8 +324,10 @@ LEFT JOIN ranked r ON r.client = f.client AND r.topic = f.topic AND r.change = f
 JOIN attended a ON a.client = f.client AND a.epoch = f.epoch - if(f.cursor = {{ BEFORE }}, 1, 0)
 
 -- table spans if any('changes')
--- A change is the last one passed for the positions in (`low`, `high`] of `station`, which is the session's own station
--- or a successor. Messages up to `required` must be delivered, and those up to `allowed` may be.
+-- One row for each session, station and change, with the positions (`low`, `high`] for which that change is the
+-- client's latest on its topic. `station` is the session's own station (`depth` 0) or one of its successors. Within
+-- that range, the topic's messages up to position `required` must be delivered, and those up to `allowed` may be. Both
+-- are 0 unless the change is a SUB.
 WITH passed AS (
     SELECT s.session, s.client, s.epoch, o.station, o.depth, sc.topic, sc.change, c.turn, c.is_sub,
         CASE
@@ -343,8 +370,9 @@ FROM bounded b
 WHERE b.low < b.high
 
 -- table passings if any('changes')
--- The session in which a client passes each of its own changes and each message on one of its topics: the last one that
--- it saw whose base does not cover the message.
+-- One row for each client and each message that is one of its own changes or is on a topic on which it has a change,
+-- with the session in which the client passes the message. That is the last session that the host saw whose base does
+-- not cover the message. The subscriptions of that session decide whether the message must be delivered.
 WITH reached AS (
     SELECT session, client, slot, max(final_base) OVER (PARTITION BY client, slot ORDER BY session) AS low
     FROM {{ ref('bases') }} WHERE seen),
@@ -377,9 +405,12 @@ GROUP BY client, message
 {% endif %}
 
 -- table subscribed_messages if any('passings')
--- The passings that require a delivery. A message must be required in the order of the session's station and of every
--- successor that has it. A message that was in transit to the host when its SUB ended is optional. What a lost station
--- has not logged follows its whole order, first the changes and then the messages.
+-- One row for each client and each topic message or own change that it must receive, with the session in which it
+-- passes the message.
+--
+-- A topic message must be required in the order of the session's station and of every successor that has it. A message
+-- that was in transit to the host when its SUB ended is optional, and has no row. What a lost station has not logged is
+-- taken to follow its whole order, first the changes and then the messages.
 WITH placed AS (
     SELECT p.client, p.message, p.session, m.scope, m.via AS topic, o.station, o.depth,
         coalesce({{ pick('m.position', 'o.station') }}, if({{ among('o.station', lost) }}, {{ NEVER - 1 }}, NULL))

@@ -11,6 +11,11 @@ A file holds steps. Each is a Jinja template of one query, which may use macros.
 
 A step whose condition is false is known to have no rows, so it is not run. A step reads another relation as
 `{{ ref('NAME') }}`. The templates' variables are in derived/phases.py.
+
+A comment directly follows each header, for a reader who has not seen the other steps. That of a relation or query
+starts with "One row" and says what one of its rows is. That of a check starts with "Finds", names the fault, and has a
+line that starts with "Example:" and gives a short history. Comments are whole lines. None may begin like a header,
+because it would start a new step.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 -- The order in which hosts receive their backlog. checks/order.sql covers only the entries that are not settled.
 
 -- query overtaken if any('carried_owed')
--- The entries of a backlog that the vector timestamp of an earlier delivery covers. What a host still awaits follows
--- all that it has received. These are suspects, which overtaking.py examines.
+-- One row for each client and each entry of its backlog that may have been delivered out of order, because the vector
+-- timestamp of an earlier delivery covers it. What a client still awaits counts as following all that it has received.
+-- These entries are only suspects, which overtaking.py examines. The oldest come first, and their number is limited.
 WITH awaited AS (
     SELECT client, message, place, turn, id
     FROM {{ ref('receipts') }} WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), floor, 0) }}

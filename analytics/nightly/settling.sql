@@ -3,8 +3,9 @@
 -- A query `carried_EVENT` has `station`, `wall` and the columns of that event, with `client` for host and incarnation.
 
 -- query lower_cut
--- The lowest clock below `cut` that cannot be settled: that of an entry which a station has not ordered, or of a
--- pending message whose other entries are not below the cut.
+-- One row in all, with the lowest hybrid clock below the proposed `cut` that cannot be settled, or null. It is the
+-- clock of an entry that some station has not ordered, or of a pending resent message that has entries on both sides of
+-- the cut.
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM {{ ref('unordered') }}
@@ -17,17 +18,24 @@ FROM (
 WHERE hlc < {{ cut }}
 
 -- query first_unsettled
+-- One row for each origin that has unsettled entries, with the first entry that stays unsettled after this night: the
+-- first whose clock is at or after `cut`, or else the one after its last.
 SELECT slot, coalesce(min(if(hlc >= {{ cut }}, n, NULL)), max(n) + 1) AS n FROM {{ ref('entries') }} GROUP BY slot
 
 -- query unsettled_files
+-- One row for each segment file that has an entry which stays unsettled. The next night must read these files again.
 SELECT DISTINCT file FROM {{ ref('order_events') }} WHERE n >= {{ lookup('slot', settled, 0) }}
 
 -- query settled_stamps
+-- One row for each origin of which this night settles entries, with the vector timestamp of the last one. Timestamps
+-- are logged as changes, so the next night needs this one to start from.
 SELECT {{ slot_of('id') }} AS slot, {{ each('stamp#') }}
 FROM {{ ref('stamps') }} SEMI JOIN {{ ref('entries') }} USING (id)
 WHERE {{ n_of('id') }} = {{ lookup(slot_of('id'), settled, 0) }} - 1
 
 -- query settled_numbers
+-- One row for each client and each source of a settled sequence number, with the highest such number. One source is the
+-- entries that this night settles. After a gap, the repairs add rows for numbers that may be in no log.
 SELECT client, max(number) AS number, max(sent_at) AS sent_at
 FROM {{ ref('entries') }} WHERE is_sent AND is_within_cut AND n < {{ lookup('slot', settled, 0) }}
 GROUP BY client
@@ -51,14 +59,18 @@ WHERE r.number > 0
 {% endif %}
 
 -- query settled_marks
--- A base may cover a resent message by another of its entries.
+-- One row for each client and origin, with the highest settled entry that the client has explicitly acknowledged, and
+-- the last session in which it acknowledged one. Later nights find a base that is too low by these. Resent messages are
+-- left out, because a base may cover such a message by another of its entries.
 SELECT client, {{ slot_of('id') }} AS slot, max({{ n_of('id') }}) AS n, max(epoch) AS epoch
 FROM {{ ref('claims') }} {% if any('aliases') %}ANTI JOIN {{ ref('aliases') }} USING (id){% endif %}
 WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
 GROUP BY client, {{ slot_of('id') }}
 
 -- table next_backlog if any('pending') or (gap_ends and any('passings'))
--- A topic message without a position at the host's station is not pending, but another station may yet deliver it.
+-- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
+-- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
+-- station may yet deliver it.
 WITH awaited AS (
     SELECT client, message FROM {{ ref('pending') }}
     {% if gap_ends and any('passings') %}
@@ -75,7 +87,8 @@ SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} 
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
 
 -- query next_repeaters if any('imbalances') and any('lifetimes', 'turn > line')
--- The new incarnations that have yet to pass inherited messages which are now settled. No backlog has those.
+-- One row for each new incarnation that has yet to pass messages which an earlier incarnation has acknowledged and
+-- which are now settled. It may receive them again, but no backlog has them, so the next night gets a doubt about it.
 SELECT DISTINCT b.client
 FROM {{ ref('imbalances') }} b
 SEMI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
@@ -88,10 +101,14 @@ WHERE b.acks = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.passed)
 ORDER BY b.client
 
 -- query next_owed
+-- One row for each client and each entry of its next backlog, with the client as host and incarnation, as the state
+-- stores it.
 SELECT c.host, c.incarnation, b.id
 FROM {{ ref('next_backlog') }} b JOIN {{ ref('clients') }} c ON c.client = b.client ORDER BY b.client, b.id
 
 -- query next_entries
+-- One row for each entry that is in some client's next backlog, with all that a later night needs in order to check its
+-- delivery: its facts, its expiry, its position and time at each station, and its vector timestamp.
 SELECT f.has_origin, f.id, f.wall, {% for fact in FACTS %}f.{{ fact }}, {% endfor %}
     {{ 'x.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires,
     {{ each('f.position#, f.wall#, t.stamp#') }}
@@ -101,9 +118,11 @@ JOIN {{ ref('known_stamps') }} t ON t.id = f.id
 ORDER BY f.id
 
 -- table kept_sessions
--- A session is kept unless the base of the next one that the host saw covers only settled entries outside its backlog.
--- A base that is too high is the evidence for `base_unearned`, so it keeps its own session and all later ones for a
--- while.
+-- One row for each session that is carried to the next night. A session is dropped only if the host saw a later one,
+-- and the base of the next such session covers nothing but settled entries outside the client's backlog.
+--
+-- A base that is too high is the evidence for `base_unearned`. So if a session that could be dropped has a base that
+-- covers more than that, it and all later sessions are kept for the time `patience`.
 WITH marked AS (
     SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(owed#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
         AS covers_unsettled
@@ -124,10 +143,13 @@ FROM (
 WHERE is_needed OR session >= first_suspect
 
 -- view dropped_sessions
+-- One row for each session, as client and epoch, that is not carried to the next night.
 SELECT DISTINCT client, epoch
 FROM {{ ref('logged_sessions') }} ANTI JOIN {{ ref('kept_sessions') }} USING (client, epoch)
 
 -- query carried_session
+-- One row for each session that is carried, as a `session` event. If its predecessor is dropped, the reference to that
+-- is cleared, so that the next night does not take the predecessor for missing evidence.
 SELECT s.station, s.wall, s.client, s.epoch, s.opening, if(d.epoch IS NULL, s.previous_epoch, 0) AS previous_epoch,
     if(d.epoch IS NULL, s.cursor, 0) AS cursor,
     if(s.gap, 1, 0) AS gap, s.base, s.spool
@@ -136,24 +158,29 @@ LEFT JOIN {{ ref('dropped_sessions') }} d ON d.client = s.client AND d.epoch = s
 ORDER BY s.session
 
 -- query carried_resumed if any('resumptions')
+-- One row for each carried session that began with a resume token, as a `resumed` event.
 SELECT station, wall, client, epoch, if(alone, 1, 0) AS alone, acked
 FROM {{ ref('resumptions') }} SEMI JOIN {{ ref('kept_sessions') }} USING (client, epoch)
 ORDER BY client, epoch, station
 
 -- query carried_token if any('token_events')
+-- One row for each carried session for which the host's own report of what it had received is logged, as a `token`
+-- event.
 SELECT station, wall, client, epoch, given
 FROM {{ ref('resumptions') }} SEMI JOIN {{ ref('kept_sessions') }} USING (client, epoch)
 WHERE given IS NOT NULL
 ORDER BY client, epoch, station
 
 -- query carried_duplicate if any('duplicate_events') and any('next_backlog')
+-- One row for each entry of the next backlog and each station that marked it as a duplicate, as a `duplicate` event.
 SELECT d.station, min(d.wall) AS wall, min_by(d.position, d.wall) AS position, d.slot, d.n
 FROM {{ ref('duplicate_events') }} d SEMI JOIN {{ ref('next_backlog') }} b ON b.id = {{ id('d.slot', 'd.n') }}
 GROUP BY d.station, d.slot, d.n
 ORDER BY d.station, d.slot, d.n
 
 -- query carried_ack
--- Those of the kept sessions, and of later ones whose start is in no log.
+-- One row for each carried session that has an acknowledgement, with the highest one, as an `ack` event. Later sessions
+-- whose start is in no log have a row too.
 SELECT max_by(a.station, a.cursor) AS station, max_by(a.wall, a.cursor) AS wall, a.client, a.epoch,
     max(a.cursor) AS cursor
 FROM {{ ref('acks') }} a
@@ -164,15 +191,19 @@ GROUP BY a.client, a.epoch
 ORDER BY a.client, a.epoch
 
 -- query carried_member
+-- One row for each `member` event. All enrolments, expiries and departures are carried.
 SELECT station, wall, client, what, base FROM {{ ref('members') }} ORDER BY client, station, wall, what
 
 -- query carried_closed if cuts
+-- One row for each `closed` event. All records of a station's end are carried.
 SELECT station, wall, slot, heir, cut FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir, cut
 
 -- table needed_changes if any('changes')
--- A change is old once it is settled and precedes all unsettled entries at every station; others are read again, or are
--- in the backlog. The last old change of a client and topic is carried if it is a SUB that had not ended before the
--- first kept session.
+-- One row for each change of a subscription that the next night needs.
+--
+-- A change `is_old` once it is settled and precedes all unsettled entries at every station. The others all have a row;
+-- the next night reads them again or finds them in the backlog. Of the old changes of a client and topic only the last
+-- has a row, and only if it is a SUB that had not ended before the client's first carried session.
 WITH unsettled
     AS (SELECT {{ each('min(position#) AS position#') }}
         FROM {{ ref('entries') }} WHERE n >= {{ lookup('slot', settled, 0) }}),
@@ -200,13 +231,16 @@ WHERE NOT c.is_old OR (c.turn = c.last_old AND c.is_sub
     {% endif %})
 
 -- query carried_subscribed if any('needed_changes')
+-- One row for each old SUB that the next night needs, as a `subscribed` event.
 SELECT {{ slot_of('change') }} AS station, 0 AS wall, client, topic, {{ slot_of('change') }} AS slot,
     {{ n_of('change') }} AS n
 FROM {{ ref('needed_changes') }} WHERE is_old
 ORDER BY client, topic
 
 -- query carried_ended if any('changes') and (any('cancellations') or any('ends'))
--- An end is carried as it was logged while its session is kept, and otherwise as what it amounted to.
+-- One row for each end of a subscription that the next night needs, as an `ended` event. An end is carried as it was
+-- logged unless its session is dropped. If its session is dropped, or it ended all of the host's subscriptions, it is
+-- carried as its outcome: the certain end of each SUB that is still needed.
 SELECT station, wall, client, topic, slot, n, epoch, cursor, last
 FROM (
     SELECT x.station, x.wall, x.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, 0 AS source
@@ -227,7 +261,9 @@ FROM (
 ORDER BY source, client, epoch, cursor, slot, n, wall, station
 
 -- query carried_posted if any('posts')
--- Mail in flight with its whole header, and each station's last post, which says up to which number this night is done.
+-- One row for each station mail that is in flight, and for each station's last post, as a `posted` event with its whole
+-- header. The last post tells the next night up to which number this one has checked. Its addressee is 0 unless it is
+-- in flight.
 SELECT p.slot AS station, p.wall, p.n, if(p.is_in_flight, p.addressee, 0) AS addressee, p.after, p.size,
     collect_list({{ id('h.origin', 'h.value') }}) AS header
 FROM {{ ref('mail_fates') }} p
@@ -238,7 +274,8 @@ GROUP BY p.slot, p.wall, p.n, p.is_in_flight, p.addressee, p.after, p.size, p.lo
 ORDER BY p.slot, p.n, p.log
 
 -- query carried_arrived if any('arrivals')
--- Mail that arrived before its sender logged it, and each station's last arrival.
+-- One row for each mail that arrived before its sender logged it, and for each station's last arrival, as an `arrived`
+-- event.
 SELECT a.station, a.wall, a.position, a.slot, a.n
 FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
 JOIN {{ ref('inboxes') }} i ON i.station = a.station
