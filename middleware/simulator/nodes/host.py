@@ -73,6 +73,7 @@ class HostNode:
         self.vanished = False
         self.left = False
         """Whether the membership has ended, at the host's request or by a revocation."""
+        self.is_revoked = False
         self._wants_to_leave = False
         self.offers_token = False
         """Whether the agent supports the resume token. Otherwise it behaves like one of release 0.1.0."""
@@ -112,11 +113,6 @@ class HostNode:
     def home(self) -> int:
         """Slot of the station that enrolled the host."""
         return self.number >> 32
-
-    @property
-    def is_revoked(self) -> bool:
-        """Whether an operator has ended the membership."""
-        return self.left and not self._wants_to_leave
 
     @property
     def is_current(self) -> bool:
@@ -189,12 +185,16 @@ class HostNode:
 
     def leave(self) -> None:
         """End the host's membership. The application repeats the request after each restart."""
-        self.revoke()
+        self._end_membership()
         self._wants_to_leave = True
         self.act(lambda core: core.leave())
 
     def revoke(self) -> None:
-        """Tell the checker that the membership has ended. The application does not know, and keeps running."""
+        """Note that an operator has ended the membership. The application does not know, and keeps running."""
+        self._end_membership()
+        self.is_revoked = True
+
+    def _end_membership(self) -> None:
         if not self.left:
             self.left = True
             self._trace.report("left", self.name)

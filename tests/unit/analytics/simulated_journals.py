@@ -29,6 +29,7 @@ class Folders:
 
     def __init__(self) -> None:
         self.rows: dict[Key, list[audit_events.Row]] = {}
+        self.opened: dict[Key, int] = {}
         self.whole: set[Key] = set()
         self.lives = 0
 
@@ -47,9 +48,17 @@ def journaled(
     scenario: str, seed: int, patch: pytest.MonkeyPatch, mutants: frozenset[str] = frozenset(), **overrides: Any
 ) -> tuple[Simulation, Folders, str]:
     """Play one seed. Returns the simulation, its journals, and the promise that its own judge found broken, if any."""
-    folders = Folders()
     simulation = Simulation(seed, draw(scenario, seed, overrides))
-    cores: list[journal.JournalingCore] = []
+    folders = keep_journals(simulation, patch)
+    with mutated(*mutants):
+        rule = play(scenario, seed, simulation).rule
+    close_journals(simulation)
+    return simulation, folders, rule
+
+
+def keep_journals(simulation: Simulation, patch: pytest.MonkeyPatch) -> Folders:
+    """Give every agent of a run that has not begun a journal in memory."""
+    folders = Folders()
 
     class Folder:
         """In place of a `SegmentFolder`."""
@@ -60,8 +69,10 @@ def journaled(
             folders.lives += 1
             self._life, self._header = folders.lives, header
 
-        def write(self, events: Sequence[Any], _wall: int, owner: int) -> None:
-            rows = folders.rows.setdefault((self._header(1, b"", "", 0).id, owner, self._life), [])
+        def write(self, events: Sequence[Any], now: int, owner: int) -> None:
+            key = self._header(1, b"", "", 0).id, owner, self._life
+            folders.opened.setdefault(key, now)
+            rows = folders.rows.setdefault(key, [])
             rows += [(wall, event, values) for event, wall, values in events]
 
         def close(self, _wall: int, whole: bool) -> None:
@@ -72,19 +83,19 @@ def journaled(
 
         def __init__(self, **arguments: Any) -> None:
             super().__init__(Path(), "g", ExitStack(), **arguments)
-            cores.append(self)
 
     patch.setattr(journal, "SegmentFolder", Folder)
     patch.setattr(journal, "BATCH_EVENTS", 1)
     patch.setattr(journal, "_wall", lambda: WALL_ZERO + simulation.world.now)
     patch.setattr(host_node, "AgentCore", Core)
-    with mutated(*mutants):
-        rule = play(scenario, seed, simulation).rule
+    return folders
+
+
+def close_journals(simulation: Simulation) -> None:
     for host in simulation.hosts:
-        if isinstance(host.core, Core):
+        if isinstance(host.core, journal.JournalingCore):
             host.core.begin(simulation.world.now)
             host.core._close_journal()
-    return simulation, folders, rule
 
 
 def names(simulation: Simulation) -> list[audit_events.Row]:

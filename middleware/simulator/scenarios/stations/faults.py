@@ -73,14 +73,17 @@ class Adversary:
             rng = stream(self._seed, "failover on")
             world.after(rng.randint(0, options.duration), self._deployment.enable_failover, rng)
 
-    def begin_load(self, duration: int) -> None:
-        """Send, subscribe and roam for another `duration`, at about the rates of the fault phase but without faults."""
+    def begin_load(self, duration: int, name: str = "more") -> None:
+        """Send, subscribe and roam for another `duration`, at about the rates of the fault phase but without faults.
+
+        `name` selects the random streams.
+        """
         options = self._options
         self._end = self._world.now + duration
-        self._repeat("more load", options.messages, self._send)
-        self._repeat("more live", options.live, self._send_live)
-        self._repeat("more hops", options.hops_count, self._hop)
-        self._repeat("more changes", options.changes_count, self._change)
+        self._repeat(f"{name} load", options.messages, self._send)
+        self._repeat(f"{name} live", options.live, self._send_live)
+        self._repeat(f"{name} hops", options.hops_count, self._hop)
+        self._repeat(f"{name} changes", options.changes_count, self._change)
 
     def _repeat(self, name: str, count: int, action: Callable[[Random], None]) -> None:
         """Schedule `action` as a Poisson process with `count` expected calls in the phase."""

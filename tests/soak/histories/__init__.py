@@ -1,0 +1,1 @@
+"""Generated histories for the audit: simulated days of real cores, whose applications know every delivery."""

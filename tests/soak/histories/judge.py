@@ -1,0 +1,181 @@
+"""Audit a history night by night and in one run, and compare both with each other and with the applications."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Any
+
+from roamcast.analytics.model.days import DAY, day_of, span
+from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.options import MARGIN
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
+from roamcast.middleware.model.delivery_log import EXPIRY, ORDER
+from roamcast.middleware.model.rows import PRESENCE_KINDS, STATION_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
+from tests.soak.histories.history import History
+from tests.soak.histories.simulation import Client, Entry
+from tests.unit.analytics.auditing import source
+
+Message = tuple[int, ...]
+"""(host, incarnation, number) of a message that a host has sent, and (slot, n) of any other entry."""
+Delivery = tuple[Client, Message]
+
+
+@dataclass
+class Result:
+    """What one run of the audit says."""
+
+    day: str
+    verdict: str
+    findings: list[dict[str, Any]]
+    """Each has its host's number as `number`, or 0."""
+    deliveries: list[tuple[Client, Entry]]
+    state: Carried
+
+    @classmethod
+    def of(cls, night: Night) -> Result:
+        report = night.report
+        with closing(report.workspace):
+            clients = report.roster.clients
+            rows = report.workspace.rows("SELECT client, id FROM ${counted_claims}")
+            findings = report.findings.to_pylist()
+        for row in findings:
+            row["number"] = clients[row["client"]][0] if row["host"] else 0
+        deliveries = [(clients[row["client"]], divmod(row["id"], 1 << 44)) for row in rows]
+        stored = Carried.parsed(night.state.files().__getitem__)
+        return cls(night.state.day, report.verdict, findings, deliveries, stored)
+
+    def of_severity(self, severity: str) -> list[dict[str, Any]]:
+        return [row for row in self.findings if row["severity"] == severity]
+
+
+class Judge:
+    """The audits of one history. `source_of` turns segments into the audit's input.
+
+    The nights before a fault are taken from the judge of the `honest` history, if they have the same input.
+    """
+
+    def __init__(
+        self,
+        history: History,
+        source_of: Callable[..., Source] = source,
+        honest: Judge | None = None,
+    ) -> None:
+        self.history = history
+        self.nights: list[Result] = []
+        logs = source_of(history.segments, state_before=self._state_before)
+        for number, day in enumerate(history.calendar.days):
+            if honest is not None and _input_of(day, honest.history) == _input_of(day, history):
+                self.nights.append(honest.nights[number])
+            else:
+                self.nights.append(Result.of(audit_night(logs, day, self._state_before(day))))
+        self.whole = Result.of(audit_whole(logs))
+        events = [row for rows in history.events.values() for row in rows]
+        self._entries = {tuple(values[1:3]): values for _, event, values in events if event == ORDER}
+        self._expiring = {tuple(values[:2]) for _, event, values in events if event == EXPIRY}
+
+    def _state_before(self, day: str) -> Carried:
+        return next((night.state for night in reversed(self.nights) if night.day < day), Carried())
+
+    def failures(self) -> list[str]:
+        """Describe all that is wrong."""
+        checks = (self._false_alarms, self._missed_fault, self._findings_differ, self._rows_differ, self._wrong_rows)
+        return [text for check in checks for text in check()]
+
+    def _message(self, entry: Entry) -> Message:
+        values = self._entries.get(entry)
+        is_sent = values is not None and values[3] not in STATION_KINDS and values[3] != Kind.REFUSED
+        return tuple(values[4:7]) if is_sent else entry
+
+    # ---- findings ----
+
+    def _false_alarms(self) -> Iterator[str]:
+        if self.history.harm is None:
+            for result in (*self.nights, self.whole):
+                yield from _some(f"false alarms of {result.day}", map(_text, result.of_severity("violation")))
+
+    def _missed_fault(self) -> Iterator[str]:
+        history, harm = self.history, self.history.harm
+        if harm is None:
+            return
+        due = day_of(history.acknowledged_at(harm.client, harm.place) + MARGIN)
+        wanted = harm.client[0], self._message(harm.entry)
+        for name, results in (("the nights", [each for each in self.nights if each.day <= due]), ("all", [self.whole])):
+            is_undecided = bool(history.missing) and any(each.verdict != CLEAN for each in results[-2:])
+            if wanted not in self._affected(results) and not is_undecided:
+                verdicts = [each.verdict for each in results]
+                yield f"{history.fault.kind} is not reported by {name}: {harm} is due on {due}, {verdicts}"
+
+    def _affected(self, results: Iterable[Result]) -> set[tuple[int, Message]]:
+        """Return the host and the message of each violation."""
+        rows = (row for result in results for row in result.of_severity("violation"))
+        return {(row["number"], self._message((row["slot"], row["n"]))) for row in rows}
+
+    def _findings_differ(self) -> Iterator[str]:
+        if not self.history.missing:
+            nightly, whole = self._affected(self.nights), self._affected([self.whole])
+            yield from _some("violations that only the nights find", nightly - whole)
+            yield from _some("violations that only one run finds", whole - nightly)
+
+    # ---- deliveries ----
+
+    def _rows(self, results: Iterable[Result]) -> Counter[Delivery]:
+        return Counter((client, self._message(entry)) for result in results for client, entry in result.deliveries)
+
+    def _in_doubt(self, results: Iterable[Result]) -> set[int]:
+        """Return the hosts that some run has not called clean."""
+        return {row["number"] for result in results for row in result.findings if row["severity"] != "info"}
+
+    def _rows_differ(self) -> Iterator[str]:
+        nightly, whole = self._rows(self.nights), self._rows([self.whole])
+        for name, more, others in (("the nights", nightly - whole, [self.whole]), ("one run", whole - nightly, self.nights)):
+            in_doubt = self._in_doubt(others)
+            yield from _some(f"rows of only {name}", (row for row in more if row[0][0] not in in_doubt))
+
+    def _wrong_rows(self) -> Iterator[str]:
+        if self.history.harm is not None:
+            return
+        receipts = self.history.run.applications.receipts
+        received = Counter((each.client, self._message(each.entry)) for each in receipts if each.is_acknowledged)
+        for name, results in (("the nights", self.nights), ("one run", [self.whole])):
+            rows = self._rows(results)
+            seen = self._rows_for_applications(results)
+            yield from _some(f"rows of {name} that no application acknowledged", seen - received)
+            in_doubt = self._in_doubt(results)
+            lacking = (each for each in self._provable() if each not in rows and each[0][0] not in in_doubt)
+            yield from _some(f"deliveries without a row in {name}", lacking)
+
+    def _rows_for_applications(self, results: Iterable[Result]) -> Counter[Delivery]:
+        """Return the rows without those that an agent may keep from its application."""
+        return Counter(
+            (client, self._message(entry))
+            for result in results
+            for client, entry in result.deliveries
+            if self._entries[entry][3] not in (*PRESENCE_KINDS, Kind.REFUSED) and entry not in self._expiring
+        )
+
+    def _provable(self) -> Iterator[Delivery]:
+        """Yield the deliveries of which a station has learned."""
+        applications = self.history.run.applications
+        for receipt in applications.receipts:
+            if receipt.is_acknowledged and self.history.acknowledged_at(receipt.client, receipt.place) is not None:
+                yield receipt.client, self._message(receipt.entry)
+
+
+def _input_of(day: str, history: History) -> list[tuple[Any, ...]]:
+    """Return what identifies the segments up to the end of a day."""
+    segments = (each for each in history.segments if each.header["opened"] < span(day)[1])
+    return [(each.path, each.status, each.count, each.end) for each in segments]
+
+
+def _text(finding: dict[str, Any]) -> str:
+    return f"{finding['kind']}: {finding['witness']}"
+
+
+def _some(what: str, cases: Iterable[object]) -> Iterator[str]:
+    if found := sorted(cases):
+        yield f"{what}: {len(found)}, such as {found[0]}"
