@@ -65,6 +65,10 @@ SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_wind
 {% if floor %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('revived_clients') }}{% endif %}
 {% if any('carried_marks') %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('repeating_clients') }}{% endif %}
 {% if gap_ends %}UNION ALL SELECT client, NULL, station FROM {{ ref('discovered_clients') }}{% endif %}
+{% if any('missing_from_state') %}
+UNION ALL
+SELECT client, NULL, 0 FROM {{ ref('clients') }} SEMI JOIN {{ ref('missing_from_state') }} USING (host, incarnation)
+{% endif %}
 
 -- view uncarried_backlogs if any('uncarried_clients')
 -- One row for each client and each reason for which its backlog was not carried, with whether that `affects_day`, and

@@ -72,30 +72,41 @@ FROM (
 WHERE turn = 2
 
 -- table host_progress
--- One row for each client and origin, with four entry numbers of that origin. `passed` is the highest entry that the
--- client is past, by a base or by an acknowledged delivery. `claimed` is the same without the journal's evidence.
--- `given_up` is the highest entry that the notice of a gap has discarded. `unverified` is the highest that is covered
--- by the base of a session whose predecessor is in no log.
-SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up,
-    max(unverified) AS unverified
-FROM (
-    SELECT b.client, b.slot, b.final_base AS passed, b.final_base AS claimed, 0 AS given_up,
+-- One row for each client and origin, and a further one for each session that notified the client of a gap. The
+-- columns are entry numbers of that origin. `passed` is the highest entry that the client is past, by a base or by an
+-- acknowledged delivery. `claimed` is the same without the journal's evidence. `unverified` is the highest entry that
+-- is covered by the base of a session whose predecessor is in no log.
+--
+-- A notice has discarded the entries in (`kept`, `given_up`]. It does not excuse those that the client had passed
+-- before: if bob's session 2 skips m and he expires a week later, m is still lost.
+WITH sources AS (
+    SELECT b.client, b.slot, b.epoch, b.final_base AS passed, b.final_base AS claimed, if(b.gap, b.base, 0) AS given_up,
         if(b.previous_epoch <> 0 AND p.epoch IS NULL, b.final_base, 0) AS unverified
     FROM {{ ref('bases') }} b
     LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = b.client AND p.epoch = b.previous_epoch
     WHERE b.seen
     UNION ALL
-    SELECT l.client, b.slot, 0, 0, b.base, 0
-    FROM {{ ref('bases') }} b JOIN {{ ref('lineage') }} l ON l.ancestor = b.client WHERE b.seen AND b.gap
+    SELECT l.client, b.slot, -1, 0, 0, b.base, 0
+    FROM {{ ref('bases') }} b JOIN {{ ref('lineage') }} l ON l.ancestor = b.client
+    WHERE b.seen AND b.gap AND l.client <> l.ancestor
     UNION ALL
-    SELECT client, {{ slot_of('id') }}, {{ n_of('id') }}, if(station = 0, 0, {{ n_of('id') }}), 0, 0
+    SELECT client, {{ slot_of('id') }}, epoch, {{ n_of('id') }}, if(station = 0, 0, {{ n_of('id') }}), 0, 0
     FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
     {% if any('journals') %}
     UNION ALL
-    SELECT client, {{ slot_of('id') }}, 0, {{ n_of('id') }}, 0, 0 FROM {{ ref('journal_claims') }}
+    SELECT client, {{ slot_of('id') }}, epoch, 0, {{ n_of('id') }}, 0, 0 FROM {{ ref('journal_claims') }}
     WHERE acked AND message IS NOT NULL
-    {% endif %})
-GROUP BY client, slot
+    {% endif %}),
+by_session AS (
+    SELECT client, slot, epoch, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up,
+        max(unverified) AS unverified
+    FROM sources GROUP BY client, slot, epoch)
+SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(unverified) AS unverified, given_up,
+    min(kept) AS kept
+FROM (
+    SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept FROM by_session
+    WINDOW earlier AS (PARTITION BY client, slot ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
+GROUP BY client, slot, given_up
 
 -- view inherited_messages
 -- One row for each client and each acknowledged delivery to an earlier incarnation of its line. The client may receive
@@ -133,8 +144,8 @@ WITH unpaid AS (
     WHERE b.is_owed AND (b.acks = 0 OR b.claimed = 0)),
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
-        bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed, bool_or(x.n <= p.given_up) AS is_given_up,
-        bool_or(x.n <= p.unverified) AS is_unverified
+        bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
+        bool_or(x.n > p.kept AND x.n <= p.given_up) AS is_given_up, bool_or(x.n <= p.unverified) AS is_unverified
     FROM unpaid u
     JOIN {{ ref('lifetimes') }} l ON l.client = u.client
     JOIN {{ ref('known_entries') }} x ON x.message = u.message

@@ -68,21 +68,26 @@ def _period(workspace: Workspace, options: Options) -> Period:
         grace=options.grace,
         floor=options.floor,
         has_subscriptions=options.has_subscriptions,
+        ignored_later_subs=options.ignored_later_subs,
     )
 
 
 def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> Roster:
-    """Take what missing segments have hidden from the restatements that follow them, and return the new roster."""
+    """Take what missing segments or the carried state lack from the restatements, and return the new roster."""
     before = completeness.with_ends(options.before, roster.closures, options.since)
     gaps = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options)
-    if not gaps.repairs:
+    repairs = gaps.repairs
+    if not repairs and workspace.any("missing_from_state"):
+        of_day = (each for each in reversed(roster.restatements) if each.wall >= options.since)
+        repairs = list({each.station: each for each in of_day}.values())
+    if not repairs:
         return roster
     unrepaired = [gap for gap in gaps.rows if not (gap.is_final and gap.restated_at and gap in options.doubts)]
     intact = {each.station for each in roster.restatements} - {gap.station for gap in unrepaired}
     if any(gap.is_final for gap in unrepaired):  # the sessions of that time are no longer known
         intact = set()
-    adopt(workspace, Restated(roster.restatements, gaps.repairs, intact))
-    return enlist(workspace, loaded, options, gaps.repairs)
+    adopt(workspace, Restated(roster.restatements, repairs, intact))
+    return enlist(workspace, loaded, options, repairs)
 
 
 def _check_logs(

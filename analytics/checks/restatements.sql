@@ -78,8 +78,40 @@ differences AS (
         ON x.station = h.station AND x.host = h.host AND x.position = h.position AND x.topic = c.topic
     WHERE {{ n_of('c.change') }} <= {{ pick('h.delivered', slot_of('c.change')) }}
         AND h.what = {{ ENROLLED }} AND h.wiped <= h.epoch
-    {% endif %})
-SELECT d.station, d.client, d.message, min(d.wall) AS wall, replace(d.text, '%', concat('host ', c.name)) AS difference
+    {% endif %}
+    {% if any('restated_sub_events') %}
+    UNION ALL
+    -- The reverse. A station that knows of a later session has also learned of every end before that session.
+    SELECT h.station, h.wall, h.client, {{ id('x.slot', 'x.n') }}, NULL, 'has a subscription of % that no log shows'
+    FROM hosts h
+    JOIN {{ ref('restated_sub_events') }} x ON x.station = h.station AND x.host = h.host AND x.position = h.position
+    LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client) oldest
+        ON oldest.client = h.client
+    {% if any('changes') %}
+    ANTI JOIN (
+        SELECT c.client, c.topic, c.number, c.next_number,
+            {{ 'e.epoch + if(e.cursor = ' ~ BEFORE ~ ', 0, 1)' if any('ends') else NEVER }} AS ended_before
+        FROM (
+            SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number
+            FROM {{ ref('changes') }}) c
+        {% if any('ends') %}
+        LEFT JOIN {{ ref('ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
+            AND NOT c.is_contested
+        {% endif %}
+        WHERE c.is_sub) k
+        ON k.client = h.client AND k.topic = x.topic AND coalesce(k.next_number > h.number, true)
+        AND coalesce(h.epoch < k.ended_before, true)
+    {% endif %}
+    WHERE x.ended = 0 AND h.what = {{ ENROLLED }} AND h.epoch >= coalesce(oldest.epoch, 0)
+    {% endif %}
+    UNION ALL
+    SELECT h.station, h.wall, NULL, NULL, NULL,
+        concat('has host ', coalesce(n.name, concat('#', h.host)), ', whose enrolment no log shows')
+    FROM hosts h ANTI JOIN histories k ON k.host = h.host
+    LEFT JOIN {{ ref('host_events') }} n ON n.host = h.host AND n.file = h.file
+    WHERE h.what = {{ ENROLLED }})
+SELECT d.station, d.client, d.message, min(d.wall) AS wall,
+    if(d.client IS NULL, d.text, replace(d.text, '%', concat('host ', c.name))) AS difference
     {% if any('doubts') %}
     , CASE
         WHEN bool_or(d.known_at IS NULL AND d.wall <= g.repaired) THEN '{{ 'undecided' if gaps_of_day else 'earlier' }}'
@@ -87,7 +119,7 @@ SELECT d.station, d.client, d.message, min(d.wall) AS wall, replace(d.text, '%',
         ELSE {{ weighed('min(d.known_at)', *gap_ends) }}
     END AS severity
     {% endif %}
-FROM differences d JOIN {{ ref('clients') }} c ON c.client = d.client
+FROM differences d LEFT JOIN {{ ref('clients') }} c ON c.client = d.client
 {% if any('doubts') %}
 CROSS JOIN (SELECT max(coalesce(nullif(restated_at, 0), {{ NEVER }})) AS repaired FROM {{ ref('log_gaps') }}) g
 {% endif %}

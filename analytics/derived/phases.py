@@ -22,6 +22,7 @@ class Period(Phase):
     grace: int
     floor: Mapping[int, int]
     has_subscriptions: bool
+    ignored_later_subs: bool
     sizes: Sizes
     edge: int
     """The time from which disagreements between logs are left to the next night."""

@@ -1,7 +1,8 @@
 -- What stations have restated, and the events that a run adopts from that (see restatements.py).
 --
--- A repair is the first restatement after a gap in a log. A table `adopted_EVENT` has the events that the gap must have
--- held, with the columns of `EVENT_events`. Nothing that a log shows is replaced.
+-- A repair is the first restatement after a gap in a log, or after a night whose state lacks something. A table
+-- `adopted_EVENT` has the events that are missing, with the columns of `EVENT_events`. Nothing that a log shows is
+-- replaced.
 
 -- view restatements
 -- One row for each complete restatement in the logs. `first_event` and `last_event` delimit it in its station's log,
@@ -22,11 +23,58 @@ SELECT x.*, r.first_event, r.backdated, r.is_repair, {{ each('r.delivered#') }}
 FROM {{ ref('restated_host_events') }} x JOIN {{ ref('restatements') }} r
     ON r.station = x.station AND shiftleft(x.seg, 31) + x.off BETWEEN r.first_event AND r.last_event
 
+-- table missing_from_state if floor and restatements and not repairs
+-- One row for each host (`topic` 0) and each subscription that all stations restate today, but that the previous night's
+-- state lacks although no gap in a log explains that. (`slot`, `n`) is the SUB, which an earlier night has settled.
+-- A station that does not know the host's carried session yet may still have a subscription that has ended.
+--
+-- Version 0.4.0 kept a SUB that followed the notice of a gap, but ignored it while that session was carried. Such a SUB
+-- has a row too, so that the report names the days on which it was not checked.
+WITH carried AS (
+    SELECT host, incarnation, min(epoch) AS epoch FROM {{ ref('session_events') }} WHERE seg = 0
+    GROUP BY host, incarnation),
+today AS (
+    SELECT *, count(*) OVER (PARTITION BY host) AS stations
+    FROM (
+        SELECT *, min(first_event) OVER (PARTITION BY station) AS earliest
+        FROM {{ ref('restated_hosts') }} WHERE wall >= {{ since }})
+    WHERE first_event = earliest),
+known_hosts AS (SELECT host FROM {{ ref('member_events') }} UNION SELECT host FROM {{ ref('session_events') }})
+SELECT host, max(incarnation) AS incarnation, 0 AS topic, 0 AS slot, 0 AS n
+FROM today ANTI JOIN known_hosts USING (host)
+GROUP BY host
+HAVING bool_and(what = {{ ENROLLED }}) AND count(*) = (SELECT count(DISTINCT station) FROM today)
+{% if any('restated_sub_events') %}
+UNION ALL
+SELECT h.host, h.incarnation, x.topic, x.slot, x.n
+FROM today h
+JOIN {{ ref('restated_sub_events') }} x ON x.station = h.station AND x.host = h.host AND x.position = h.position
+LEFT JOIN carried k ON k.host = h.host AND k.incarnation = h.incarnation
+ANTI JOIN (
+    SELECT c.host, c.incarnation, c.slot, c.n
+    FROM {{ ref('named_changes') }} c
+    {% if ignored_later_subs %}
+    ANTI JOIN (
+        SELECT s.host, s.incarnation, s.base FROM {{ ref('session_events') }} s
+        LEFT JOIN {{ ref('ended_events') }} e
+            ON e.host = s.host AND e.incarnation = s.incarnation AND e.epoch = s.epoch AND e.slot = 0
+        WHERE s.seg = 0 AND ({{ 'false' if lost else 's.gap <> 0' }} OR e.host IS NOT NULL)) g
+        ON g.host = c.host AND g.incarnation = c.incarnation AND c.number = 0 AND c.n > {{ item('g.base', 'c.slot') }}
+    {% endif %}) known
+    ON known.host = x.host AND known.incarnation = x.incarnation AND known.slot = x.slot AND known.n = x.n
+WHERE x.ended = 0 AND h.what = {{ ENROLLED }} AND x.n < {{ lookup('x.slot', floor, 0) }}
+GROUP BY h.host, h.incarnation, x.topic, x.slot, x.n
+HAVING count(DISTINCT h.station) = max(h.stations) AND max(h.epoch) >= coalesce(max(k.epoch), 0)
+{% endif %}
+
 -- table repaired_hosts
 -- One row for each host in each repair. A host's row with `turn` 1 is its most recent. Every station orders every
--- entry, so the positions of different stations show which row that is.
+-- entry, so the positions of different stations show which row that is. If the repairs follow no gap, only the hosts
+-- of `missing_from_state` have rows.
 SELECT *, row_number() OVER (PARTITION BY host ORDER BY position DESC, station, first_event) AS turn
-FROM {{ ref('restated_hosts') }} WHERE is_repair
+FROM {{ ref('restated_hosts') }}
+{% if any('missing_from_state') %}SEMI JOIN {{ ref('missing_from_state') }} USING (host){% endif %}
+WHERE is_repair
 
 -- table unlogged_sessions
 -- One row for each session that a repair shows and whose start is in no log.

@@ -104,8 +104,10 @@ def _author(journal: SegmentFile) -> tuple[str, int]:
 
 def _clients(workspace: Workspace, names: Mapping[int, str], journals: Sequence[SegmentFile]) -> list[Client]:
     clients = {(row["host"], row["incarnation"] % _WORD) for row in workspace.fetch("logged_clients")}
+    # The name of a forgotten host can be used again, so a journal belongs to the host that has its incarnation.
+    logged = {(names.get(host), incarnation) for host, incarnation in clients}
+    authors = {_author(journal) for journal in journals if journal.readable} - logged
     hosts = {name: host for host, name in sorted(names.items())}
-    authors = (_author(journal) for journal in journals if journal.readable)
     return sorted(clients | {(hosts[name], incarnation) for name, incarnation in authors if name in hosts})
 
 

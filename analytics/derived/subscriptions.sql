@@ -6,7 +6,7 @@
 
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
 -- One row for each change of a subscription that the logs or the carried state show, by client and topic. `change` is
--- the id of its message, `number` the client's sequence number, and position# its position at station #.
+-- the id of its message and `number` the client's sequence number. Station # ordered it at position# and wall#.
 --
 -- A `subscribed` event supplies a SUB from before the log (`is_carried`). Its number is 0 unless a station has ordered
 -- it for this incarnation. Such an event also supplies a SUB that a new incarnation inherits after a new key, which
@@ -19,6 +19,7 @@
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
+        {{ each('x.wall#') }},
         {% for slot in slots %}
         coalesce(x.position{{ slot }}
             {% for r in repairs if r.station == slot %}
@@ -35,7 +36,7 @@ WITH sources AS (
     UNION ALL
     SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}),
         coalesce(x.number, {{ 'u.number, ' if repairs }}0), true,
-        coalesce(x.place, 0), coalesce(x.is_settled, true), false, true, false, {{ each('NULL') }}
+        coalesce(x.place, 0), coalesce(x.is_settled, true), false, true, false, {{ each('NULL, NULL') }}
     FROM {{ ref('subscribed_events') }} s
     JOIN {{ ref('clients') }} c ON c.host = s.host AND c.incarnation = s.incarnation
     LEFT JOIN {{ ref('all_entries') }} x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }}
@@ -46,7 +47,7 @@ WITH sources AS (
     {% endif %})
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
-    bool_or(is_backlog) AS is_backlog, {{ each('min(position#) AS position#') }}
+    bool_or(is_backlog) AS is_backlog, {{ each('min(position#) AS position#, min(wall#) AS wall#') }}
 FROM sources
 GROUP BY client, topic, change
 
@@ -178,11 +179,11 @@ WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEE
 --
 -- After the loss of a station, the notice of a gap may merely report that loss, so only the `ended` events count. The
 -- same holds just before midnight, when the loss may not be logged yet.
-SELECT session, client, epoch
+SELECT session, client, epoch, station, wall
 FROM {{ ref('logged_sessions') }} WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
 {% if any('cancellations') %}
 UNION
-SELECT s.session, s.client, s.epoch
+SELECT s.session, s.client, s.epoch, s.station, s.wall
 FROM {{ ref('logged_sessions') }} s JOIN {{ ref('cancellations') }} x ON x.client = s.client AND x.epoch = s.epoch
 WHERE x.is_seen AND x.slot = 0 AND x.cursor = {{ BEFORE }}
 {% endif %}
@@ -275,23 +276,23 @@ LEFT JOIN failovers f ON f.client = x.client AND f.previous_epoch = x.epoch
 -- certain. `is_wipe` says that the first end applied to all of the host's subscriptions. `last_seen` is the last
 -- session that the host saw before the first end.
 WITH endings AS (
-    -- A gap ends all SUBs that the station knew. One that was still in transit may have survived.
+    -- A reset ends the SUBs that the base covers, and those that the station had ordered when the session began. A SUB
+    -- that arrives later is in force, even if the application had made it before the host returned.
     SELECT c.client, c.topic, c.change, w.epoch, {{ BEFORE }} AS cursor, {{ BEFORE }} AS last, true AS is_wipe,
-        NOT sc.is_covered AS is_in_transit, sc.is_covered AS is_certain
+        true AS is_certain
     FROM {{ ref('wipes') }} w JOIN {{ ref('session_changes') }} sc USING (session, client)
     JOIN {{ ref('changes') }} c USING (client, topic, change)
-    WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL, {{ epoch_of('c.place') }} < w.epoch)
+    WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL,
+        {{ epoch_of('c.place') }} < w.epoch AND {{ pick('c.wall', 'w.station') }} <= w.wall)
     UNION ALL
     -- A SUB that another station refused is never certain to be in force.
-    SELECT client, topic, change, 0, {{ BEFORE }}, {{ BEFORE }}, false, false, false
+    SELECT client, topic, change, 0, {{ BEFORE }}, {{ BEFORE }}, false, false
     FROM {{ ref('changes') }} WHERE is_contested
     {% if any('cancellations') %}
     UNION ALL
     -- The end of a SUB also ends the host's earlier SUBs on that topic.
     SELECT c.client, c.topic, c.change, x.epoch, if(x.is_seen, x.cursor, {{ BEFORE }}),
-        if(x.is_seen, x.last, {{ BEFORE }}),
-        false,
-        false, NOT x.is_unconfirmed
+        if(x.is_seen, x.last, {{ BEFORE }}), false, NOT x.is_unconfirmed
     FROM {{ ref('cancellations') }} x
     JOIN {{ ref('change_ids') }} i ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
     JOIN {{ ref('changes') }} named ON named.client = i.client AND named.topic = i.topic AND named.change = i.change
@@ -305,8 +306,7 @@ ranked AS (
     FROM endings),
 firsts AS (
     SELECT client, topic, change, min_by(epoch, turn) AS epoch, min_by(cursor, turn) AS cursor,
-        min_by(is_wipe, turn) AS is_wipe,
-        if(min_by(is_in_transit, turn), NULL, min(if(is_certain, turn, NULL))) AS final_turn
+        min_by(is_wipe, turn) AS is_wipe, min(if(is_certain, turn, NULL)) AS final_turn
     FROM ranked GROUP BY client, topic, change),
 attended AS (
     SELECT client, epoch, max(session) OVER (PARTITION BY client ORDER BY epoch) AS last_seen

@@ -27,7 +27,7 @@ THREADS_MAX = 2
 FEW_EVENTS = 10_000
 """Below this number, handing work to a second thread takes longer than doing it."""
 
-TINY_EVENTS = 1_000
+TINY_EVENTS = 3_000
 """Below this number, only `BASIC_OPTIMIZERS` save more time than they take."""
 
 BASIC_OPTIMIZERS = {"expression_rewriter", "filter_pushdown", "empty_result_pullup", "unused_columns", "cte_inlining"}

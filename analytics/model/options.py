@@ -87,6 +87,8 @@ class Options:
     """The missing evidence that the previous night has listed."""
     has_subscriptions: bool = True
     """Whether the carried state includes subscriptions."""
+    ignored_later_subs: bool = False
+    """Whether the carried state is from a version that ignored the SUBs which follow the notice of a gap."""
     counted: Counted = field(default_factory=Counted)
     """What earlier nights have counted."""
     sizes: Sizes = field(default_factory=Sizes)

@@ -68,6 +68,8 @@ class Carried:
     """The events that the next night needs, by slot and event name, such as memberships and unsettled sessions."""
     has_subscriptions: bool = True
     """Whether `events` has the subscriptions in force. The state of an older version lacks them."""
+    ignored_later_subs: bool = False
+    """Whether version 0.4.0 or an earlier one has settled the state. They ignored SUBs that follow a gap notice."""
     reported: frozenset[str] = frozenset()
     """The keys of the findings that have been reported, so that the next night does not repeat them."""
     doubts: tuple[Doubt, ...] = ()
@@ -127,6 +129,7 @@ class Carried:
             "floor": sorted(self.floor.items()),
             "stamps": [[slot, sorted(stamp.items())] for slot, stamp in sorted(self.stamps.items())],
             "ended": sorted(self.ended), "has_subscriptions": self.has_subscriptions,
+            "ignored_later_subs": self.ignored_later_subs,
             "reported": sorted(self.reported), "counted": self.counted.plain(),
             "tables": {name: table.digest for name, table in tables.items()},
         }  # fmt: skip
@@ -154,6 +157,7 @@ class Carried:
             stamps={slot: dict(stamp) for slot, stamp in plain["stamps"]},
             ended=frozenset(plain["ended"]),
             has_subscriptions=plain.get("has_subscriptions", not plain["floor"]),
+            ignored_later_subs=plain.get("ignored_later_subs", True),
             reported=frozenset(plain["reported"]),
             backlog=Backlog(*(tables[name] for name in BACKLOG_FILES)) if tables.keys() & BACKLOG_FILES else None,
             **(old_states.host_fields(plain) if is_old else _host_fields(plain, tables)),

@@ -32,6 +32,7 @@ from roamcast.analytics.model.options import GRACE, MARGIN, Followed, Options, S
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import Carried, Log
 from roamcast.analytics.nightly.overtaking import overtaken
+from roamcast.analytics.nightly.repairs import repaired
 from roamcast.analytics.nightly.settling import given_up, settled
 
 
@@ -113,7 +114,7 @@ def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MAR
     """
     report = _judge_day(source, day, carried, margin, grace)
     late = overtaken(report, lambda first: _judge_day(source, day, source.state_before(first), margin, grace))
-    more = tables.violations([*late, *_about_state(report, carried, day)])
+    more = tables.violations([*late, *_about_state(report, carried, day), *repaired(report, source.state_before)])
     findings = [*report.findings.to_pylist(), *more.to_pylist()]
     keys = [key_of(row) for row in findings]
     folded = _folded_keys(report)
@@ -148,6 +149,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
         backlog=carried.backlog,
         doubts=carried.doubts,
         has_subscriptions=carried.has_subscriptions,
+        ignored_later_subs=carried.ignored_later_subs,
         counted=carried.counted,
         sizes=source.sizes,
     )

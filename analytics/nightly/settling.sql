@@ -95,7 +95,8 @@ SEMI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message
 SEMI JOIN {{ ref('lifetimes') }} l ON l.client = b.client AND l.is_active
 JOIN (SELECT client, slot, max(base) AS base FROM {{ ref('bases') }} GROUP BY client, slot) s
     ON s.client = b.client AND s.slot = {{ slot_of('b.message') }}
-LEFT JOIN {{ ref('host_progress') }} p ON p.client = s.client AND p.slot = s.slot
+LEFT JOIN (SELECT client, slot, max(passed) AS passed FROM {{ ref('host_progress') }} GROUP BY client, slot) p
+    ON p.client = s.client AND p.slot = s.slot
 WHERE b.acks = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.passed)
     AND {{ n_of('b.message') }} < {{ lookup('s.slot', settled, 0) }}
 ORDER BY b.client

@@ -71,6 +71,11 @@ KINDS: dict[str, Kind] = {
         _REPORT,
         HOST,
     ),
+    "state_repaired": Kind(
+        "Not checked on earlier days",
+        "The audit's state lacked a host or a subscription that the stations have, so earlier days did not check it.",
+        "Audit the days that the finding names again, with the same logs and output. Later nights need nothing.",
+    ),
     "subscription_unknown": Kind(
         "Subscriptions not known",
         "A host received a topic message, and its subscriptions from before these logs are unknown.",

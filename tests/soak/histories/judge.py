@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from roamcast.analytics.model.days import DAY, day_of, span
@@ -14,15 +15,17 @@ from roamcast.analytics.model.options import MARGIN
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
-from roamcast.middleware.model.delivery_log import EXPIRY, ORDER
+from roamcast.middleware.model.delivery_log import EXPIRED, EXPIRY, MEMBER, ORDER
 from roamcast.middleware.model.rows import PRESENCE_KINDS, STATION_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
 from tests.soak.histories.history import History
 from tests.soak.histories.simulation import Client, Entry
 from tests.unit.analytics.auditing import source
 
-Message = tuple[int, ...]
-"""(host, incarnation, number) of a message that a host has sent, and (slot, n) of any other entry."""
+Message = Entry
+"""(slot, n) of an entry. That of a resent message is the lowest of all its entries."""
 Delivery = tuple[Client, Message]
+
+SENT_KINDS = set(Kind) - STATION_KINDS - {Kind.REFUSED}
 
 
 @dataclass
@@ -34,6 +37,8 @@ class Result:
     findings: list[dict[str, Any]]
     """Each has its host's number as `number`, or 0."""
     deliveries: list[tuple[Client, Entry]]
+    times: list[tuple[int, int]]
+    """The times at which each delivery was sent and acknowledged."""
     state: Carried
 
     @classmethod
@@ -41,13 +46,14 @@ class Result:
         report = night.report
         with closing(report.workspace):
             clients = report.roster.clients
-            rows = report.workspace.rows("SELECT client, id FROM ${counted_claims}")
+            rows = report.workspace.rows("SELECT client, id, sent_at, wall FROM ${counted_claims}")
             findings = report.findings.to_pylist()
         for row in findings:
             row["number"] = clients[row["client"]][0] if row["host"] else 0
         deliveries = [(clients[row["client"]], divmod(row["id"], 1 << 44)) for row in rows]
+        times = [(row["sent_at"], row["wall"]) for row in rows]
         stored = Carried.parsed(night.state.files().__getitem__)
-        return cls(night.state.day, report.verdict, findings, deliveries, stored)
+        return cls(night.state.day, report.verdict, findings, deliveries, times, stored)
 
     def of_severity(self, severity: str) -> list[dict[str, Any]]:
         return [row for row in self.findings if row["severity"] == severity]
@@ -76,6 +82,9 @@ class Judge:
         self.whole = Result.of(audit_whole(logs))
         events = [row for rows in history.events.values() for row in rows]
         self._entries = {tuple(values[1:3]): values for _, event, values in events if event == ORDER}
+        sent = {entry: tuple(values[4:7]) for entry, values in self._entries.items() if values[3] in SENT_KINDS}
+        lowest = {key: entry for entry, key in sorted(sent.items(), reverse=True)}
+        self._messages = {entry: lowest[key] for entry, key in sent.items()}
         self._expiring = {tuple(values[:2]) for _, event, values in events if event == EXPIRY}
 
     def _state_before(self, day: str) -> Carried:
@@ -87,9 +96,7 @@ class Judge:
         return [text for check in checks for text in check()]
 
     def _message(self, entry: Entry) -> Message:
-        values = self._entries.get(entry)
-        is_sent = values is not None and values[3] not in STATION_KINDS and values[3] != Kind.REFUSED
-        return tuple(values[4:7]) if is_sent else entry
+        return self._messages.get(entry, entry)
 
     # ---- findings ----
 
@@ -130,11 +137,24 @@ class Judge:
         """Return the hosts that some run has not called clean."""
         return {row["number"] for result in results for row in result.findings if row["severity"] != "info"}
 
+    @cached_property
+    def _reported_late(self) -> set[Delivery]:
+        """The rows that a host has reported only on a later day than that of its expiry, when nothing was carried."""
+        events = (row for rows in self.history.events.values() for row in rows)
+        expiries = [(values[0], wall) for wall, event, values in events if event == MEMBER and values[2] == EXPIRED]
+        return {
+            (client, self._message(entry))
+            for (client, entry), (sent, reported) in zip(self.whole.deliveries, self.whole.times, strict=True)
+            if any(host == client[0] and sent <= wall and wall // DAY < reported // DAY for host, wall in expiries)
+        }
+
     def _rows_differ(self) -> Iterator[str]:
         nightly, whole = self._rows(self.nights), self._rows([self.whole])
-        for name, more, others in (("the nights", nightly - whole, [self.whole]), ("one run", whole - nightly, self.nights)):
-            in_doubt = self._in_doubt(others)
-            yield from _some(f"rows of only {name}", (row for row in more if row[0][0] not in in_doubt))
+        in_doubt = self._in_doubt([self.whole])
+        yield from _some("rows that only the nights have", (row for row in nightly - whole if row[0][0] not in in_doubt))
+        in_doubt = self._in_doubt(self.nights)
+        lacking = (row for row in whole - nightly if row[0][0] not in in_doubt and row not in self._reported_late)
+        yield from _some("rows that only one run has", lacking)
 
     def _wrong_rows(self) -> Iterator[str]:
         if self.history.harm is not None:
@@ -142,7 +162,7 @@ class Judge:
         receipts = self.history.run.applications.receipts
         received = Counter((each.client, self._message(each.entry)) for each in receipts if each.is_acknowledged)
         for name, results in (("the nights", self.nights), ("one run", [self.whole])):
-            rows = self._rows(results)
+            rows = {*self._rows(results), *(self._reported_late if results is self.nights else ())}
             seen = self._rows_for_applications(results)
             yield from _some(f"rows of {name} that no application acknowledged", seen - received)
             in_doubt = self._in_doubt(results)

@@ -29,7 +29,7 @@ class Calendar:
     """
 
     def __init__(self, seed: int, midnights: Sequence[int]) -> None:
-        self.days = [day_of(FIRST_DAY + number * DAY) for number in range(len(midnights) + 1)]
+        self.days = [day_of(FIRST_DAY + number * DAY) for number in range(len(midnights))]
         self._begins: list[int] = []
         self._shifts: list[int] = []
         for number, (begin, end) in enumerate(zip([-SKEW_MAX, *midnights], midnights, strict=False)):

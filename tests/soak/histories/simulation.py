@@ -171,6 +171,9 @@ class Days(Simulation):
             self.advance_by(SECOND)
 
     def end(self) -> None:
-        """Let one more midnight pass, whose restatements also make the last acknowledgements durable."""
-        self._add_midnight(max([self.world.now, *self.midnights]) + 5 * SKEW_MAX)
-        self.advance_to(self.midnights[-1] + 10 * SKEW_MAX)
+        """Let the stations restate once more, which also makes the last acknowledgements durable, and end the day."""
+        self.advance_to(max([self.world.now, *self.midnights]) + 2 * SKEW_MAX)
+        for station in self.stations.values():
+            station.restate()
+        self.advance_by(300 * MS)
+        self.midnights.append(self.world.now + SECOND)
