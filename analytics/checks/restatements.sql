@@ -16,10 +16,11 @@ hosts AS (
     FROM {{ ref('restated_hosts') }} h
     LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
 -- A host that only lost stations have seen may have vanished with them. One whose revocation is logged may have been
--- forgotten (`forget-after`); no message is owed to it.
+-- forgotten (`forget-after`); no message is owed to it. A new host's ENROL entry may still wait for its second copy.
 histories AS (
     SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
         bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
+        bool_or(x.id IS NOT NULL OR l.first_session IS NOT NULL OR m.wall < {{ since - grace }}) AS is_replicated,
         min(if(m.what = {{ ENROLLED }}, {{ item('m.base', 'shiftright(l.host, 32)') }}, NULL)) AS enrolled_after
     FROM {{ ref('lifetimes') }} l
     LEFT JOIN {{ ref('member_events') }} m ON m.host = l.host
@@ -39,7 +40,7 @@ differences AS (
     WHERE if(h.host IS NULL,
         coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0)
                 <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
-            AND coalesce(k.what, 0) <> {{ LEFT }}
+            AND k.is_replicated AND coalesce(k.what, 0) <> {{ LEFT }}
             AND (k.has_survived OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
         (h.client IS NULL AND h.incarnation <> 0) OR h.what > coalesce(k.what, 0))
     UNION ALL

@@ -9,10 +9,11 @@
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM {{ ref('unordered') }}
-    {% if any('aliases') and any('pending') %}
+    {% if any('aliases') and any('undelivered') %}
     UNION ALL
     SELECT min(hlc)
-    FROM {{ ref('entries') }} SEMI JOIN {{ ref('pending') }} USING (message) WHERE is_resent AND NOT repeats_settled
+    FROM {{ ref('entries') }} x SEMI JOIN {{ ref('undelivered') }} u ON u.message = x.message AND u.fate = 'pending'
+    WHERE is_resent AND NOT repeats_settled
     GROUP BY message HAVING max(hlc) >= {{ cut }}
     {% endif %})
 WHERE hlc < {{ cut }}
@@ -67,12 +68,12 @@ FROM {{ ref('claims') }} {% if any('aliases') %}ANTI JOIN {{ ref('aliases') }} U
 WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
 GROUP BY client, {{ slot_of('id') }}
 
--- table next_backlog if any('pending') or (gap_ends and any('passings'))
+-- table next_backlog if any('undelivered', "fate = 'pending'") or (gap_ends and any('passings'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
--- station may yet deliver it.
+-- station may yet deliver it. It also includes a message that only the client's journal has so far.
 WITH awaited AS (
-    SELECT client, message FROM {{ ref('pending') }}
+    SELECT client, message FROM {{ ref('undelivered') }} WHERE fate = 'pending'
     {% if gap_ends and any('passings') %}
     UNION
     SELECT p.client, p.message

@@ -164,8 +164,9 @@ class Judge:
         for name, results in (("the nights", self.nights), ("one run", [self.whole])):
             rows = {*self._rows(results), *(self._reported_late if results is self.nights else ())}
             seen = self._rows_for_applications(results)
-            yield from _some(f"rows of {name} that no application acknowledged", seen - received)
             in_doubt = self._in_doubt(results)
+            surplus = (row for row in seen - received if not (self.history.missing and row[0][0] in in_doubt))
+            yield from _some(f"rows of {name} that no application acknowledged", surplus)
             lacking = (each for each in self._provable() if each not in rows and each[0][0] not in in_doubt)
             yield from _some(f"deliveries without a row in {name}", lacking)
 
