@@ -206,7 +206,8 @@ SELECT file, station, seg, off, wall, host, incarnation, topic, slot, n FROM {{ 
 
 -- table adopted_ended
 -- One row for each known SUB that a repair omits although its station had ordered it, as an `ended` event. Such a
--- subscription has ended in the gap, at an unknown position.
+-- subscription has ended in the gap, at an unknown position. If the host has left, the group may not know of its last
+-- session, so the end is placed in the last one that is logged.
 --
 -- There is no row if a later change or a logged end explains the omission. Nor is there one if the host's own station,
 -- which would log the end, still restates the subscription, or if all the host's sessions are in intact logs
@@ -223,12 +224,15 @@ known AS (
     UNION ALL
     SELECT host, incarnation, topic, slot, n, number, true FROM {{ ref('unlogged_subs') }}),
 lapsed AS (
-    SELECT h.file, h.station, h.seg, h.off, h.host, h.incarnation, c.topic, c.slot, c.n, h.epoch,
+    SELECT h.file, h.station, h.seg, h.off, h.host, h.incarnation, c.topic, c.slot, c.n,
+        greatest(h.epoch, s.epoch) AS epoch,
         row_number() OVER (PARTITION BY h.host, h.incarnation, c.slot, c.n ORDER BY h.turn DESC) AS turn
     FROM {{ ref('repaired_hosts') }} h
     JOIN known c ON c.host = h.host AND c.incarnation = h.incarnation AND c.is_sub
+    LEFT JOIN (SELECT host, incarnation, max(epoch) AS epoch FROM {{ ref('session_events') }} GROUP BY host, incarnation) s
+        ON s.host = h.host AND s.incarnation = h.incarnation AND h.what = {{ LEFT }}
     ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
-        AND h.what = {{ ENROLLED }} AND h.wiped <= h.epoch
+        AND (h.what = {{ LEFT }} OR (h.what = {{ ENROLLED }} AND h.wiped <= h.epoch))
     ANTI JOIN known later ON later.host = c.host AND later.incarnation = c.incarnation AND later.topic = c.topic
         AND later.number > c.number AND later.number <= h.number
     ANTI JOIN {{ ref('ended_events') }} e

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -51,11 +52,11 @@ class History:
         rng = stream(self.seed, "missing segments")
         lacks_ends, lacks_another, number = rng.random() < 0.6, rng.random() < 0.15, rng.randint(1, 6)
         station = rng.randint(1, self.run.options.stations)
-        last = {segment.station: segment for segment in self.written}
+        last = {segment.station: segment.header["seq"] for segment in self.written if segment.count}
         return [
             segment
             for segment in self.written
-            if (lacks_ends and segment.station in self.run.group.lost and segment is last[segment.station])
+            if (lacks_ends and segment.station in self.run.group.lost and segment.header["seq"] >= last[segment.station])
             or (lacks_another and (segment.station, segment.header["seq"]) == (station, number))
         ]
 
@@ -65,17 +66,19 @@ class History:
         uploaded = (segment for segment in self.written if not any(segment is other for other in self.missing))
         return [*uploaded, *journal_segments(self.run, self.calendar, self.folders)]
 
+    @cached_property
+    def _acknowledgements(self) -> dict[tuple[Client, int], list[tuple[int, int]]]:
+        """The logged (time, position) of each client's sessions. A new session reports where the last one ended."""
+        found = defaultdict(list)
+        for wall, event, values in (row for rows in self.events.values() for row in rows):
+            if event in (ACK, SESSION):
+                epoch, position = values[2:4] if event == ACK else values[4:6]
+                found[tuple(values[:2]), epoch].append((wall, position))
+        return found
+
     def acknowledged_at(self, client: Client, place: tuple[int, int]) -> int | None:
         """Return the time at which a station first logs that the client has come so far in that session."""
-        walls = (
-            wall
-            for rows in self.events.values()
-            for wall, event, values in rows
-            if event in (ACK, SESSION) and tuple(values[:2]) == client
-            for epoch, position in [values[2:4] if event == ACK else values[4:6]]
-            if epoch == place[0] and position >= place[1]
-        )
-        return min(walls, default=None)
+        return min((wall for wall, at in self._acknowledgements[client, place[0]] if at >= place[1]), default=None)
 
 
 def has_journals(seed: int) -> bool:

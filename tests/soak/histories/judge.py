@@ -15,10 +15,10 @@ from roamcast.analytics.model.options import MARGIN
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
-from roamcast.middleware.model.delivery_log import EXPIRED, EXPIRY, MEMBER, ORDER
-from roamcast.middleware.model.rows import PRESENCE_KINDS, STATION_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
+from roamcast.middleware.model.delivery_log import ENDED, EXPIRED, EXPIRY, MEMBER, ORDER
+from roamcast.middleware.model.rows import PRESENCE_KINDS, STATION_KINDS, Kind, wildcard_of
 from tests.soak.histories.history import History
-from tests.soak.histories.simulation import Client, Entry
+from tests.soak.histories.simulation import Client, Entry, Receipt
 from tests.unit.analytics.auditing import source
 
 Message = Entry
@@ -167,7 +167,7 @@ class Judge:
             in_doubt = self._in_doubt(results)
             surplus = (row for row in seen - received if not (self.history.missing and row[0][0] in in_doubt))
             yield from _some(f"rows of {name} that no application acknowledged", surplus)
-            lacking = (each for each in self._provable() if each not in rows and each[0][0] not in in_doubt)
+            lacking = (each for each in self._provable if each not in rows and each[0][0] not in in_doubt)
             yield from _some(f"deliveries without a row in {name}", lacking)
 
     def _rows_for_applications(self, results: Iterable[Result]) -> Counter[Delivery]:
@@ -179,12 +179,25 @@ class Judge:
             if self._entries[entry][3] not in (*PRESENCE_KINDS, Kind.REFUSED) and entry not in self._expiring
         )
 
-    def _provable(self) -> Iterator[Delivery]:
-        """Yield the deliveries of which a station has learned."""
-        applications = self.history.run.applications
-        for receipt in applications.receipts:
-            if receipt.is_acknowledged and self.history.acknowledged_at(receipt.client, receipt.place) is not None:
-                yield receipt.client, self._message(receipt.entry)
+    @cached_property
+    def _provable(self) -> list[Delivery]:
+        """The deliveries of which a station has learned, and that were not in flight when their subscription ended."""
+        history = self.history
+        ends = [values for rows in history.events.values() for _, event, values in rows if event == ENDED]
+
+        def was_in_flight(receipt: Receipt) -> bool:
+            topic, (epoch, position) = self._entries[receipt.entry][10], receipt.place
+            return any(
+                tuple(end[:2]) == receipt.client and end[2] in (topic, wildcard_of(topic)) and end[5] == epoch
+                for end in ends
+                if end[6] < position <= end[7]
+            )
+
+        return [
+            (each.client, self._message(each.entry))
+            for each in history.run.applications.receipts
+            if each.is_acknowledged and history.acknowledged_at(each.client, each.place) and not was_in_flight(each)
+        ]
 
 
 def _input_of(day: str, history: History) -> list[tuple[Any, ...]]:

@@ -9,7 +9,7 @@ from itertools import groupby
 
 from roamcast.analytics.model.days import DAY, day_of
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.model.delivery_log import EVENTS, HOST
+from roamcast.middleware.model.delivery_log import CLOSED, EVENTS, HOST
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.nodes.station import WALL_ZERO
 from tests.soak.histories.simulation import SKEW_MAX, Days
@@ -74,10 +74,11 @@ def station_rows(run: Days, calendar: Calendar) -> dict[int, list[audit_events.R
 
 
 def station_segments(run: Days, calendar: Calendar, logs: dict[int, list[audit_events.Row]]) -> Iterator[Segment]:
-    """Yield two segments per station and day, which meet just before noon."""
+    """Yield two segments per station and day, which meet at noon. A lost station's log reaches to its removal."""
     named = names(run)
     for slot, rows in logs.items():
-        end = rows[-1][0] if run.stations[slot].ended else calendar.end - 1
+        removals = (row[0] for other in logs.values() for row in other if row[1] == CLOSED and row[2][:2] == [slot, 0])
+        end = max([rows[-1][0], *removals]) if run.stations[slot].ended else calendar.end - 1
         previous, half = b"", DAY // 2
         for seq, part in enumerate(range(rows[0][0] // half, end // half + 1), 1):
             events = [row for row in rows if row[0] // half == part]
