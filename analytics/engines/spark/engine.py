@@ -14,8 +14,8 @@ from roamcast.analytics.engines.interface import EngineError, IndexTask, Partiti
 from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.jobs import Jobs
 from roamcast.analytics.engines.spark.session import failing, reason, start
-from roamcast.analytics.engines.spark.settings import Settings, configured, moved, private_copy
-from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, Stored, in_driver
+from roamcast.analytics.engines.spark.settings import Settings, configured, private_copy
+from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, Stored
 from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import shown
 
@@ -76,7 +76,6 @@ class SparkEngine:
         self._is_local = bool(self._context and re.fullmatch(r"local(\[.*)?", str(self._context.master)))
         self._frames: dict[str, DataFrame] = {}
         self._sizes: dict[str, int] = {}
-        self._in_driver: set[str] = set()
         self._events = tuning.MANY_EVENTS
         self._settings = Settings(self._session)
         self._executors = ExecutorStore(self._is_private)
@@ -90,9 +89,6 @@ class SparkEngine:
                 resources.callback(close)
             self._settings.suggest(tuning.EVERYWHERE)
             self._settings.override({tuning.CONSTRAINTS: "false"})
-            self._interpreter = private_copy(self._session) if self._is_private else None
-            if self._interpreter is not None:
-                Settings(self._interpreter).override(tuning.for_size(0, 1))
             self._resources = resources.pop_all()
 
     @classmethod
@@ -162,9 +158,7 @@ class SparkEngine:
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            frame = self._session.sql(sql)
-            if not (self._is_small(sql) and self._keep_in_driver(name, frame)):
-                self._keep_stored(name, self._store().save(name, frame))
+            self._keep_stored(name, self._store().save(name, self._session.sql(sql)))
 
     def put(self, name: str, table: pa.Table) -> None:
         """See `Engine`."""
@@ -172,11 +166,10 @@ class SparkEngine:
             # Spark 3 takes no Arrow table, and Spark Connect no empty one.
             is_accepted = not self.session.version.startswith("3.") and (len(table) > 0 or self._context is not None)
             if is_accepted and len(table) <= tuning.SMALL_ROWS:
-                frame = self.session.createDataFrame(table.combine_chunks())  # this makes its session the active one
-                frame = moved(frame, self._session) if self._is_private else frame
-                if frame.sparkSession is self._session:
-                    self._register(name, frame, len(table), is_small=True)
-                    return
+                self._register(name, self._session.createDataFrame(table.combine_chunks()), len(table))
+                if self._is_private:  # `createDataFrame` makes its session the active one, which must be the caller's
+                    self.session.createDataFrame(table.slice(0, 0))
+                return
         self.generate(name, 1, lambda _: table.to_batches(), table.schema)
 
     def size(self, name: str) -> int | None:
@@ -186,7 +179,7 @@ class SparkEngine:
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            self._register(name, self._session.sql(sql), None, self._is_small(sql))
+            self._register(name, self._session.sql(sql), None)
 
     def generate(self, name: str, count: int, task: IndexTask, schema: pa.Schema, sizes: Sequence[int] = ()) -> None:
         """See `Engine`."""
@@ -211,14 +204,13 @@ class SparkEngine:
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
         with failing("Spark failed"):
-            frame = self._session.sql(sql)
-            return [row.asDict() for row in (self._interpreted(frame) if self._is_small(sql) else frame).collect()]
+            return [row.asDict() for row in self._session.sql(sql).collect()]
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`. The driver holds two compressed partitions at a time."""
         with failing("Spark failed"):
             frame = self._session.sql(sql)
-            if self._is_small(sql) and (few := _collected(self._interpreted(frame))) is not None:
+            if (few := self._few_rows(frame)) is not None:
                 yield from few
                 return
             for row in frame.mapInArrow(_packed, "batch binary").toLocalIterator(prefetchPartitions=self._is_private):
@@ -228,15 +220,16 @@ class SparkEngine:
         """See `Engine`."""
         self._frames.pop(name, None)
         self._sizes.pop(name, None)
-        self._in_driver.discard(name)
         with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
             self._session.catalog.dropTempView(name)
-        self._free(name)
+        self._executors.remove(name)
+        if self._staging is not None:
+            self._staging.remove(name)
 
     # ---- Cluster ----
 
     def in_tasks(self, sql: str, task: PartitionTask) -> tuple[list[str], int]:
-        """See `Cluster`. A few rows that the driver has are one partition, for which it makes the call itself."""
+        """See `Cluster`. On a small night, a few rows are one partition, for which the driver makes the call."""
 
         def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             sizes = []
@@ -251,7 +244,7 @@ class SparkEngine:
 
         with failing("Spark failed"):
             frame = self._session.sql(sql)
-            few = _collected(self._interpreted(frame)) if self._is_small(sql) else None
+            few = self._few_rows(frame)
             done = frame.mapInArrow(run, "result string, rows long").collect() if few is None else []
         if few is not None:
             done = next(run(few)).to_pylist()
@@ -302,21 +295,15 @@ class SparkEngine:
     def _files(self, urls: str | list[str]) -> DataFrame:
         return self._session.read.format("binaryFile").options(**FILE_OPTIONS).load(urls)
 
+    def _few_rows(self, frame: DataFrame) -> list[pa.RecordBatch] | None:
+        """Return a frame's rows if both they and the night are small, and otherwise None."""
+        return _collected(frame) if self._is_private and self._events < tuning.SMALL_ROWS else None
+
     # ---- where tables are kept ----
 
     def _cores(self) -> int:
         cores = self._context.defaultParallelism if self._context else 0
         return cores if self._is_local else max(cores, tuning.CLUSTER_CORES_MIN)
-
-    def _is_small(self, sql: str) -> bool:
-        """Return whether a query reads only tables that the driver has, so that its result is probably small too."""
-        return self._is_private and all(
-            word in self._in_driver for word in re.findall(r"\w+", sql) if word in self._frames
-        )
-
-    def _interpreted(self, frame: DataFrame) -> DataFrame:
-        """Give a query over a few rows the settings of a small night. A large night has many such queries too."""
-        return frame if self._interpreter is None else moved(frame, self._interpreter)
 
     def _store(self, files_from: int = tuning.MANY_EVENTS) -> Store:
         """Return the place for a table. One machine cannot lose an executor, so it uses files only to save memory."""
@@ -327,29 +314,14 @@ class SparkEngine:
         self._keep_stored(name, self._store(tuning.FEW_EVENTS).save_mapped(name, frame, task, ddl(schema)))
 
     def _keep_stored(self, name: str, stored: Stored) -> None:
-        frame = stored.frame if stored.rows else stored.frame.limit(0)
-        if self._is_private and stored.rows <= tuning.SMALL_ROWS and self._keep_in_driver(name, frame):
-            self._free(name)
-        else:
-            self._register(name, frame, stored.rows, is_small=False)
+        # Spark drops the parts of a plan that read a table which it knows to be empty.
+        self._register(name, stored.frame if stored.rows else stored.frame.limit(0), stored.rows)
 
-    def _keep_in_driver(self, name: str, frame: DataFrame) -> bool:
-        if kept := in_driver(self._interpreted(frame), tuning.SMALL_ROWS, self._session):
-            self._register(name, *kept, is_small=True)
-        return kept is not None
-
-    def _register(self, name: str, frame: DataFrame, rows: int | None, is_small: bool) -> None:
+    def _register(self, name: str, frame: DataFrame, rows: int | None) -> None:
         self._frames[name] = frame
         frame.createOrReplaceTempView(name)
         if rows is not None:
             self._sizes[name] = rows
-        if is_small:
-            self._in_driver.add(name)
-
-    def _free(self, name: str) -> None:
-        self._executors.remove(name)
-        if self._staging is not None:
-            self._staging.remove(name)
 
     def _drop_all(self) -> None:
         for name in list(self._frames):

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql import SparkSession
 
 
 def private_copy(session: SparkSession) -> SparkSession | None:
@@ -19,15 +19,6 @@ def private_copy(session: SparkSession) -> SparkSession | None:
         return type(session)(session.sparkContext, session._jsparkSession.cloneSession())
     except Exception:  # Spark Connect and each hosted platform refuse in their own way
         return None
-
-
-def moved(frame: DataFrame, session: SparkSession) -> DataFrame:
-    """Return a frame that runs with the settings of another session, or the same frame if this Spark cannot do that."""
-    try:
-        datasets = getattr(session._jvm, frame._jdf.getClass().getName())
-        return type(frame)(datasets.ofRows(session._jsparkSession, frame._jdf.queryExecution().analyzed()), session)
-    except Exception:  # `ofRows` is not public
-        return frame
 
 
 class Settings:

@@ -112,20 +112,6 @@ def _not_shared(table: Path) -> EngineError:
     )
 
 
-def in_driver(frame: DataFrame, rows_max: int, session: SparkSession) -> Stored | None:
-    """Compute a frame into the driver's JVM, or return None if it has more rows. Spark Connect cannot do that.
-
-    Spark filters such a table while it plans a query, and drops the parts of a plan that read an empty one. Most probes
-    and checks then need no job.
-    """
-    from pyspark.sql import DataFrame
-
-    rows = frame._jdf.takeAsList(rows_max + 1)
-    if (count := rows.size()) > rows_max:
-        return None
-    return Stored(DataFrame(session._jsparkSession.createDataFrame(rows, frame._jdf.schema()), session), count)
-
-
 class ExecutorStore:
     """A `Store` in the executors' own memory and disks, which needs no shared storage.
 

@@ -74,7 +74,8 @@ FEW_EVENTS = 100_000
 """Below this number, planning and generating code take longer than running it."""
 
 SMALL_ROWS = 10_000
-"""A table with at most so many rows is kept in the driver."""
+"""A night with fewer events is small: Spark interprets its queries, and the driver fetches results of up to so many
+rows without a Python task. On any night, the driver passes so many rows of its own to the JVM directly."""
 
 TASK_BYTES = (1 << 20, 32 << 20)
 """The least and the most that a task decodes, where the files allow."""
@@ -120,7 +121,7 @@ def for_size(events: int, cores: int) -> dict[str, str]:
         "spark.sql.codegen.wholeStage": is_large,
         "spark.sql.codegen.factoryMode": "NO_CODEGEN" if is_small else "FALLBACK",  # it breaks `catalog.listTables`
         "spark.sql.autoBroadcastJoinThreshold": "-1" if is_small else "10m",  # each broadcast is a job
-        "spark.sql.leafNodeDefaultParallelism": "1",  # of the tables in the driver
+        "spark.sql.leafNodeDefaultParallelism": "1",  # of the tables from `put`
         "spark.sql.files.minPartitionNum": str(1 if is_small else cores),
         "spark.sql.execution.arrow.maxBytesPerBatch": str((1 << 31) - 1),  # any other limit is checked for each row
     }

@@ -40,7 +40,7 @@ SETTINGS = [
 ]
 LIFETIME_S = 1_800
 MESSAGES = 30_000
-"""So many that two tasks decode the logs, and that the main tables are not kept in the driver."""
+"""So many that two tasks decode the logs, and that the driver does not fetch the published tables itself."""
 DAY = synthetic_logs.FIRST_DAY
 
 Serve = Callable[..., str]

@@ -146,12 +146,16 @@ def test_a_staging_directory_that_lacks_a_tasks_rows_is_refused(spark: SparkEngi
             staged.generate("lost", 2, hides_the_first_part, NUMBERS)
 
 
-def test_a_small_night_stores_a_table_that_is_too_large_for_the_driver(spark: SparkEngine) -> None:
+def test_a_small_night_returns_all_rows_of_a_result_that_is_too_large_for_the_driver(spark: SparkEngine) -> None:
     spark.expect(1)
-    for name, count in (("few", SMALL_ROWS), ("many", SMALL_ROWS + 1)):
+    for name, count in (("none", 0), ("few", SMALL_ROWS), ("many", SMALL_ROWS + 1)):
         spark.keep(name, f"SELECT id FROM range({count})")
         assert spark.rows(f"SELECT count(*) AS count FROM {name}") == [{"count": count}]
-        assert (spark.size(name), spark.frame(name).isLocal()) == (count, name == "few")
+        assert spark.size(name) == count
+        batches = spark.batches(f"SELECT id FROM {name} ORDER BY id")
+        assert [number for batch in batches for number in batch["id"].to_pylist()] == list(range(count))
+        processes, rows = spark.in_tasks(f"SELECT id FROM {name}", lambda _: str(os.getpid()))
+        assert (processes == [str(os.getpid())], rows) == (name != "many", count)
 
 
 def test_tasks_write_a_large_table_to_a_bucket(
