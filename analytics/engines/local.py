@@ -95,7 +95,7 @@ class LocalEngine:
     def expect(self, events: int) -> None:
         """See `Engine`."""
         disabled = self._optimizers - BASIC_OPTIMIZERS if events < TINY_EVENTS else {COSTLY_OPTIMIZER}
-        with _failing():
+        with _translated_errors():
             self._database.execute(f"SET threads = {1 if events < FEW_EVENTS else self._threads}")
             self._database.execute(f"SET disabled_optimizers = '{','.join(disabled)}'")
 
@@ -133,24 +133,24 @@ class LocalEngine:
 
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
-        with _failing():
+        with _translated_errors():
             return self._execute(sql, MEMORY_LIMITS)
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`."""
-        with _failing(), self._database.cursor() as cursor:
+        with _translated_errors(), self._database.cursor() as cursor:
             yield from cursor.sql(sql).to_arrow_reader(BATCH_ROWS)
 
     def drop(self, name: str) -> None:
         """See `Engine`."""
         kind, size = self._kinds.pop(name), self._sizes.pop(name, None)
-        with _failing():
+        with _translated_errors():
             self._database.execute(f"DROP {kind} {name}")
         if kind == "VIEW" and size is not None:
             shutil.rmtree(self._staging.path / name, ignore_errors=True)
 
     def _create(self, kind: str, name: str, sql: str) -> list[Row]:
-        with _failing():
+        with _translated_errors():
             result = self._execute(f"CREATE {kind} {name} AS {sql}", MEMORY_LIMITS)
         self._kinds[name] = kind
         return result
@@ -182,13 +182,13 @@ class LocalEngine:
             self._database.unregister("incoming")
             return
         folder = self._staging.path / name
-        with _failing():
+        with _translated_errors():
             self._sizes[name] = write_part(folder, 0, chain(first, batches))
-        parts = [_selection(path) for path in folder.rglob("*.parquet")]
+        parts = [_query_of_part(path) for path in folder.rglob("*.parquet")]
         self.view(name, " UNION ALL ".join(parts))
 
 
-def _selection(path: Path) -> str:
+def _query_of_part(path: Path) -> str:
     """Return the query that reads one file of `write_part`."""
     column, _, value = path.parent.name.partition("=")
     partition = f", {int(value)} AS {PARTITION}" if column == PARTITION else ""
@@ -197,7 +197,7 @@ def _selection(path: Path) -> str:
 
 
 @contextmanager
-def _failing() -> Iterator[None]:
+def _translated_errors() -> Iterator[None]:
     """Translate the errors that an operator can act on."""
     try:
         yield

@@ -121,20 +121,20 @@
      ) scan_carry USING ({{ keys }}, scan_block))
 {%- endmacro %}
 
-{#- For each `keys` of `probes` (station, slot, had): the first position at that station of an entry above `had`.
+{#- For each `keys` of `vectors` (station, slot, had): the first position at that station of an entry above `had`.
     That entry is either number `had` + 1 or begins a run (see derived/orders.sql). `with_backlog` also considers the
     backlog of the probe's `client`. -#}
-{% macro first_beyond(probes, keys, with_backlog=false) -%}
+{% macro first_beyond(vectors, keys, with_backlog=false) -%}
     (SELECT {{ keys }}, min(beyond) AS position
      FROM (
         SELECT q.*, least({{ pick('x.position', 'q.station') }}, r.position) AS beyond
-        FROM {{ probes }} q
+        FROM {{ vectors }} q
         LEFT JOIN {{ ref('entries') }} x ON x.id = {{ id('q.slot', 'q.had + 1') }}
         LEFT JOIN {{ ref('runs') }} r ON r.station = q.station AND r.slot = q.slot AND r.n > q.had
         {%- if with_backlog %}
         UNION ALL
         SELECT q.*, {{ pick('b.position', 'q.station') }}
-        FROM {{ probes }} q JOIN {{ ref('backlog') }} b ON b.client = q.client AND b.slot = q.slot AND b.n > q.had
+        FROM {{ vectors }} q JOIN {{ ref('backlog') }} b ON b.client = q.client AND b.slot = q.slot AND b.n > q.had
         {%- endif %})
      GROUP BY {{ keys }})
 {%- endmacro %}

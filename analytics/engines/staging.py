@@ -31,7 +31,7 @@ class Staging:
         try:
             self.path.parent.mkdir(parents=True, exist_ok=True)
             remove_stale(self.path.parent)
-            lock = _locked(self.path)
+            lock = _create_lock(self.path)
             self.path.mkdir(mode=0o700)
         except OSError as error:
             raise EngineError(f"{parent}: cannot create the staging directory ({error})") from None
@@ -59,7 +59,7 @@ def remove_stale(parent: Path) -> None:
             continue
 
 
-def _locked(folder: Path) -> BinaryIO:
+def _create_lock(folder: Path) -> BinaryIO:
     """Create the lock file of a folder. It is locked before it gets the name under which other runs look for it."""
     file = folder.with_name(f".new{folder.name}").open("xb")
     try_lock(file.fileno())

@@ -52,9 +52,9 @@ class Workspace:
         self._prefix = f"audit_{secrets.token_hex(4)}_"
         self._steps = {step.name: step for step in all_steps() if step.kind != "check"}
         self._relations: dict[str, str] = {}
-        self._unsent: dict[str, Callable[[str], None]] = {}
+        self._deferred: dict[str, Callable[[str], None]] = {}
         self._sizes: dict[str, int] = {}
-        self._answers: dict[tuple[str, str], bool] = {}
+        self._any_results: dict[tuple[str, str], bool] = {}
         self._locks: dict[object, threading.RLock] = {}
         self._variables: dict[str, Any] = {"ref": ref, "any": self.any, "count": self.count, "vector": self._vector}
         self._scope: dict[str, Any] | None = None
@@ -89,7 +89,7 @@ class Workspace:
     def offer(self, name: str, size: int, store: Callable[[str], None]) -> None:
         """Like `create`, for a relation of `size` rows that is stored only if a query refers to it."""
         self.discard(name)
-        self._unsent[name] = store
+        self._deferred[name] = store
         self._sizes[name] = size
 
     def declare(self, name: str, sql: str, size: int) -> None:
@@ -112,12 +112,12 @@ class Workspace:
         """Return whether a relation has a row, optionally one that satisfies a SQL condition."""
         if name in self._sizes and not (where and self._sizes[name]):
             return self._sizes[name] > 0
-        if (name, where) not in self._answers:
+        if (name, where) not in self._any_results:
             with self._lock((name, where)):
-                if (name, where) not in self._answers:
+                if (name, where) not in self._any_results:
                     may_have_rows = name not in self._steps or self.applies(self._steps[name])
-                    self._answers[name, where] = may_have_rows and self._has_row(name, where or "true")
-        return self._answers[name, where]
+                    self._any_results[name, where] = may_have_rows and self._has_row(name, where or "true")
+        return self._any_results[name, where]
 
     def count(self, name: str) -> int:
         """Return the number of rows of a relation from `put`, `offer` or `declare`."""
@@ -207,9 +207,9 @@ class Workspace:
 
     def _require(self, name: str) -> None:
         with self._lock(name):
-            if name in self._unsent:
-                self.create(name, self._unsent[name])
-                del self._unsent[name]
+            if name in self._deferred:
+                self.create(name, self._deferred[name])
+                del self._deferred[name]
             elif name not in self._relations:
                 step = self._steps[name]
                 self._relations[name] = self._iterated(step) if step.kind == "fixpoint" else self._built(step)

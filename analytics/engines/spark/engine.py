@@ -186,13 +186,13 @@ class SparkEngine:
 
         def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             for batch in batches:
-                for share in batch.column(0).to_pylist():
-                    for index in shares[share]:
+                for number in batch.column(0).to_pylist():
+                    for index in assigned[number]:
                         yield from task(index)
 
         with failing("reading failed"):
-            shares = tuning.shares(sizes or [tuning.TASK_BYTES[0]] * count, self._cores())
-            self._keep_mapped(name, self._session.range(0, len(shares), 1, len(shares)), run, schema)
+            assigned = tuning.files_per_task(sizes or [tuning.TASK_BYTES[0]] * count, self._cores())
+            self._keep_mapped(name, self._session.range(0, len(assigned), 1, len(assigned)), run, schema)
 
     def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
         """See `Engine`."""
@@ -213,7 +213,9 @@ class SparkEngine:
             if (few := self._few_rows(frame)) is not None:
                 yield from few
                 return
-            for row in frame.mapInArrow(_packed, "batch binary").toLocalIterator(prefetchPartitions=self._is_private):
+            for row in frame.mapInArrow(_serialize_batches, "batch binary").toLocalIterator(
+                prefetchPartitions=self._is_private
+            ):
                 yield from pa.ipc.open_stream(pa.py_buffer(row[0]))
 
     def drop(self, name: str) -> None:
@@ -297,7 +299,7 @@ class SparkEngine:
 
     def _few_rows(self, frame: DataFrame) -> list[pa.RecordBatch] | None:
         """Return a frame's rows if both they and the night are small, and otherwise None."""
-        return _collected(frame) if self._is_private and self._events < tuning.SMALL_ROWS else None
+        return _collect_if_few(frame) if self._is_private and self._events < tuning.SMALL_ROWS else None
 
     # ---- where tables are kept ----
 
@@ -340,7 +342,7 @@ def _relative(url: str, root: str) -> str:
     return path.removeprefix(folder).lstrip("/")
 
 
-def _collected(frame: DataFrame) -> list[pa.RecordBatch] | None:
+def _collect_if_few(frame: DataFrame) -> list[pa.RecordBatch] | None:
     """Return the rows of a frame without starting a Python task, or None if they are many."""
     from pyspark.sql.pandas.types import to_arrow_type
 
@@ -353,7 +355,7 @@ def _collected(frame: DataFrame) -> list[pa.RecordBatch] | None:
     ]
 
 
-def _packed(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def _serialize_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     """Turn each batch into one row of bytes, so that the driver need not convert its values one by one."""
     for batch in batches:
         sink = pa.BufferOutputStream()

@@ -59,7 +59,7 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int
             with failing(f"cannot connect to {shown(remote.partition(';')[0])}"):
                 session = SparkSession.builder.remote(remote).getOrCreate()
         else:
-            session = _classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log", events)
+            session = _start_classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log", events)
         try:
             yield session
         finally:
@@ -67,20 +67,22 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int
                 session.stop()
 
 
-def _classic(master: str | None, conf: Mapping[str, str], scratch: str, log: Path, events: int | None) -> SparkSession:
+def _start_classic(
+    master: str | None, conf: Mapping[str, str], scratch: str, log: Path, events: int | None
+) -> SparkSession:
     from pyspark import SparkConf
     from pyspark.sql import SparkSession
 
     settings, variables = _settings(master or conf.get("spark.master"), conf, scratch, events)
     settings |= conf
-    made = SparkConf(loadDefaults=False).setAll(list(settings.items()))
+    spark_conf = SparkConf(loadDefaults=False).setAll(list(settings.items()))
     with tempfile.TemporaryDirectory(prefix="roamcast-java-") as folder, log.open("ab") as output:
         if "PYSPARK_GATEWAY_PORT" not in os.environ:  # else spark-submit has started the JVM
             home = java_home(os.environ, Path(folder))
             variables |= {"JAVA_HOME": home} if home else {}
         where = f" on master {settings['spark.master']}" if "spark.master" in settings else ""
         with deferred_signals(), environment(variables), failing(f"Spark does not start{where}", log):
-            session = SparkSession(_context(made, output.fileno()))
+            session = SparkSession(_context(spark_conf, output.fileno()))
     session.sparkContext.setLogLevel("ERROR")
     return session
 
@@ -132,16 +134,16 @@ def deferred_signals() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    came: list[int] = []
+    pending: list[int] = []
     before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
     for number in before:
-        signal.signal(number, lambda received, _frame: came.append(received))
+        signal.signal(number, lambda received, _frame: pending.append(received))
     try:
         yield
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-        for received in came[:1]:
+        for received in pending[:1]:
             signal.raise_signal(received)
 
 
@@ -191,16 +193,16 @@ def reason(error: Exception, log: Path | None = None) -> str:
     if re.search(r"Checkpoint block \S+ not found", text):
         return "an executor was lost with intermediate tables; use --staging with a directory that all executors reach"
     if log is not None and ("JAVA_GATEWAY_EXITED" in text or "stopped SparkContext" in text):
-        text = _of_log(_lines(log.read_text(errors="replace"))) or text
+        text = _reason_in_log(_lines(log.read_text(errors="replace"))) or text
     lines = _lines(text)
     in_python = [i for i, line in enumerate(lines) if line.startswith("Traceback (most recent call last)")]
     if in_python:
-        behind = [line for line in lines[in_python[-1] + 1 :] if re.match(r"[\w.]*(Error|Exception|Interrupt)\b", line)]
-        return (behind or lines[in_python[-1] :])[0]
+        errors = [line for line in lines[in_python[-1] + 1 :] if re.match(r"[\w.]*(Error|Exception|Interrupt)\b", line)]
+        return (errors or lines[in_python[-1] :])[0]
     return re.sub(r"^(\w+\.)+\w+(Exception|Error): ", "", lines[0]) if lines else type(error).__name__
 
 
-def _of_log(lines: list[str]) -> str:
+def _reason_in_log(lines: list[str]) -> str:
     """Return the most specific reason for its exit that the JVM has logged."""
     for pattern in (
         r"Reason: (.+)",

@@ -127,7 +127,7 @@ def for_size(events: int, cores: int) -> dict[str, str]:
     }
 
 
-def shares(sizes: Sequence[int], cores: int) -> list[list[int]]:
+def files_per_task(sizes: Sequence[int], cores: int) -> list[list[int]]:
     """Divide files among tasks with about equal bytes, and return the indices of each task's files."""
     least, most = TASK_BYTES
     total = sum(sizes) + OPEN_BYTES * len(sizes)

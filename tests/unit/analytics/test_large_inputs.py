@@ -55,7 +55,7 @@ def test_partitions_grow_with_the_events(events, partitions):
     [([], 4, 1), ([1_000] * 72, 64, 1), ([6 << 20] * 240, 64, 64), ([60 << 20] * 4 + [1 << 20] * 240, 8, 16)],
 )
 def test_files_are_divided_among_tasks_by_their_bytes(sizes, cores, tasks):
-    shares = tuning.shares(sizes, cores)
+    shares = tuning.files_per_task(sizes, cores)
     assert len(shares) == tasks
     assert sorted(index for share in shares for index in share) == list(range(len(sizes)))
     assert all(len(share) == 1 or sum(sizes[index] for index in share) <= tuning.TASK_BYTES[1] for share in shares)
