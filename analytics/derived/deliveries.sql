@@ -1,15 +1,23 @@
 -- The deliveries that the stations' logs imply (docs/reference/delivery-log.md, "Deriving deliveries").
 --
+-- A station does not log each delivery. It logs the `position` that it gives to each log entry, and how far each
+-- session has come. A session is one connection (`epoch`) of a `client`, which is one incarnation of a host. Its `base`
+-- has, for each origin (`slot`), the number `n` of the last entry that the client had before the session began.
+--
+-- An audience (`scope`, `target`) is whom an entry is for: everyone, one host, a topic's subscribers, or its sender.
 -- A session's range of positions is joined with the entries of its audiences only. The cost is therefore that of the
 -- deliveries, not that of hosts times messages.
 
 -- table ranges
--- A session delivered the entries of an audience at positions `low` to `high` that its base does not cover.
-WITH probes AS (SELECT session, client, station, slot, base AS had FROM {{ ref('bases') }}),
-reach AS (
+-- One row for each session and each audience that it belongs to; for a topic, one for each subscription that the
+-- session had. The session delivered that audience's entries at the positions `low` to `high`, except those that its
+-- base covers. `lowest`, `highest` and `bits` come from `stride_grids`, and let `claims` find the acknowledgement of a
+-- delivery.
+WITH session_bases AS (SELECT session, client, station, slot, base AS had FROM {{ ref('bases') }}),
+started AS (
     SELECT s.*, greatest(f.position, 1) AS low
     FROM {{ ref('sessions') }} s
-    JOIN {{ first_beyond('probes', 'session', any('carried_owed')) }} f ON f.session = s.session
+    JOIN {{ first_beyond('session_bases', 'session', any('carried_owed')) }} f ON f.session = s.session
     WHERE f.position IS NOT NULL),
 audiences AS (
     SELECT session, {{ TO_ALL }} AS scope, 0 AS target, 0 AS low, {{ NEVER }} AS high FROM {{ ref('logged_sessions') }}
@@ -26,28 +34,32 @@ SELECT *
 FROM (
     SELECT r.session, r.client, r.epoch, r.station, r.base, r.acked, r.reported, r.left_at, g.lowest, g.highest, g.bits,
         a.scope, a.target, greatest(r.low, a.low) AS low, least(r.given, a.high) AS high
-    FROM reach r
+    FROM started r
     JOIN {{ ref('stride_grids') }} g ON g.client = r.client AND g.epoch = r.epoch
     JOIN audiences a ON a.session = r.session)
 WHERE low <= high
 
 -- table range_grids
--- The buckets of each audience at a station. They are as wide as its ranges are long, so their number does not depend
--- on the traffic of other audiences.
+-- One row for each station and audience that has a range. It divides the station's positions, `lowest` to `highest`,
+-- into buckets of 2^`bits` positions, so that entries and ranges can be joined on equal bucket numbers. The width
+-- follows the mean length of the audience's ranges, so a range covers a few buckets whatever the other traffic is.
 SELECT r.station, r.scope, r.target, x.lowest, x.highest,
     {{ bits_for('sum(greatest(least(r.high, x.highest) - greatest(r.low, x.lowest), 0))', '(2 * count(*))') }} AS bits
 FROM {{ ref('ranges') }} r JOIN {{ ref('order_extents') }} x ON x.station = r.station
 GROUP BY r.station, r.scope, r.target, x.lowest, x.highest
 
 -- table range_cells
+-- One row for each row of `ranges` and each bucket of `range_grids` that it overlaps. `cell` is the bucket's number.
 SELECT r.*, explode(sequence({{ cell('r.low', 'g') }}, {{ cell('r.high', 'g') }})) AS cell
 FROM {{ ref('ranges') }} r
 JOIN {{ ref('range_grids') }} g ON g.station = r.station AND g.scope = r.scope AND g.target = r.target
 
 -- view in_ranges
--- A duplicate has no audience, except that a refusal always reaches the sender. A message that lies in the ranges of a
--- member and of its wildcard counts once, for the wildcard.
-WITH offered AS (
+-- One row for each session and each position in its ranges that holds an entry which is for that session and new to it.
+-- This includes the backlog, which is the entries that an earlier night has carried for the client. An entry that the
+-- station suppressed as a duplicate is left out, except that a refusal always reaches the sender. A message that
+-- matches both a subscription to its topic and one to that topic's wildcard has one row, from the wildcard's range.
+WITH positioned AS (
     SELECT station, position, id, slot, n, message, kind, scope, target, hlc, sent_at, is_resent
     FROM {{ ref('placements') }} WHERE NOT repeats_settled
     {% if any('repeats') %}
@@ -55,13 +67,13 @@ WITH offered AS (
     SELECT r.station, r.position, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.sent_at, x.is_resent
     FROM {{ ref('repeats') }} r JOIN {{ ref('entries') }} x ON x.id = r.id
     {% endif %}),
-located AS (
+bucketed AS (
     SELECT x.*, {{ cell('x.position', 'g') }} AS cell
-    FROM {{ with_via('offered', 'target', any('wildcards')) }} x
+    FROM {{ with_via('positioned', 'target', any('wildcards')) }} x
     JOIN {{ ref('range_grids') }} g ON g.station = x.station AND g.scope = x.scope AND g.target = x.via),
 matched AS (
     SELECT r.*, x.position, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at, x.is_resent
-    FROM located x
+    FROM bucketed x
     JOIN {{ ref('range_cells') }} r ON r.station = x.station AND r.scope = x.scope AND r.target = x.via
         AND r.cell = x.cell
     {% if any('carried_owed') %}
@@ -85,7 +97,8 @@ ANTI JOIN {{ ref('suppressed') }} d ON d.station = m.station AND d.id = m.id AND
 WHERE m.position BETWEEN m.low AND m.high AND m.n > {{ item('m.base', 'm.slot') }}
 
 -- table covered_by_alias if any('aliases')
--- The entries that a session skipped because its base covers another entry with the same number.
+-- One row for each session and each entry of a resent message that the session skipped. Such a message has several
+-- entries, and the session's base covers another one of them, so the client already had the message.
 SELECT DISTINCT d.session, d.id
 FROM {{ ref('in_ranges') }} d
 JOIN {{ ref('known_entries') }} x ON x.id = d.id
@@ -93,7 +106,10 @@ JOIN {{ ref('known_entries') }} a ON a.client = x.client AND a.number = x.number
 WHERE d.is_resent AND d.kind <> {{ Kind.REFUSED }} AND a.n <= {{ item('d.base', 'a.slot') }}
 
 -- view spooled
--- `spools` without the entries that may have been dropped because their SUB ended during the session.
+-- One row for each message in a session's spool, which is the list of earlier messages that the station replays at
+-- negative positions when the session begins. If a subscription ended during the session, the station may have dropped
+-- its SUB entry and its messages from the rest of the spool, so those are left out. So is a resent copy of a message
+-- that an earlier night has settled.
 SELECT p.*
 FROM {{ ref('spools') }} p
 {% if any('ends') %}
@@ -105,10 +121,12 @@ ANTI JOIN {{ ref('ends') }} x ON x.client = p.client AND x.epoch = p.epoch AND x
 WHERE NOT p.repeats_settled
 
 -- table claims
--- What the stations claim to have delivered: the only table with a row per delivery. `id` is the entry, and `message`
--- is null if no log has it. A claim that is not `acked` is known from a send. One that is not `reported` is known from
--- a later token, and the application may still hold it. `wall` is the time of the first acknowledgement that covers it,
--- or 0, and `next_sent` the number of the client's next message.
+-- One row for each delivery of an entry in a session, according to the stations' logs. No other table has a row per
+-- delivery. `id` is the entry, and `message` is null if no log has it. `place` sorts a client's deliveries and sends.
+-- A row that is not `acked` is known only because the client sent a message after receiving it. One that is `acked` but
+-- not `reported` is known from a later session's resume token, and the application may not have acknowledged it yet.
+-- `wall` is the time of the first acknowledgement that covers the delivery, or 0. `next_sent` is the number of the next
+-- message that the client sent, or null.
 WITH claimed AS (
     SELECT d.client, d.epoch, d.station, d.position, d.id, d.message, d.hlc, d.sent_at, d.acked, d.reported, d.left_at,
         d.lowest, d.highest, d.bits
@@ -134,8 +152,9 @@ SELECT c.client, c.epoch, c.station, c.position, {{ place('c.epoch', 'c.position
 FROM claimed c JOIN {{ ref('strides') }} t ON {{ in_stride('c', 't') }}
 
 -- view deliveries
--- The evidence for exactly-once delivery. A host with a journal is judged by it, and by the stations' claims only where
--- the journal cannot have the message. Station 0 stands for the journal.
+-- One row for each delivery, from the best evidence, for the checks of exactly-once delivery. That is the host's own
+-- journal if it has one, and such rows have station 0. The rows of `claims` are used for all other hosts, and for the
+-- messages that a journal cannot contain.
 SELECT client, epoch, station, position, place, id, message, acked, wall
 FROM {{ ref('claims') }}
 {% if any('journals') %}
@@ -148,7 +167,8 @@ SELECT client, epoch, 0, cursor, place, id, message, true, wall FROM {{ ref('jou
 {% endif %}
 
 -- view receipts
--- The evidence for order: a host's journal if it has one, else the stations' claims. `turn` orders equal places.
+-- One row for each delivery of a logged message, for the checks of order. The rows come from the host's own journal if
+-- it has one, and otherwise from `claims`. A client received them in the order of `place`, and then of `turn`.
 {% if any('journals') %}
 WITH journaled AS (
     SELECT g.*, j.place, j.log, j.id, j.message, j.hlc, {{ position_of('j.place') }} AS position

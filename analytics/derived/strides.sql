@@ -1,8 +1,13 @@
--- A stride is the positions of a session between two of its acknowledgements or sends. All deliveries in it have the
--- same acknowledgement and precede the same send, so they look those up and need no sorting.
+-- When each delivery was acknowledged, and which message its receiver sent next.
+--
+-- A stride is the interval of a session's positions between two consecutive acknowledgements or sends. All deliveries
+-- in it have the same acknowledgement and precede the same send, so they look those up by a join and need no sorting.
+-- A session is one connection (`epoch`) of a `client`, which is one incarnation of a host.
 
 -- view stride_marks
--- Each session also has a mark before all positions.
+-- One row for each boundary between strides: an acknowledgement, with its time `wall`, or a send, with the message's
+-- `number`. `position` is how far the client had come in the session. Each session also has a row with neither, before
+-- all positions, at which its first stride begins.
 SELECT client, epoch, cursor AS position, wall, CAST(NULL AS BIGINT) AS number FROM {{ ref('acks') }}
 UNION ALL
 SELECT client, {{ epoch_of('place') }}, {{ position_of('place') }}, NULL, number
@@ -15,7 +20,9 @@ SELECT DISTINCT client, {{ epoch_of('place') }}, {{ -PLACE_ZERO }}, NULL, NULL F
 {% endif %}
 
 -- table stride_grids
--- The buckets of each session's strides, and the client's first send in a later session.
+-- One row for each session. It divides the positions from `lowest` to `highest` into buckets of 2^`bits` positions,
+-- about as wide as a stride is long, so that deliveries and strides can be joined on equal bucket numbers. `later_sent`
+-- is the number of the client's first message in a later session, or null.
 SELECT client, epoch, lowest, highest, {{ bits_for('2 * (highest - lowest)', 'marks') }} AS bits,
     min(first_sent) OVER later AS later_sent
 FROM (
@@ -26,7 +33,9 @@ FROM (
 WINDOW later AS (PARTITION BY client ORDER BY epoch DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
 
 -- table strides
--- The positions above `low` and up to `high`, once per bucket. Both `ack_wall` and `next_sent` may be null.
+-- One row for each stride and each bucket (`cell`) of `stride_grids` that it overlaps. The stride has the positions
+-- above `low`, up to and including `high`. `ack_wall` is the time of the first acknowledgement that covers them, and
+-- `next_sent` the number of the next message that the client sent. Either is null if there was none.
 WITH bounded AS (
     SELECT client, epoch, position AS low, coalesce(next_position, {{ PLACE_ZERO }}) AS high, ack_wall, next_sent
     FROM {{ scan(ref('stride_marks'), 'client, epoch', 'position', backward=true, exclusive=true,
