@@ -150,6 +150,10 @@ SELECT c.client, c.epoch, c.station, c.position, {{ place('c.epoch', 'c.position
     c.position <= c.acked AS acked, c.position <= c.reported AS reported,
     coalesce(t.ack_wall, if(c.position <= c.acked, c.left_at, 0)) AS wall, t.next_sent
 FROM claimed c JOIN {{ ref('strides') }} t ON {{ in_stride('c', 't') }}
+-- Every stride meets this condition, which only guides DuckDB's planner. The planner assumes that a filter keeps a
+-- fifth of the rows. With a filter on the deliveries alone, it takes them for the smaller side and builds its hash
+-- table from them, which spills to disk on a night with many hosts.
+WHERE t.low < t.high
 
 -- view deliveries
 -- One row for each delivery, from the best evidence, for the checks of exactly-once delivery. That is the host's own
