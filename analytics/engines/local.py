@@ -183,7 +183,7 @@ class LocalEngine:
             return
         folder = self._staging.path / name
         with _translated_errors():
-            self._sizes[name] = write_part(folder, 0, chain(first, batches))
+            self._sizes[name] = write_part(folder, 0, chain(first, batches), as_deltas=True)
         parts = [_query_of_part(path) for path in folder.rglob("*.parquet")]
         self.view(name, " UNION ALL ".join(parts))
 

@@ -8,6 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -18,8 +19,12 @@ PARTITION = "event"
 ROW_GROUP = 65_536
 
 
-def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> int:
-    """Write batches as one part of the relation in `folder`, and count the rows. A repeated task replaces its part."""
+def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch], *, as_deltas: bool = False) -> int:
+    """Write batches as one part of the relation in `folder`, and count the rows. A repeated task replaces its part.
+
+    With `as_deltas`, integers are stored as differences instead of being compressed. Most columns of a log are constant
+    or rise slowly, so the files are smaller, and both Arrow and DuckDB need less time for them.
+    """
     hidden = f".{part}-{secrets.token_hex(4)}"
     writers: dict[Path, pq.ParquetWriter] = {}
     waiting: dict[Path, list[pa.RecordBatch]] = defaultdict(list)
@@ -32,7 +37,8 @@ def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> in
             table = pa.Table.from_batches(waiting.pop(partition))
             if partition not in writers:
                 partition.mkdir(parents=True, exist_ok=True)
-                writer = pq.ParquetWriter(partition / hidden, table.schema, use_dictionary=False)
+                options = _delta_options(table.schema) if as_deltas else {}
+                writer = pq.ParquetWriter(partition / hidden, table.schema, use_dictionary=False, **options)
                 writers[partition] = files.enter_context(writer)
             writers[partition].write_table(table)
             del rows[partition]
@@ -53,3 +59,10 @@ def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch]) -> in
     for partition in writers:
         os.replace(partition / hidden, partition / f"part-{part}.parquet")
     return total
+
+
+def _delta_options(schema: pa.Schema) -> dict[str, Any]:
+    """Return the options of a Parquet writer that stores integers, also those in lists, as differences."""
+    columns = [field.name for field in schema if field.type == pa.int64()]
+    columns += [f"{field.name}.list.element" for field in schema if field.type == pa.list_(pa.int64())]
+    return {"compression": "none", "column_encoding": dict.fromkeys(columns, "DELTA_BINARY_PACKED")}

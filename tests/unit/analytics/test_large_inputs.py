@@ -1,5 +1,7 @@
 """The storage and the settings that only large nights use."""
 
+import random
+
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
@@ -27,6 +29,20 @@ def test_events_in_parquet_files_give_the_same_result_as_in_memory(tmp_path, mon
             assert report.table(name).to_pylist() == expected.table(name).to_pylist(), name
         report.workspace.close()
         assert not list(staging.rglob("*.parquet"))
+
+
+def test_integers_of_any_size_survive_the_local_engines_files(tmp_path, monkeypatch, seed):
+    """They are stored as differences, which overflow for values such as incarnations."""
+    monkeypatch.setattr(local, "BATCH_ROWS", 50)
+    rng = random.Random(seed)
+    values = rng.choices([-(1 << 63), (1 << 63) - 1, 0, None], k=1_000)
+    values += [rng.getrandbits(bits) - (1 << bits - 1) for bits in range(1, 65) for _ in range(300)]
+    lists = [None if value is None else [value, ~value][: row % 3] for row, value in enumerate(values)]
+    table = pa.table({"row": range(len(values)), "value": values, "items": lists})
+    with LocalEngine(str(tmp_path)) as engine:
+        engine.put("numbers", table)
+        assert list(tmp_path.rglob("*.parquet"))
+        assert engine.rows("SELECT * FROM numbers ORDER BY 1") == table.to_pylist()
 
 
 def test_a_repeated_task_replaces_its_part_and_a_failed_one_adds_nothing(tmp_path, monkeypatch):
