@@ -30,7 +30,7 @@ _HEADER = re.compile(
     r"^-- (table|view|fixpoint|groups|query|check) (\w+)(?: if (.+))?\n(?:-- says (.+)\n)?", re.MULTILINE
 )
 _COMMENT = re.compile(r"^\s*--.*\n", re.MULTILINE)
-_TEMPLATES = Environment(undefined=StrictUndefined)
+_TEMPLATES = Environment(undefined=StrictUndefined, optimized=False)  # most templates are rendered only once
 
 
 @dataclass(frozen=True)
