@@ -1,4 +1,4 @@
-"""CPU time and peak memory of `roamcast-audit` on both engines, beside a bare Spark job and release 0.3.0."""
+"""CPU time and peak memory of `roamcast-audit` on both engines, beside a bare Spark job and earlier releases."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from datetime import date, timedelta
 from itertools import product
 from multiprocessing import get_context
@@ -25,13 +25,16 @@ from benchmarks.audit.synthetic_logs import Shape
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.cpu import watch
 from benchmarks.rig.plan import Plan
-from benchmarks.rig.release import RELEASE_0_3, ROOT, export
+from benchmarks.rig.release import RELEASE_0_3, RELEASE_0_4, ROOT, export
 from roamcast.analytics import cli
 
 SPARK = "spark"
 LOCAL = "local"
 ENGINES = (SPARK, LOCAL)
 RELEASED = "spark, 0.3.0"
+PREVIOUS = {SPARK: "spark, 0.4.0", LOCAL: "local, 0.4.0"}
+"""The names of the runs of release 0.4.0, by engine."""
+
 HEAP = "--driver-memory=1g"
 MASTER = "local[2,4]"
 NO_ROWS = "--no-delivery-rows"
@@ -76,9 +79,10 @@ def audit(
     """Run the command on the logs, and return its cost.
 
     A `day` continues from the state of the day before. With `rows`, its warehouse gets a row per delivery.
-    `times_tasks` makes Spark log its events, which costs a little. `code` may be an exported release.
+    `times_tasks` makes Spark log its events, which costs a little. `code` may be an exported release, which has
+    an output directory of its own.
     """
-    out, printed = _output_of(logs), logs.with_name(f"{logs.name}-{engine}.txt")
+    out, printed = _output_of(logs, code), logs.with_name(f"{logs.name}-{engine}.txt")
     arguments = ["roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
     arguments += [] if rows else [NO_ROWS]
     arguments += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
@@ -95,10 +99,32 @@ def audit(
     }
 
 
+def compare(logs: Path, engine: str, day: str, rows: bool, previous: Path, rounds: int) -> Json:
+    """Audit a day with the current code and with release 0.4.0 in turn, and return the cheapest run of each.
+
+    Every run starts from the same output directory, and leaves it as it was.
+    """
+    runs: dict[str, list[Json]] = {engine: [], PREVIOUS[engine]: []}
+    for _, (name, code) in product(range(rounds), zip(runs, (ROOT, previous), strict=True)):
+        with _restored(_output_of(logs, code)):
+            runs[name].append(audit(logs, engine, day, rows, code=code))
+    return {name: min(costs, key=lambda cost: cost["cpu_s"]) for name, costs in runs.items()}
+
+
+@contextmanager
+def _restored(folder: Path) -> Iterator[None]:
+    folder.mkdir(exist_ok=True)
+    saved = shutil.copytree(folder, folder.with_name(f"{folder.name}-saved"), symlinks=True)
+    yield
+    shutil.rmtree(folder)
+    saved.rename(folder)
+
+
 def _cost(arguments: Sequence[str], printed: Path, submit_options: Sequence[str] = (), code: Path = ROOT) -> Json:
     """Run a Python module, and return the cost of its whole process tree."""
     command = [sys.executable, "-m", *arguments]
     variables = {"PYSPARK_SUBMIT_ARGS": shlex.join([HEAP, *submit_options, "pyspark-shell"])}
+    variables["PYTHONDONTWRITEBYTECODE"] = ""  # otherwise only an exported release might have to compile its source
     if code != ROOT:
         variables["PYTHONPATH"] = str(code)
     begin = time.monotonic()
@@ -142,8 +168,8 @@ def uploads(shape: Shape, logs: Path) -> Iterator[str]:
     shutil.rmtree(written)
 
 
-def _output_of(logs: Path) -> Path:
-    return logs.with_name(f"{logs.name}-out")
+def _output_of(logs: Path, code: Path = ROOT) -> Path:
+    return logs.with_name(f"{logs.name}-out" if code == ROOT else f"{logs.name}-out-{code.name}")
 
 
 def _write(shape: Shape, logs: Path) -> None:
@@ -151,31 +177,38 @@ def _write(shape: Shape, logs: Path) -> None:
         pool.submit(synthetic_logs.write, shape, logs).result()
 
 
-def _released_code(workdir: Path) -> Path:
+def _released_code(commit: str, workdir: Path) -> Path:
     try:
-        return export(RELEASE_0_3, workdir / "released")
+        return export(commit, workdir / commit)
     except (OSError, subprocess.CalledProcessError):
-        raise ChildFailed("the comparison with release 0.3.0 needs git and a clone with the full history") from None
+        raise ChildFailed("the comparison with earlier releases needs git and a clone with the full history") from None
 
 
 def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     """Measure every case, or one night with `order_events`. Spark runs only those that show its own costs."""
     logs = workdir / "logs"
-    released = ROOT if order_events else _released_code(workdir)
+    released, previous = (ROOT if order_events else _released_code(c, workdir) for c in (RELEASE_0_3, RELEASE_0_4))
     cases: Json = {}
 
     def run(name: str, shape: Shape, day: str = synthetic_logs.FIRST_DAY) -> None:
         cases[name] = {"order_events": shape.messages * shape.stations // shape.days}
         for engine in ENGINES if name in (SMALL_NIGHT, LARGE_NIGHT, WITH_ROWS, CHOSEN) else (LOCAL,):
-            cost = audit(logs, engine, day, name in (SMALL_NIGHT, WITH_ROWS), (name, engine) == (CHOSEN, SPARK))
-            cases[name][engine] = cost
-            plan.progress(f"{name} on {engine}: {cost['cpu_s']:.1f} s of CPU time")
+            rows = name in (SMALL_NIGHT, WITH_ROWS)
+            if name in (SMALL_NIGHT, LARGE_NIGHT):
+                costs = compare(logs, engine, day, rows, previous, plan.repeats if engine == LOCAL else 1)
+            else:
+                costs = {engine: audit(logs, engine, day, rows, (name, engine) == (CHOSEN, SPARK))}
+            cases[name] |= costs
+            for label, cost in costs.items():
+                plan.progress(f"{name} on {label}: {cost['cpu_s']:.1f} s of CPU time")
 
     def run_nights(shape: Shape, names: dict[int, str]) -> None:
         for number, day in enumerate(uploads(shape, logs), 1):
             if number in names:
                 run(names[number], shape, day)
                 continue
+            if SMALL_NIGHT in names.values():  # a release may be unable to read the state of later code
+                audit(logs, LOCAL, day, code=previous)
             with redirect_stdout(io.StringIO()) as printed, redirect_stderr(printed):  # a new process costs more
                 options = [f"--logs={logs}", f"--out={_output_of(logs)}", f"--date={day}", "--engine=local", NO_ROWS]
                 if code := cli.main(options):
@@ -184,7 +217,8 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
 
     def clear() -> None:
         shutil.rmtree(logs)
-        shutil.rmtree(_output_of(logs), ignore_errors=True)
+        for code in (ROOT, released, previous):
+            shutil.rmtree(_output_of(logs, code), ignore_errors=True)
 
     bare = _cost(["benchmarks.audit.bare_job", MASTER], workdir / "bare.txt")
     plan.progress(f"bare job: {bare['cpu_s']:.1f} s of CPU time")
@@ -195,7 +229,6 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
         _write(shape, logs)
         run(name, shape)
         if name == LARGE_NIGHT:
-            shutil.rmtree(_output_of(logs))
             cases[name][RELEASED] = audit(logs, SPARK, synthetic_logs.FIRST_DAY, code=released)
         if name == MANY_HOSTS:
             run(WITH_ROWS, shape)

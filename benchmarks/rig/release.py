@@ -11,6 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 RELEASE_0_2 = "fbb07204"
 RELEASE_0_3 = "b0b2b997"
+RELEASE_0_4 = "1df93c02"
 
 
 def export(commit: str, target: Path) -> Path:
