@@ -43,7 +43,10 @@ class Mirrored(LocalEngine):
 
     def keep(self, name: str, sql: str) -> None:
         if "incoming" not in sql:
-            self._declare(name, self._analysed(sql))
+            columns = self._analysed(sql)
+            names = re.findall(r"`(\w+)`", columns)
+            assert not re.search(r"\bvoid\b", columns) and len(set(names)) == len(names), "Parquet must accept a table"
+            self._declare(name, columns)
         super().keep(name, sql)
 
     def view(self, name: str, sql: str) -> None:

@@ -54,6 +54,7 @@ NUMBERS = pa.schema([("number", pa.int64())])
 def test_an_eventful_night_has_the_same_report_state_and_tables(
     spark: SparkEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(tuning, "TASK_BYTES", (1, 1 << 30))  # a task per core, so that the events have two partitions
     segments = eventful()
     state = run_night(segments, DAYS[0], Carried()).state
     assert state.floor
