@@ -1,5 +1,7 @@
 """The storage and the settings that only large nights use."""
 
+import random
+
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
@@ -29,6 +31,20 @@ def test_events_in_parquet_files_give_the_same_result_as_in_memory(tmp_path, mon
         assert not list(staging.rglob("*.parquet"))
 
 
+def test_integers_of_any_size_survive_the_local_engines_files(tmp_path, monkeypatch, seed):
+    """They are stored as differences, which overflow for values such as incarnations."""
+    monkeypatch.setattr(local, "BATCH_ROWS", 50)
+    rng = random.Random(seed)
+    values = rng.choices([-(1 << 63), (1 << 63) - 1, 0, None], k=1_000)
+    values += [rng.getrandbits(bits) - (1 << bits - 1) for bits in range(1, 65) for _ in range(300)]
+    lists = [None if value is None else [value, ~value][: row % 3] for row, value in enumerate(values)]
+    table = pa.table({"row": range(len(values)), "value": values, "items": lists})
+    with LocalEngine(str(tmp_path)) as engine:
+        engine.put("numbers", table)
+        assert list(tmp_path.rglob("*.parquet"))
+        assert engine.rows("SELECT * FROM numbers ORDER BY 1") == table.to_pylist()
+
+
 def test_a_repeated_task_replaces_its_part_and_a_failed_one_adds_nothing(tmp_path, monkeypatch):
     monkeypatch.setattr(parts, "ROW_GROUP", 2)
 
@@ -55,7 +71,7 @@ def test_partitions_grow_with_the_events(events, partitions):
     [([], 4, 1), ([1_000] * 72, 64, 1), ([6 << 20] * 240, 64, 64), ([60 << 20] * 4 + [1 << 20] * 240, 8, 16)],
 )
 def test_files_are_divided_among_tasks_by_their_bytes(sizes, cores, tasks):
-    shares = tuning.shares(sizes, cores)
+    shares = tuning.files_per_task(sizes, cores)
     assert len(shares) == tasks
     assert sorted(index for share in shares for index in share) == list(range(len(sizes)))
     assert all(len(share) == 1 or sum(sizes[index] for index in share) <= tuning.TASK_BYTES[1] for share in shares)
