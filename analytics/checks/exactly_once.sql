@@ -117,8 +117,8 @@ WHERE l.client <> l.ancestor AND d.acked
 
 -- table undelivered if any('imbalances', 'is_owed AND (acks = 0 OR claimed = 0)')
 -- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks the
--- messages that its journal has but the stations do not claim. A vector covers a resent message if it covers any of its
--- entries.
+-- messages that the stations do not claim, and that its journal has or need not have, such as a refusal. A vector covers
+-- a resent message if it covers any of its entries.
 --
 -- `fate` is one of:
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed if it moved around
@@ -128,18 +128,20 @@ WHERE l.client <> l.ancestor AND d.acked
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
 -- - 'missing': the client is past it, and none of the above explains that.
 WITH unpaid AS (
-    SELECT b.client, b.message, b.acks > 0 AS by_journal
+    SELECT b.client, b.message, b.acks > 0 {{ 'OR excused.client IS NOT NULL' if any('journals') }} AS by_journal
     FROM {{ ref('imbalances') }} b
-    {% if any('lifetimes', 'turn > line') %}ANTI JOIN {{ ref('inherited_messages') }} USING (client, message){% endif %}
+    {% if any('lifetimes', 'turn > line') %}
+    ANTI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
+    {% endif %}
     {% if any('journals') %}
-    ANTI JOIN (
+    LEFT JOIN (
         SELECT j.client, x.message FROM {{ ref('journals') }} j JOIN {{ ref('clients') }} c USING (client)
         JOIN {{ ref('known_entries') }} x ON x.target = c.host AND x.kind = {{ Kind.REFUSED }}
         {% if any('withheld') %}
-        UNION ALL
+        UNION
         SELECT client, message
         FROM {{ ref('withheld') }} SEMI JOIN {{ ref('subscribed_messages') }} USING (client, session, message)
-        {% endif %}) excused ON excused.client = b.client AND excused.message = b.message AND b.acks = 0
+        {% endif %}) excused ON excused.client = b.client AND excused.message = b.message
     {% endif %}
     WHERE b.is_owed AND (b.acks = 0 OR b.claimed = 0)),
 covered AS (

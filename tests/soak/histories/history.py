@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.delivery_log import ACK, SESSION
+from roamcast.middleware.model.delivery_log import ACK, GIVEN, SESSION
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Violation
 from tests.soak.histories.faults import IN_FRAMES, IN_LOGS, Fault, Harm
@@ -80,6 +80,14 @@ class History:
         """Return the time at which a station first logs that the client has come so far in that session."""
         return min((wall for wall, at in self._acknowledgements[client, place[0]] if at >= place[1]), default=None)
 
+    def shows(self, harm: Harm) -> bool:
+        """Return whether the host has acknowledged past the harm, and whether a journal covers a fault in a frame."""
+        if self.acknowledged_at(harm.client, harm.place) is None:
+            return False
+        journals = (each for each in self.segments if each.header.get("incarnation") == harm.client[1])
+        places = (list(zip(given["e"], given["c"], strict=True)) for each in journals if (given := each.events.get(GIVEN)))
+        return self.fault.kind in IN_LOGS or any(min(each) < harm.place <= max(each) for each in places)
+
 
 def has_journals(seed: int) -> bool:
     return stream(seed, "journals").random() < 0.35
@@ -112,6 +120,6 @@ def with_fault(honest: History) -> History | None:
             history = generate(honest.seed, kind, rng.randint(1, counts[kind]))
         except InvariantError:
             continue  # a core has noticed the fault and stopped
-        if history.harm and history.acknowledged_at(history.harm.client, history.harm.place) is not None:
+        if history.harm and history.shows(history.harm):
             return history
     return None
