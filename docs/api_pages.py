@@ -118,7 +118,7 @@ def admin_page() -> Iterator[str]:
     yield from each(STATION, "Status Health")
     yield "## Enrolment"
     yield from describe(f"{STATION}.admin.hosts.Hosts")
-    yield from each(STATION, "Host Enrolment NewHost read_host_list BatchResult Refreshed Waiting ErasedHosts")
+    yield from each(STATION, "Host Enrolment NewHost read_host_list BatchResult Refreshed Waiting Removal ErasedHosts")
     yield "## Host groups and topics"
     yield from describe(f"{STATION}.admin.groups.Groups")
     yield from describe(f"{STATION}.Group")
@@ -130,7 +130,8 @@ def admin_page() -> Iterator[str]:
     yield from describe(f"{STATION}.admin.configuration.Config")
     yield from each(STATION, "ConfigEntry PastWrite Change Write")
     yield from ("## Errors", ADMIN_ERRORS)
-    yield from each(STATION, "Error UsageError NotFound NameTaken HostRevoked InvalidHosts KeyFileError NotNow")
+    yield from each(STATION, "Error UsageError NotFound UnknownHosts NameTaken HostRevoked InvalidHosts")
+    yield from each(STATION, "KeyFileError NotNow")
     yield from each(STATION, "NotReplicated OutcomeUnknown StoreError ControlError NotRunning")
 
 

@@ -22,6 +22,7 @@ from roamcast.mss_station.errors import (
     OutcomeUnknown,
     StationStopped,
     StoreError,
+    UnknownHosts,
     UsageError,
 )
 from roamcast.mss_station.system.supported import check_posix
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from roamcast.mss_station.admin.entries import Change, ConfigEntry, Write
     from roamcast.mss_station.admin.groups import Group
     from roamcast.mss_station.admin.host_list import read_host_list
-    from roamcast.mss_station.admin.hosts import Enrolment, ErasedHosts, Host, Refreshed, Waiting
+    from roamcast.mss_station.admin.hosts import Enrolment, ErasedHosts, Host, Refreshed, Removal, Waiting
     from roamcast.mss_station.admin.settings import Setting
     from roamcast.mss_station.admin.topics import Topic, TopicActivity
     from roamcast.mss_station.mail.api import MailLoss, StationMessage
@@ -49,7 +50,7 @@ else:
         "admin.entries": ("Change", "ConfigEntry", "Write"),
         "admin.groups": ("Group",),
         "admin.host_list": ("read_host_list",),
-        "admin.hosts": ("Enrolment", "ErasedHosts", "Host", "Refreshed", "Waiting"),
+        "admin.hosts": ("Enrolment", "ErasedHosts", "Host", "Refreshed", "Removal", "Waiting"),
         "admin.settings": ("Setting",),
         "admin.topics": ("Topic", "TopicActivity"),
         "mail.api": ("MailLoss", "StationMessage"),
@@ -101,6 +102,7 @@ __all__ = [
     "OutcomeUnknown",
     "PastWrite",
     "Refreshed",
+    "Removal",
     "Setting",
     "Station",
     "StationMessage",
@@ -109,6 +111,7 @@ __all__ = [
     "StoreError",
     "Topic",
     "TopicActivity",
+    "UnknownHosts",
     "UsageError",
     "Write",
     "read_host_list",

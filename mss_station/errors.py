@@ -19,6 +19,15 @@ class NotFound(SchemaError):
     """The configuration has no host, host group, topic or entry of this name."""
 
 
+class UnknownHosts(NotFound):
+    """Some hosts of a list do not exist, so nothing was changed. The message names all of them."""
+
+    def __init__(self, text: str, names: Sequence[str] = ()) -> None:
+        super().__init__(text)
+        self.names = tuple(names)
+        """Their names, in the order of the list."""
+
+
 class NameTaken(SchemaError):
     """A host or a topic of this name exists already. `Hosts.rekey` gives an enrolled host a new key."""
 
@@ -32,15 +41,16 @@ class InvalidHosts(UsageError):
 
     SHOWN = 20
 
-    def __init__(self, problems: Sequence[str]) -> None:
+    def __init__(self, problems: Sequence[str], outcome: str = "no host was enrolled") -> None:
         super().__init__(problems)
+        self._outcome = outcome
         self.problems = tuple(problems)
         """One message for each of these hosts, which starts with its line or its position in the list."""
 
     def __str__(self) -> str:
         omitted = len(self.problems) - self.SHOWN
         lines = [*self.problems[: self.SHOWN], *([f"... and {omitted} more"] if omitted > 0 else [])]
-        return "\n  ".join(["no host was enrolled; correct the list and try again:", *lines])
+        return "\n  ".join([f"{self._outcome}; correct the list and try again:", *lines])
 
 
 class NotNow(Error):

@@ -128,7 +128,7 @@ class BatchEnrolment:
         registry = read_part(self._path, host_keys(host.name for host in hosts if host.name.isascii()))
         rows = {}
         for index, host in enumerate(hosts):
-            place = _place(host, index)
+            place = place_in_list(host, index)
             try:
                 self._check_form(host, place)
                 if registry.named(host.name) is not None:
@@ -186,7 +186,7 @@ class BatchEnrolment:
             problems = _insist(station, {"command": "hosts check", "hosts": hosts})["problems"]
             for index, row in batch:
                 if row.host.name in problems:
-                    self._problems[index] = f"{_place(row.host, index)}: {problems[row.host.name]}"
+                    self._problems[index] = f"{place_in_list(row.host, index)}: {problems[row.host.name]}"
 
     # ---- enrolment ----
 
@@ -228,7 +228,8 @@ def _groups(names: Iterable[str]) -> list[str]:
     return [name.removeprefix(GROUP_PREFIX) for name in as_names(names)]
 
 
-def _place(host: NewHost, index: int) -> str:
+def place_in_list(host: NewHost, index: int) -> str:
+    """Return a host's line in its file, or else its position in the list."""
     return f"item {index + 1}" if host.line is None else f"line {host.line}"
 
 

@@ -11,8 +11,8 @@ from typing import Final, NoReturn
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.answers import check_answer
-from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost
-from roamcast.mss_station.admin.client import BATCH, AdminSession, await_catch_up, batches, look_up, session
+from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost, place_in_list
+from roamcast.mss_station.admin.client import AdminSession, await_catch_up, batches, look_up, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
@@ -23,7 +23,7 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import absence_checked, host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
-from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, UsageError
+from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, UnknownHosts, UsageError
 from roamcast.mss_station.store import read_expired, read_keys_after
 from roamcast.mss_station.system.control import Json, ask
 
@@ -93,6 +93,14 @@ class ErasedHosts:
     """The same remarks as those of `Hosts.erase`."""
     single_copy: bool = False
     """Whether the group keeps two copies, but no other station has confirmed the change yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class Removal(Change):
+    """The result of `Hosts.revoke` and `Hosts.erase`."""
+
+    skipped: tuple[str, ...] = ()
+    """The names that `skip_unknown` has left out."""
 
 
 class Hosts:
@@ -280,37 +288,43 @@ class Hosts:
         answer, station = self._register(issued, path, is_repeated, request, "have its new key")
         return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), station.warnings, station.single_copy)
 
-    def revoke(self, names: str | Iterable[str]) -> Change:
+    def revoke(self, names: str | Iterable[str | NewHost], *, skip_unknown: bool = False) -> Removal:
         """Revoke one or many hosts permanently, and discard their waiting messages.
 
         The names cannot be used again, unless the setting `forget-after` frees them.
+
+        Args:
+            names: One name, several, or the result of `read_host_list`.
+            skip_unknown: Leave out the names that the group does not have. By default they are errors.
 
         Returns:
             A result whose `single_copy` and `warnings` tell if no other station has the revocation yet.
 
         Raises:
-            NotFound: One of the hosts does not exist. Nothing has changed.
+            NotFound: One of the hosts does not exist. Nothing has changed. For a list, this is `UnknownHosts`.
         """
-        with absence_checked(self._path):
-            return self._end(as_names(names), "hosts revoke", "revoked")
+        return self._end(names, "hosts revoke", "revoked", skip_unknown)
 
-    def erase(self, names: str | Iterable[str]) -> Change:
+    def erase(self, names: str | Iterable[str | NewHost], *, skip_unknown: bool = False) -> Removal:
         """Revoke one or many hosts, and delete their memberships, presence, retained messages and waiting messages.
 
         The call can be repeated, and accepts revoked hosts. It returns when the erasure is durable; each station then
         deletes the data by itself. Names, numbers and public keys remain until `forget-after` has passed. The messages
         that other hosts have yet to receive remain too.
 
+        Args:
+            names: One name, several, or the result of `read_host_list`.
+            skip_unknown: Leave out the names that the group does not have. By default they are errors.
+
         Returns:
             A result whose `single_copy` and `warnings` tell if no other station has the erasure yet. The warnings also
             name the stations whose release cannot erase.
 
         Raises:
-            NotFound: One of the hosts does not exist. Nothing has changed.
+            NotFound: One of the hosts does not exist. Nothing has changed. For a list, this is `UnknownHosts`.
         """
-        with absence_checked(self._path):
-            change = self._end(as_names(names), "hosts erase", "erased")
-        return Change(warnings=change.warnings + self._erasure_warnings(), single_copy=change.single_copy)
+        removal = self._end(names, "hosts erase", "erased", skip_unknown)
+        return replace(removal, warnings=removal.warnings + self._erasure_warnings())
 
     def erase_absent(
         self, absent: timedelta, *, dry_run: bool = False, on_erased: Callable[[str], None] | None = None
@@ -355,20 +369,42 @@ class Hosts:
             for id in read_part(self._path, [schema.STATIONS]).stations_below(2)
         )
 
-    def _end(self, wanted: Sequence[str], command: str, outcome: str) -> Change:
-        if len(wanted) > BATCH:  # the station checks only one request at a time
-            look_up(self._path, lambda: self._check_known(wanted))
+    def _end(self, names: str | Iterable[str | NewHost], command: str, outcome: str, skip_unknown: bool) -> Removal:
+        listed = [names] if isinstance(names, str) else names
+        hosts = [NewHost(host) if isinstance(host, str) else host for host in listed]
+        skipped: tuple[str, ...] = ()
+        if skip_unknown or not isinstance(names, str):  # the station stops at the first unknown name of a request
+            try:
+                with absence_checked(self._path):
+                    look_up(self._path, lambda: self._check_known(hosts, outcome))
+            except UnknownHosts as error:
+                if not skip_unknown:
+                    raise
+                skipped = error.names
+        unknown = set(skipped)
+        wanted = [host.name for host in hosts if host.name not in unknown]
         subject = f"host {wanted[0]}" if len(wanted) == 1 else "the hosts"
-        with session(self._path, f"{subject} may or may not be {outcome}; run the same command again") as station:
+        doubt = f"{subject} may or may not be {outcome}; run the same command again"
+        with absence_checked(self._path), session(self._path, doubt) as station:
             for batch in batches(wanted):
                 station.request({"command": command, "names": batch})
-        return Change(warnings=station.warnings, single_copy=station.single_copy)
+        return Removal(warnings=station.warnings, single_copy=station.single_copy, skipped=skipped)
 
-    def _check_known(self, names: Sequence[str]) -> None:
-        registry = self._read(names)
-        for name in names:
-            if registry.named(name) is None and not registry.is_revoked(name):
-                raise no_host(name)
+    def _check_known(self, hosts: Sequence[NewHost], outcome: str) -> None:
+        registry = self._read(host.name for host in hosts)
+        unknown = {
+            index: host
+            for index, host in enumerate(hosts)
+            if registry.named(host.name) is None and not registry.is_revoked(host.name)
+        }
+        if unknown:
+            lines = [f"{place_in_list(host, index)}: there is no host {host.name!r}" for index, host in unknown.items()]
+            headline = (
+                f"no host was {outcome}, and nothing has changed; correct the list, or leave out these names with "
+                "--skip-unknown:"
+            )
+            names = dict.fromkeys(host.name for host in unknown.values())
+            raise UnknownHosts("\n  ".join([headline, *lines]), tuple(names))
 
     def refresh(self, file: PathLike) -> Refreshed:
         """Write the current stations into a credential file. The host keeps its key.

@@ -16,12 +16,13 @@ from typing import Final
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.admin.host_list import read_host_list
-from roamcast.mss_station.admin.hosts import Enrolment
+from roamcast.mss_station.admin.hosts import Enrolment, Removal
 from roamcast.mss_station.cli.arguments import KEY_OPTION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, counted, format_table
 from roamcast.mss_station.config.topic_schema import some_names, split_names
-from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.errors import InvalidHosts, UsageError
+from roamcast.transport.plain_text import printable
 from roamcast.transport.values import read_count, read_duration
 
 STANDARD_STREAM: Final = Path("-")
@@ -116,6 +117,9 @@ def _add_name_or_file(parser: argparse.ArgumentParser, verb: str) -> None:
     parser.add_argument("name", metavar="NAME", nargs="?", help="Name of the host.")
     parser.add_argument(
         "--file", type=Path, metavar="FILE", help=f"{verb} all hosts in FILE, listed as for `hosts enrol-many`."
+    )
+    parser.add_argument(
+        "--skip-unknown", action="store_true", help="Leave out names that the group does not have, instead of failing."
     )
 
 
@@ -267,7 +271,15 @@ def _read_list(path: Path) -> list[NewHost]:
 
 def names_in_file(path: Path) -> list[str]:
     """Return the names in a list of hosts. The path '-' is standard input."""
-    return [host.name for host in _read_list(path)]
+    return [host.name for host in _existing_hosts(path)]
+
+
+def _existing_hosts(path: Path) -> list[NewHost]:
+    """Read a list for a command that enrols nobody."""
+    try:
+        return _read_list(path)
+    except InvalidHosts as error:
+        raise InvalidHosts(error.problems, "nothing has changed") from None
 
 
 def refresh(options: argparse.Namespace) -> str:
@@ -308,14 +320,15 @@ def list_waiting(options: argparse.Namespace) -> str:
 @reports_interrupt
 def revoke(options: argparse.Namespace) -> str:
     """Revoke a host, or those in a file."""
-    names = _name_or_names(options)
-    change = admin_for_change(options.dir).hosts.revoke(names)
-    warn(change.warnings)
+    wanted = _name_or_list(options)
+    removal = admin_for_change(options.dir).hosts.revoke(wanted, skip_unknown=options.skip_unknown)
+    names = _removed(wanted, removal)
     if options.json:
-        return json.dumps({"revoked": names, "single_copy": change.single_copy})
-    if options.file is not None:
-        return f"revoked {counted(len(names), 'host')}; each station ends the sessions when it receives the revocations"
-    return f"host {names} is revoked; each station ends its session when it receives the revocation"
+        return _removal_json("revoked", names, removal, options)
+    if isinstance(names, str):
+        return f"host {names} is revoked; each station ends its session when it receives the revocation"
+    done = f"revoked {counted(len(names), 'host')}; each station ends the sessions when it receives the revocations"
+    return done + _skipped(removal)
 
 
 @reports_interrupt
@@ -325,19 +338,40 @@ def erase(options: argparse.Namespace) -> str | int:
         return _erase_absent(options)
     if options.dry_run:
         raise UsageError("--dry-run needs --absent; nothing was erased")
-    names = _name_or_names(options)
-    change = admin_for_change(options.dir).hosts.erase(names)
-    warn(change.warnings)
+    wanted = _name_or_list(options)
+    removal = admin_for_change(options.dir).hosts.erase(wanted, skip_unknown=options.skip_unknown)
+    names = _removed(wanted, removal)
     if options.json:
-        return json.dumps({"erased": names, "single_copy": change.single_copy})
-    subject = f"host {names}" if options.file is None else counted(len(names), "host")
-    return f"erased {subject}; each station deletes the data when it receives the erasure"
+        return _removal_json("erased", names, removal, options)
+    subject = f"host {names}" if isinstance(names, str) else counted(len(names), "host")
+    return f"erased {subject}; each station deletes the data when it receives the erasure{_skipped(removal)}"
+
+
+def _removed(wanted: str | list[NewHost], removal: Removal) -> str | list[str]:
+    """Print the warnings of a revocation or erasure, and return the name or names that it has covered."""
+    warn(removal.warnings)
+    if isinstance(wanted, str):
+        return [] if removal.skipped else wanted
+    skipped = set(removal.skipped)
+    return [host.name for host in wanted if host.name not in skipped]
+
+
+def _removal_json(outcome: str, names: str | list[str], removal: Removal, options: argparse.Namespace) -> str:
+    skipped = {"skipped": removal.skipped} if options.skip_unknown else {}
+    return json.dumps({outcome: names, "single_copy": removal.single_copy, **skipped})
+
+
+def _skipped(removal: Removal) -> str:
+    names = [printable(name) for name in removal.skipped]
+    return f"\nskipped {counted(len(names), 'unknown name')}: {some_names(names)}" if names else ""
 
 
 def _erase_absent(options: argparse.Namespace) -> str | int:
     """Print each name at once, so that an interruption loses none. The summary goes to standard error."""
     if options.name is not None or options.file is not None:
         raise UsageError("--absent selects the hosts itself, so give neither a name nor --file")
+    if options.skip_unknown:
+        raise UsageError("--skip-unknown needs a name or --file; nothing was erased")
     show = partial(print, file=sys.stderr if options.json else sys.stdout, flush=True)
     result = admin_for_change(options.dir).hosts.erase_absent(options.absent, dry_run=options.dry_run, on_erased=show)
     warn(result.warnings)
@@ -350,7 +384,7 @@ def _erase_absent(options: argparse.Namespace) -> str | int:
     return "\n".join(result.names) if options.dry_run and result.names else ExitCode.OK
 
 
-def _name_or_names(options: argparse.Namespace) -> str | list[str]:
+def _name_or_list(options: argparse.Namespace) -> str | list[NewHost]:
     if (options.name is None) == (options.file is None):
         raise UsageError("give either the name of a host or --file")
-    return str(options.name) if options.file is None else names_in_file(options.file)
+    return str(options.name) if options.file is None else _existing_hosts(options.file)

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from roamcast.mss_station import Admin
+from roamcast.mss_station import Admin, NotFound
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.store import read_lan
 from tests.support.forking import run_forked
@@ -40,10 +40,38 @@ def test_an_erased_host_leaves_all_lists_and_a_repetition_changes_nothing(operat
     assert read_lan(operator.path) == before
 
 
-def test_a_file_is_erased_whole_or_not_at_all(operator, tmp_path):
+@pytest.mark.parametrize(("verb", "outcome"), [("erase", "erased"), ("revoke", "revoked")])
+def test_unknown_names_are_all_listed_or_skipped(operator, tmp_path, verb, outcome):
     names = tmp_path / "names"
-    names.write_text("ann\nnobody\n")
-    assert "there is no host 'nobody'" in operator.refused("hosts erase --file", str(names))
+    names.write_text("ann\nnobody\n\nbob\nno\x1bone/\n")
+    before = read_lan(operator.path)
+    code, out, err = operator.run(f"hosts {verb} --file", str(names))
+    headline, *lines = err.splitlines()
+    assert (code, out, read_lan(operator.path)) == (2, "", before)
+    assert f"no host was {outcome}, and nothing has changed" in headline and "--skip-unknown" in headline
+    assert lines == ["  line 2: there is no host 'nobody'", "  line 5: there is no host 'no\\x1bone/'"]
+    with pytest.raises(NotFound, match="item 2") as raised:
+        getattr(Admin(operator.path).hosts, verb)(["ann", "nobody"])
+    assert raised.value.names == ("nobody",)
+
+    assert operator.json(f"hosts {verb} nobody --skip-unknown")[outcome] == []
+    assert read_lan(operator.path) == before
+    said = operator.output(f"hosts {verb} --skip-unknown --file", str(names))
+    assert f"{outcome} 2 hosts" in said and "skipped 2 unknown names" in said and "\x1b" not in said
+    assert all(host[outcome] for host in operator.json("hosts list"))
+    assert operator.json(f"hosts {verb} --skip-unknown --file", str(names)) == {
+        outcome: ["ann", "bob"], "single_copy": False, "skipped": ["nobody", "no\x1bone/"],
+    }  # fmt: skip
+
+
+def test_a_malformed_list_is_not_reported_as_an_enrolment(operator, tmp_path):
+    (tmp_path / "names").write_text("name,note\n,phone\n")
+    code, _, err = operator.run("hosts erase --file", str(tmp_path / "names"))
+    assert code == 2 and "nothing has changed" in err and "line 2" in err and "enrolled" not in err
+
+
+def test_a_file_is_erased_whole(operator, tmp_path):
+    names = tmp_path / "names"
     assert "either the name of a host or --file" in operator.refused("hosts erase")
     names.write_text("ann\nbob\n")
     assert "erased 2 hosts" in operator.output("hosts erase --file", str(names))
@@ -76,6 +104,7 @@ def test_compact_keeps_the_content(operator, capsys):
         ("--absent 180", "such as 180d"),
         ("--absent 99999999999999d", "such as 180d"),
         ("ann --absent 180d", "neither a name nor --file"),
+        ("--absent 180d --skip-unknown", "needs a name or --file"),
         ("ann --dry-run", "needs --absent"),
     ],
 )
