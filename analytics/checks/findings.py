@@ -14,6 +14,7 @@ from string import Formatter
 from typing import Any
 
 from roamcast.analytics.engines.interface import Row
+from roamcast.analytics.engines.stages import stage_of
 from roamcast.analytics.engines.steps import Step
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.ids import id_text, place_text, split_id, topic_text
@@ -59,7 +60,7 @@ def run_check(workspace: Workspace, check: Step, names: Sequence[str], since: in
     if not workspace.applies(check):
         return []
     sql = workspace.render(check)
-    workspace.say(f"checking {check.name}")
+    workspace.say(stage_of(check))
     ask = partial(workspace.rows, title=f"check {check.name}")
     rows = ask(f"SELECT * FROM ({sql}) LIMIT {ROWS_MAX + 1}")
     if len(rows) <= ROWS_MAX:

@@ -16,6 +16,7 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.explain import StepRun
 from roamcast.analytics.engines.interface import Cluster, Engine, PartitionTask, Row, Say, silent
+from roamcast.analytics.engines.stages import stage_of
 from roamcast.analytics.engines.steps import Step, all_steps, macros
 
 GroupTask = tuple[Callable[[pa.Table], pa.Table], pa.Schema]
@@ -227,7 +228,7 @@ class Workspace:
             if step.kind == "view":
                 self.engine.view(stored, sql)
                 return
-            self.say(f"computing {step.name}")
+            self.say(stage_of(step))
             if step.kind == "groups":
                 self.engine.map_groups(stored, sql, *self.group_tasks[step.name])
             else:
@@ -241,7 +242,7 @@ class Workspace:
         for number in count():
             previous, title = stored, f"{step.name}, round {number}"
             sql = self._resolved(self.render(step, round=number).replace(ref(step.name), previous))
-            self.say(f"computing {title}")
+            self.say(stage_of(step))
             stored = self._stored(f"{step.name}_{number}", f"fixpoint {title}", sql, self.engine.keep)
             if previous:
                 self.engine.drop(previous)

@@ -78,7 +78,7 @@ def load(
         EngineError: The engine failed, or the segments belong to several groups.
     """
     unsettled = source.unsettled(settled or {})
-    workspace.say(f"reading {len(unsettled)} files")
+    workspace.say(f"reading the logs ({len(unsettled):,} {'file' if len(unsettled) == 1 else 'files'})")
     workspace.engine.expect(source.events_in(unsettled))
     files = _decode(workspace, "events", source, unsettled, decoder)
     later: list[SegmentFile] = []

@@ -81,7 +81,7 @@ def publish(
 
 def publish_deliveries(output: Output, report: Report, about: About) -> None:
     """Replace the folder deliveries/day=DAY. Raises PublishError."""
-    report.workspace.say("writing deliveries")
+    report.workspace.say("exporting the deliveries")
     schema = SCHEMAS[DELIVERIES]
     with output.replacing(f"{DELIVERIES}/day={about.day}", about.run) as create:
         if written_by_tasks(create, report.workspace, "published_deliveries", schema, _buckets):
@@ -96,7 +96,7 @@ def publish_deliveries(output: Output, report: Report, about: About) -> None:
 
 
 def _write_working_table(create: Create, report: Report, name: str) -> None:
-    report.workspace.say(f"writing {name}")
+    report.workspace.say("writing the report and its tables")
     path, schema = f"{TABLES}/{name}.parquet", SCHEMAS[name]
     if name in IN_DRIVER or not written_by_tasks(create, report.workspace, f"published_{name}", schema, path):
         write_table(create, path, row_groups(report.batches(name)), schema)

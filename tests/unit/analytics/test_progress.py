@@ -5,6 +5,9 @@ import io
 import pytest
 
 from roamcast.analytics import progress
+from roamcast.analytics.engines.steps import all_steps
+from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.auditing import audit
 
 
 class Terminal(io.StringIO):
@@ -22,6 +25,14 @@ def test_a_terminal_gets_one_line_that_is_erased_at_the_end() -> None:
     assert "reading {1} of 2 files" in output and "checking" in output
     assert "\n" not in output
     assert output.rstrip("\r").rpartition("\r")[2].isspace()
+
+
+def test_the_lines_name_stages_and_no_steps() -> None:
+    lines: list[str] = []
+    audit(story().segments(), say=lines.append)
+    assert {"working out who received what", "looking for lost and doubled messages"} <= set(lines)
+    assert not {line.split(maxsplit=1)[1] for line in lines} & {step.name for step in all_steps()}
+    assert "_" not in "".join(lines)
 
 
 def test_a_file_gets_a_line_only_after_the_interval(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -82,10 +82,11 @@ def test_groups_may_span_batches() -> None:
     assert [batch["size"][0].as_py() for batch in sizes] == [2, 3, 1, 1]
 
 
-def test_a_clean_night_without_spools_needs_no_closure() -> None:
+def test_a_clean_night_without_spools_needs_no_closure(monkeypatch: pytest.MonkeyPatch) -> None:
     steps: list[str] = []
-    assert audit(story().segments(), say=steps.append, sizes=Sizes()).verdict == "clean"
-    assert "computing unproved_stations" in steps and not any("pasts" in step for step in steps)
+    monkeypatch.setattr(engine(), "explain", lambda text: steps.append(text.splitlines()[0]))
+    assert audit(story().segments(), sizes=Sizes()).verdict == "clean"
+    assert any("table unproved_stations" in step for step in steps) and not any("pasts" in step for step in steps)
 
 
 def test_closing_a_workspace_drops_its_relations() -> None:
