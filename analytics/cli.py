@@ -174,7 +174,7 @@ def _audit(options: argparse.Namespace) -> int:
     from roamcast.analytics.overview.publish import INDEX
     from roamcast.analytics.progress import Progress
     from roamcast.analytics.report import retention
-    from roamcast.analytics.report.plain import headline, text
+    from roamcast.analytics.report.plain import UNPUBLISHED, headline, text
     from roamcast.analytics.report.publish import HTML
     from roamcast.analytics.storage.outputs import open_output
 
@@ -203,17 +203,20 @@ def _audit(options: argparse.Namespace) -> int:
             progress.close()
             _warn(reason)
 
-        verdicts = set()
+        verdicts, has_published = set(), False
         for report in Audit(engine, output, request, progress).reports(on_reopened, on_kept):
             progress.close()
             verdicts.add(report["verdict"])
             days = [each["day"] for each in report["reopened"] if each["new_violations"]] + [report["day"]]
-            pages = [output.shown(f"{day}/{HTML}") for day in days]
+            pages = [output.shown(f"{day}/{HTML}") for day in days if report["published"]]
+            has_published |= report["published"]
             if len(options.days) == 1:
                 _print(text(report, pages))
+            elif not pages:
+                _print(f"{headline(report)}\n  {UNPUBLISHED}")
             else:
                 _print(headline(report) + ("" if report["verdict"] == CLEAN else f"\n  see {' and '.join(pages)}"))
-    if len(options.days) > 1:
+    if len(options.days) > 1 and has_published:
         if settled := retention.sentence(report):
             _print(f"\n{settled}")
         _print(f"\nwritten:\n  {output.shown(INDEX)}")

@@ -26,7 +26,7 @@ from roamcast.analytics.overview.publish import publish_overview
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish, publish_deliveries
 from roamcast.analytics.report.reopened import Reopened
-from roamcast.analytics.report.summary import About
+from roamcast.analytics.report.summary import About, summary
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.warehouse.partitions import Partitions
@@ -114,9 +114,14 @@ class Audit:
                 start = self._start_of(day)
                 night, about = self._audit(day, start)
                 with closing(night.report.workspace):
-                    content = self._publish(history, night, replace(about, reopened=reopened), start)
+                    if self._precedes_everything(history, night):
+                        content = self._unpublished(history, night, about)
+                    else:
+                        content = self._publish(history, night, replace(about, reopened=reopened), start)
                 reopened = ()
                 yield content
+            if not self._has_published:
+                return
             self._continue_from(night.state.day, history, on_reopened, on_kept)
         except FAILURES:
             with suppress(*FAILURES):  # a day that was published before the failure may have a violation
@@ -189,12 +194,29 @@ class Audit:
             ended=time.time_ns() // 1_000,
         )
 
+    def _precedes_everything(self, history: History, night: Night) -> bool:
+        """Return whether a day lies before the first log and before every audited day, as a mistyped year does.
+
+        Without any log or audited day, nothing shows that the date is wrong. The alerts then need the verdict.
+        """
+        if "no_logs" not in night.report.findings.column("kind").to_pylist():
+            return False
+        return night.state.day < min(history.days) if history.days else bool(night.report.loaded.first_later_day)
+
+    def _unpublished(self, history: History, night: Night, about: About) -> dict[str, Any]:
+        """Return the report of a day that is not published, and will therefore not be audited again."""
+        self._check_output(history, night)
+        return summary(night, about, names=self._names(night)) | {"provisional": False, "published": False}
+
+    def _check_output(self, history: History, night: Night) -> None:
+        check_group(self._output, group_of(history.days), night.report.loaded.group or self._request.group or "")
+        check_replaceable(self._output, night)
+
     def _publish(
         self, history: History, night: Night, about: About, start: Carried, again: Reopened | None = None
     ) -> dict[str, Any]:
         """Publish a day that began from the state `start`. With `again`, a later day's report tells of it."""
-        check_group(self._output, group_of(history.days), night.report.loaded.group or self._request.group or "")
-        check_replaceable(self._output, night)
+        self._check_output(history, night)
         names, sources = self._names(night), Sources.of(night)
 
         def write_tables(content: dict[str, Any]) -> None:

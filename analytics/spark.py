@@ -60,6 +60,7 @@ def audit(
         The content of report.json. Its `verdict` is `"clean"`, `"violated"` or `"undecided"`. It is `"violated"`
         also if late logs show a new violation in one of the earlier days that `reopened` lists. For a range it is
         the last day's report, except that `verdict` is the worst of all days, and `verdicts` has that of each.
+        `published` is false for a day before the first log and before every audited day, of which nothing is written.
 
     Raises:
         ValueError: An argument, the pinned keys or the carried state is invalid.

@@ -234,10 +234,9 @@ WITH inherited AS (
     WHERE m.what = {{ EXPIRED }}
         AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
 notices AS (
-    SELECT s.client, s.station, s.epoch AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
+    SELECT s.session, s.client, s.station, s.epoch AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
-            l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
-        row_number() OVER (PARTITION BY s.client ORDER BY s.session) AS turn
+            l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new
         {% if lost %}, p.epoch IS NULL AS may_follow_loss{% endif %}
     FROM {{ ref('logged_sessions') }} s JOIN {{ ref('lifetimes') }} l ON l.client = s.client
     LEFT JOIN inherited i ON i.client = s.client
@@ -248,20 +247,29 @@ notices AS (
         ON p.client = s.client AND p.epoch = s.previous_epoch
     {% endif %}
     WHERE s.gap AND s.seen)
-SELECT n.client, n.station, n.place, n.wall, if(n.turn = 1, coalesce(u.given_up, 0), 0) AS given_up,
+SELECT n.client, n.station, n.place, n.wall,
+    if(u.ended_at < {{ discards_from }}, NULL, coalesce(c.count, 0) + u.count) AS given_up,
     CASE
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
         {% if lost %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
-LEFT JOIN (SELECT client, count(*) AS given_up FROM {{ ref('undelivered') }} WHERE fate = 'given up' AND NOT by_journal
-    GROUP BY client) u
-    ON u.client = n.client
+LEFT JOIN {{ ref('absences') }} a ON a.notice = n.session
+LEFT JOIN {{ ref('carried_discards') }} c ON c.host = a.host AND c.began = a.began
+LEFT JOIN (
+    SELECT host, began, min(ended_at) AS ended_at, sum(count) AS count
+    FROM (
+        SELECT host, began, ended_at, 0 AS count FROM {{ ref('absences') }}
+        UNION ALL
+        SELECT host, began, NULL, 1 FROM {{ ref('discards') }} WHERE is_new)
+    GROUP BY host, began) u ON u.host = a.host AND u.began = a.began
 
 -- check discontinuity if any('gap_notices')
--- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {given_up} messages discarded
-SELECT 'info' AS severity, *, greatest(given_up, 1) AS count FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
+-- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {amount} discarded
+SELECT 'info' AS severity, *, greatest(given_up, 1) AS count,
+    concat(coalesce(CAST(given_up AS STRING), 'an unknown number of'), if(given_up = 1, ' message', ' messages')) AS amount
+FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended

@@ -7,9 +7,11 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from roamcast.analytics.checks.findings import Finding
 from roamcast.analytics.derived.roster import Roster
+from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import Loaded
 from roamcast.analytics.model import tables, verdict
@@ -70,9 +72,20 @@ class Report:
         return verdict.per_host(self.roster.names, self.findings, pending)
 
     @cached_property
+    def histograms(self) -> pa.Table:
+        """The latencies with and without the time offline, as `tables.HISTOGRAMS`."""
+        return pa.Table.from_batches(self.workspace.stream("latency_counts", tables.HISTOGRAMS), tables.HISTOGRAMS)
+
+    @cached_property
     def latencies(self) -> pa.Table:
-        """The histograms, as `tables.LATENCIES`."""
-        return pa.Table.from_batches(self.workspace.stream("published_latencies", tables.LATENCIES), tables.LATENCIES)
+        """The histograms that include the time offline, as `tables.LATENCIES`, sorted."""
+        whole = self.histograms.filter(pc.invert(self.histograms.column("is_online"))).select(tables.LATENCIES.names)
+        return whole.sort_by([(name, "ascending") for name in ("of", "id", "bucket")])
+
+    @cached_property
+    def discards(self) -> list[Row]:
+        """The numbers of discarded messages, by absence (see derived/discards.sql)."""
+        return self.workspace.fetch("discard_counts")
 
     @cached_property
     def segments(self) -> pa.Table:

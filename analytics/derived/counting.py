@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.model.backlog import Packed
 from roamcast.analytics.model.counted import SESSIONS, Counted, Stretch, joined
+from roamcast.analytics.model.discards import CAUSES, COUNTS
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.options import Options
 
@@ -20,12 +21,26 @@ class Counting(Phase):
     """The last entry of each origin that an earlier night has counted."""
     counted_from: int
     """The time before which nothing counts. It is the day's start if the previous day has left no positions."""
+    discards_from: int
+    """The time before which the number of discarded messages is unknown."""
+    discard_causes: Mapping[str, str]
+    """The words for each cause of a discard."""
+
+
+@dataclass(frozen=True)
+class NextNight(Phase):
+    """What the next night reads again."""
+
+    is_settled: bool
+    """Whether this night has settled its messages. Otherwise the next one derives all their deliveries again."""
 
 
 def begin_counting(workspace: Workspace, options: Options) -> None:
-    """Define the relation `counted_sessions` and the variables of `Counting`."""
+    """Define the relations `counted_sessions` and `carried_discards`, and the variables of `Counting`."""
     counted = options.counted
-    workspace.enter(Counting(counted.entries, 1 if counted.until == options.since else options.since))
+    counted_from = 1 if counted.until == options.since else options.since
+    workspace.enter(Counting(counted.entries, counted_from, options.discards.since, CAUSES))
+    workspace.put("carried_discards", options.discards.rows(), COUNTS)
     table = counted.sessions or Packed.of([], SESSIONS)
     file = table.file
     workspace.offer(
@@ -40,7 +55,8 @@ def counted_after(workspace: Workspace, options: Options, files: Iterable[Segmen
     entries = dict(options.counted.entries)
     for row in workspace.fetch("last_entries"):
         entries[row["slot"]] = max(row["highest"], entries.get(row["slot"], 0))
-    sessions = Packed.of(workspace.stream("unsettled_positions" if is_settled else "all_positions", SESSIONS), SESSIONS)
+    workspace.enter(NextNight(is_settled))
+    sessions = Packed.of(workspace.stream("counted_positions", SESSIONS), SESSIONS)
     settled = [
         (slot, generation, first, min(last, options.before.read_from.get((slot, generation), 0) - 1))
         for slot, generation, first, last in options.counted.segments

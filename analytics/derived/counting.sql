@@ -4,7 +4,7 @@
 -- records how far it came in every origin's entries and in every session, and the next one continues there.
 
 -- view counted_messages
--- A resent message is new only if all its entries are.
+-- One row for each message that is new in this night. A resent message is new only if all its entries are.
 SELECT message, kind, first_wall
 FROM {{ ref('messages') }}
 {% if any('aliases') %}
@@ -16,6 +16,7 @@ WHERE {{ n_of('message') }} > {{ lookup(slot_of('message'), counted_entries, 0) 
     AND {{ among('kind', DELIVERED_KINDS) }} AND first_wall >= {{ counted_from }} AND first_wall < {{ NEVER }}
 
 -- view marked_claims
+-- One row for each claim, which says whether an earlier night has counted it.
 {% if any('counted_sessions') %}
 SELECT d.*, coalesce(d.position <= m.position, false) AS was_counted
 FROM {{ ref('claims') }} d
@@ -26,8 +27,8 @@ SELECT *, false AS was_counted FROM {{ ref('claims') }}
 {% endif %}
 
 -- view new_claims
--- The claims that no earlier night has counted. If only a resume token reported a message and the agent then restarts,
--- that claim is no longer `acked`, and a later session delivers the message again.
+-- One row for each claim that no earlier night has counted. If only a resume token reported a message and the agent
+-- then restarts, that claim is no longer `acked`, and a later session delivers the message again.
 SELECT d.*
 FROM {{ ref('marked_claims') }} d
 {% if any('counted_sessions') and any('resumed_events') %}
@@ -37,9 +38,9 @@ ANTI JOIN (SELECT client, message FROM {{ ref('marked_claims') }} WHERE was_coun
 WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 
 -- view counted_claims
--- The claims that were acknowledged during the day. A journal shows whether a message had expired. Without one, the
--- time of the acknowledgement decides.
-SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall,
+-- One row for each claim that was acknowledged during the day. `offline` is the part of its latency that passed before
+-- the session began. A journal shows whether a message had expired. Without one, the time of the acknowledgement decides.
+SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, greatest(least(s.wall, c.wall) - c.sent_at, 0) AS offline,
 {% if any('deadlines') and any('journals') %}
     if(g.client IS NULL, coalesce(c.wall >= x.expires, false), k.client IS NOT NULL)
 {% elif any('deadlines') %}
@@ -48,6 +49,7 @@ SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall,
     false
 {% endif %} AS is_expired
 FROM {{ ref('new_claims') }} c
+JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch = c.epoch AND s.station = c.station
 {% if any('deadlines') %}
 LEFT JOIN {{ ref('deadlines') }} x ON x.id = c.id
 {% if any('journals') %}
@@ -59,28 +61,25 @@ LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('skips') }}) k ON k.clien
 WHERE c.acked AND c.message IS NOT NULL
 
 -- query last_entries
+-- One row for each origin, with the last of its entries that this night has counted.
 SELECT slot, highest FROM {{ ref('streams') }}
 
--- view passed_claims
-SELECT c.host, c.incarnation, d.client, d.epoch, d.station, d.position, d.id
-FROM {{ ref('marked_claims') }} d JOIN {{ ref('clients') }} c ON c.client = d.client
-WHERE (d.acked OR d.was_counted) AND d.message IS NOT NULL
-
--- query all_positions
--- A session keeps its position also while its log is missing.
+-- query counted_positions
+-- One row for each session whose deliveries the next night can derive again, with the last position that is counted.
+-- While a night is not settled, that is every session, also one whose log is missing.
 SELECT host, incarnation, epoch, station, max(position) AS position
 FROM (
-    SELECT host, incarnation, epoch, station, position FROM {{ ref('passed_claims') }}
+    SELECT c.host, c.incarnation, d.epoch, d.station, d.position
+    FROM {{ ref('marked_claims') }} d JOIN {{ ref('clients') }} c ON c.client = d.client
+    {% if is_settled and any('next_backlog') %}
+    LEFT JOIN {{ ref('next_backlog') }} b ON b.client = d.client AND b.id = d.id
+    {% endif %}
+    WHERE (d.acked OR d.was_counted) AND d.message IS NOT NULL
+    {% if is_settled %}
+        AND ({{ n_of('d.id') }} >= {{ lookup(slot_of('d.id'), settled, 0) }} {{ 'OR b.id IS NOT NULL' if any('next_backlog') }})
+    {% else %}
     UNION ALL
-    SELECT * FROM {{ ref('counted_sessions') }})
+    SELECT * FROM {{ ref('counted_sessions') }}
+    {% endif %})
 GROUP BY host, incarnation, epoch, station
 ORDER BY host, incarnation, epoch, station
-
--- query unsettled_positions
-SELECT d.host, d.incarnation, d.epoch, d.station, max(d.position) AS position
-FROM {{ ref('passed_claims') }} d
-{% if any('next_backlog') %}LEFT JOIN {{ ref('next_backlog') }} b ON b.client = d.client AND b.id = d.id{% endif %}
-WHERE {{ n_of('d.id') }} >= {{ lookup(slot_of('d.id'), settled, 0) }}
-    {% if any('next_backlog') %}OR b.id IS NOT NULL{% endif %}
-GROUP BY d.host, d.incarnation, d.epoch, d.station
-ORDER BY d.host, d.incarnation, d.epoch, d.station

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from roamcast.analytics.model.backlog import Backlog
 from roamcast.analytics.model.counted import Counted
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
 
 MARGIN = 600_000_000
@@ -89,6 +90,8 @@ class Options:
     """Whether the carried state includes subscriptions."""
     counted: Counted = field(default_factory=Counted)
     """What earlier nights have counted."""
+    discards: Discards = field(default_factory=Discards)
+    """The discarded messages that earlier nights have counted."""
     sizes: Sizes = field(default_factory=Sizes)
 
     @property

@@ -184,6 +184,9 @@ LATENCIES = _schema(("of", _text), ("id", _i32), ("bucket", _i32), ("count", _i6
 """Latency histograms (see histograms.py). Rows of several runs may be added. `of` is "station" for the
 relay to station `id`. For deliveries it is "client", "hour" (`id`: hours since 1970) or "home" (the host's station)."""
 
+HISTOGRAMS = LATENCIES.append(pa.field("is_online", pa.bool_()))
+"""`LATENCIES`, and the same histograms of deliveries without the time for which the host was offline."""
+
 GAPS = _schema(
     ("client", _i32), ("e", _i64), ("former", _i32), ("station", _i32), ("begin", _i64), ("end", _i64), ("wall", _i64)
 )

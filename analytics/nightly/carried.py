@@ -17,6 +17,8 @@ import numpy as np
 
 from roamcast.analytics.model.backlog import Backlog, Packed
 from roamcast.analytics.model.counted import Counted
+from roamcast.analytics.model.days import span
+from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Before, LastSend, Mark
@@ -32,7 +34,7 @@ STATE = "state.json"
 
 EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE = "state-events.parquet", "state-hosts.parquet", "state-doubts.parquet"
 BACKLOG_FILES = ("state-entries.parquet", "state-owed.parquet")
-COUNTED_FILE = "state-counted.parquet"
+COUNTED_FILE, DISCARDS_FILE = "state-counted.parquet", "state-discards.parquet"
 
 Log = tuple[int, int]
 """(slot, generation) of a station's log."""
@@ -78,6 +80,8 @@ class Carried:
     """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
     counted: Counted = field(default_factory=Counted)
     """How far the night has counted. Unlike the cut, this advances also on a provisional day."""
+    discards: Discards = field(default_factory=Discards)
+    """The discarded messages that have been counted, also on a provisional day."""
 
     def before(self) -> Before:
         """Return the starting point of the completeness check."""
@@ -109,6 +113,8 @@ class Carried:
             tables[DOUBTS_FILE] = state_tables.pack_doubts(self.doubts)
         if self.counted.sessions:
             tables[COUNTED_FILE] = self.counted.sessions
+        if self.discards.counts:
+            tables[DISCARDS_FILE] = state_tables.pack_discards(self.discards)
         if self.backlog:
             tables.update(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.owed), strict=True))
         return tables
@@ -127,7 +133,7 @@ class Carried:
             "floor": sorted(self.floor.items()),
             "stamps": [[slot, sorted(stamp.items())] for slot, stamp in sorted(self.stamps.items())],
             "ended": sorted(self.ended), "has_subscriptions": self.has_subscriptions,
-            "reported": sorted(self.reported), "counted": self.counted.plain(),
+            "reported": sorted(self.reported), "counted": self.counted.plain(), "discards_since": self.discards.since,
             "tables": {name: table.digest for name, table in tables.items()},
         }  # fmt: skip
         return json.dumps(plain, separators=(",", ":")) + "\n"
@@ -140,8 +146,9 @@ class Carried:
             raise ValueError("unknown state format")
         is_old = plain["schema"] == old_states.SCHEMA
         digests = plain.get("backlog", {}) if is_old else plain["tables"]
-        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, *BACKLOG_FILES)
+        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, DISCARDS_FILE, *BACKLOG_FILES)
         tables = {name: _table(read, name, digests[name]) for name in names if name in digests}
+        discards_since = int(plain["discards_since"]) if "discards_since" in plain else span(plain["day"])[1]
         return cls(
             day=plain["day"],
             provisional=plain["provisional"],
@@ -156,6 +163,7 @@ class Carried:
             has_subscriptions=plain.get("has_subscriptions", not plain["floor"]),
             reported=frozenset(plain["reported"]),
             backlog=Backlog(*(tables[name] for name in BACKLOG_FILES)) if tables.keys() & BACKLOG_FILES else None,
+            discards=state_tables.unpack_discards(tables.get(DISCARDS_FILE), discards_since),
             **(old_states.host_fields(plain) if is_old else _host_fields(plain, tables)),
         )
 

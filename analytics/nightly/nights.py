@@ -34,6 +34,8 @@ from roamcast.analytics.nightly.carried import Carried, Log
 from roamcast.analytics.nightly.overtaking import overtaken
 from roamcast.analytics.nightly.settling import given_up, settled
 
+_NOTICES = ("discontinuity", "gap_unexplained")
+
 
 @dataclass(frozen=True, slots=True)
 class Night:
@@ -120,12 +122,14 @@ def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MAR
     fresh = [
         row
         for row, key in zip(findings, keys, strict=True)
-        if row["severity"] == UNDECIDED or not folded.get(key, {key}) <= carried.reported
+        if row["severity"] == UNDECIDED or is_new_notice(row, report) or not folded.get(key, {key}) <= carried.reported
     ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
     state = replace(settled(report, carried, day), reported=frozenset(keys).union(*folded.values()))
     counted = counted_after(report.workspace, report.options, report.loaded.segments, is_settled=not state.provisional)
-    return Night(_with_listed_names(report, source), replace(state, counted=counted))
+    report = _with_listed_names(report, source)
+    discards = carried.discards.after({(row["host"], row["began"]): row["new"] for row in report.discards})
+    return Night(report, replace(state, counted=counted, discards=discards))
 
 
 def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: int) -> Report:
@@ -149,6 +153,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
         doubts=carried.doubts,
         has_subscriptions=carried.has_subscriptions,
         counted=carried.counted,
+        discards=carried.discards,
         sizes=source.sizes,
     )
     return judge(workspace, loaded, options, source.doubts)
@@ -166,6 +171,11 @@ def key_of(finding: Mapping[str, Any]) -> str:
     names = ("kind", "severity", "host", "slot", "n", "other_slot", "other_n")
     where = 0 if finding["host"] or finding["kind"] == "facts_differ" else finding["station"]
     return _digest([where, *(finding[name] for name in names)])
+
+
+def is_new_notice(finding: Mapping[str, Any], report: Report) -> bool:
+    """Return whether a finding is about a gap notice that no earlier night has seen. A host's notices share one key."""
+    return finding["kind"] in _NOTICES and finding["wall"] >= report.options.unjudged_from
 
 
 def _folded_keys(report: Report) -> dict[str, set[str]]:

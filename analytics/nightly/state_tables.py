@@ -10,6 +10,7 @@ import pyarrow as pa
 
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import Packed
+from roamcast.analytics.model.discards import COUNTS, Discards
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.options import LastSend, Mark
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
@@ -94,6 +95,16 @@ def pack_doubts(doubts: Sequence[Doubt]) -> Packed:
 def unpack_doubts(table: Packed | None) -> tuple[Doubt, ...]:
     """Reverse `pack_doubts`."""
     return tuple(Doubt(**row) for row in _rows(table))
+
+
+def pack_discards(discards: Discards) -> Packed:
+    """Return one row per absence."""
+    return _packed(discards.rows(), COUNTS)
+
+
+def unpack_discards(table: Packed | None, since: int) -> Discards:
+    """Reverse `pack_discards`."""
+    return Discards.of(_rows(table), since)
 
 
 def _packed(rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> Packed:

@@ -43,7 +43,15 @@ def exposition(days: Mapping[str, Day]) -> bytes:
     gauge("messages", "The new messages of the latest day.", totals.messages)
     gauge("deliveries", "The deliveries of the latest day.", totals.deliveries)
     gauge("pending_deliveries", "The deliveries that were outstanding at the end of the latest day.", totals.pending)
-    latencies = {"50": totals.latency_p50_us, "99": totals.latency_p99_us}
-    seconds = {percentile: us / SECOND for percentile, us in latencies.items() if us is not None}
-    gauges("latency_seconds", "The latency of the latest day's deliveries.", "percentile", seconds)
+    if totals.discarded is not None:
+        gauge("discarded_messages", "The waiting messages that were discarded on the latest day.", totals.discarded)
+
+    def percentiles(name: str, about: str, p50_us: int | None, p99_us: int | None) -> None:
+        seconds = {label: us / SECOND for label, us in (("50", p50_us), ("99", p99_us)) if us is not None}
+        gauges(name, about, "percentile", seconds)
+
+    about = "The latency of the latest day's deliveries"
+    percentiles("latency_seconds", f"{about}.", totals.latency_p50_us, totals.latency_p99_us)
+    about += ", without the time for which hosts were offline."
+    percentiles("online_latency_seconds", about, totals.online_latency_p50_us, totals.online_latency_p99_us)
     return generate_latest(registry)

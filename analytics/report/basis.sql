@@ -1,7 +1,8 @@
 -- The events of the day whose cause no log shows (see basis.py).
 
 -- query restarted_clients if any('lifetimes', 'turn > 1 OR has_rejoined') or any('lost_events')
--- The incarnations that replace an earlier one. A journal has that before the new one has a session.
+-- One row for each incarnation that replaced an earlier one during the day. A journal shows that before the new one has
+-- a session.
 SELECT l.client FROM {{ ref('lifetimes') }} l JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
 WHERE (l.turn > 1 OR l.has_rejoined) AND s.wall >= {{ since }}
 {% if any('lost_events') %}
@@ -14,4 +15,5 @@ WHERE x.wall >= {{ since }}
 {% endif %}
 
 -- query gaps_after_loss if lost and any('gap_notices')
+-- One row, with the number of gap notices that only the loss of a station explains.
 SELECT count(*) AS count FROM {{ ref('gap_notices') }} WHERE reason = 'a station was lost' AND wall >= {{ since }}

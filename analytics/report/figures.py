@@ -6,7 +6,7 @@ They are made from the aggregates of figures.sql. Times are microseconds, and No
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -34,6 +34,7 @@ HOSTS = pa.schema(
         *((name, pa.int64()) for name in ("violations", "undecided", "pending", "deliveries", "p50_us", "p99_us")),
         *((name, pa.int64()) for name in ("handoffs", "gap_max_us")),
         ("why", pa.string()),
+        *((name, pa.int64()) for name in ("online_p50_us", "online_p99_us")),
     ]
 )
 """One row per host, the worst first. `why` is the first finding that decided its verdict."""
@@ -55,7 +56,9 @@ class Figures:
     def __init__(self, report: Report) -> None:
         self._report = report
         self._messages = report.workspace.fetch("message_counts")
-        self._moves = report.workspace.fetch("move_counts")
+        moves = report.workspace.fetch("move_counts")
+        self._moves = [row for row in moves if row["is_handoff"]]
+        self._reconnections = [row for row in moves if not row["is_handoff"]]
         self._gaps = report.workspace.fetch("gap_counts")
 
     # ---- totals ----
@@ -76,18 +79,26 @@ class Figures:
 
     def reconnections(self) -> int:
         """Return the number of sessions that continued one at the same station."""
-        return int(self._report.workspace.fetch("reconnection_count")[0]["count"])
+        return _totals(self._reconnections, "hour").total()
+
+    def discards(self) -> list[dict[str, Any]]:
+        """Return the host, cause, number and time of each backlog that was discarded, the largest first."""
+        names = self._report.roster.names
+        rows = [
+            {"host": names[row["client"]], "cause": row["cause"], "count": row["of_day"], "wall": row["wall"]}
+            for row in self._report.discards
+            if row["of_day"]
+        ]
+        return sorted(rows, key=lambda row: (-row["count"], row["host"], row["wall"]))
 
     def latency(self) -> dict[str, Any]:
         """Return the latencies of all deliveries."""
-        _, bucket, count = self._latencies("hour")
-        found = spread(np.zeros_like(bucket), bucket, count, 1)
+        found = self._spreads("hour", np.zeros_like, 1)
         return {
-            "deliveries": int(found.count[0]),
-            "negative": int(found.negative[0]),
-            "p50_us": rounded(found.p50[0]),
-            "p99_us": rounded(found.p99[0]),
-            "histogram": bars(bucket, count),
+            **_delivery_columns(found, 0),
+            "negative": int(found[0].negative[0]),
+            "histogram": bars(*self._latencies("hour")[1:]),
+            "online_histogram": bars(*self._latencies("hour", is_online=True)[1:]),
         }
 
     def gaps(self) -> dict[str, Any]:
@@ -105,8 +116,7 @@ class Figures:
 
     def by_hour(self) -> list[dict[str, Any]]:
         """Return the 24 hours of the day. A run over several days adds them up."""
-        hour, bucket, count = self._latencies("hour")
-        latency = spread(hour % HOURS, bucket, count, HOURS)
+        latency = self._spreads("hour", lambda hour: hour % HOURS, HOURS)
         gaps = spread(*self._gap_histograms(), HOURS)
         sent, moved, longest = _totals(self._messages, "hour"), _totals(self._moves, "hour"), self._longest("hour")
         return [
@@ -141,7 +151,8 @@ class Figures:
         gone = set(roster.cuts) - {row["slot"] for row in roster.closures if row["wall"] >= since}
         gone -= {*(file["slot"] for file in self.files), *self._latencies("home")[0].tolist()}
         slots = sorted(({*names, *roster.slots} - gone | set(more)) - {0})
-        home, relay = (self._station_spread(subject, slots) for subject in ("home", "station"))
+        home = self._spreads("home", lambda slot: np.searchsorted(slots, slot), len(slots))
+        relay, _ = self._spreads("station", lambda slot: np.searchsorted(slots, slot), len(slots))
         arrived, left, longest = (
             _totals(self._moves, "station"),
             _totals(self._moves, "former"),
@@ -170,10 +181,6 @@ class Figures:
             )
         return rows
 
-    def _station_spread(self, subject: str, slots: Sequence[int]) -> Spread:
-        slot, bucket, count = self._latencies(subject)
-        return spread(np.searchsorted(slots, slot), bucket, count, len(slots))
-
     # ---- hosts ----
 
     @cached_property
@@ -182,15 +189,14 @@ class Figures:
         rows = self._report.hosts.to_pylist()
         index = {row["host"]: number for number, row in enumerate(rows)}
         host_of = np.array([index[name] for name in self._report.roster.names], np.int64)
-        client, bucket, count = self._latencies("client")
-        latency = spread(host_of[client], bucket, count, len(rows))
+        latency = self._spreads("client", lambda client: host_of[client], len(rows))
         for number, row in enumerate(rows):
             row |= _delivery_columns(latency, number) | {"handoffs": 0, "gap_max_us": None}
         for mover, moves in _totals(self._moves, "client").items():
             rows[host_of[mover]]["handoffs"] += moves
         for mover, gap in self._longest("client").items():
             rows[host_of[mover]]["gap_max_us"] = max(gap, rows[host_of[mover]]["gap_max_us"] or 0)
-        rows.sort(key=lambda row: (-row["violations"], -row["undecided"], -(row["p99_us"] or 0)))
+        rows.sort(key=lambda row: (-row["violations"], -row["undecided"], -(row["online_p99_us"] or 0)))
         return pa.Table.from_pylist(rows, HOSTS)
 
     def hosts(self, worst: int, slowest: int) -> dict[str, Any]:
@@ -198,29 +204,34 @@ class Figures:
         rows = self.host_table.to_pylist()
         verdicts = Counter(row["verdict"] for row in rows)
         active = [row for row in rows if row["deliveries"]]
-        timed = [
-            row for row in [row for row in active if row["deliveries"] >= FEW] or active if row["p99_us"] is not None
-        ]
-        timed.sort(key=lambda row: (-row["p99_us"], row["host"]))
-        p99 = [row["p99_us"] for row in timed]
+        busy = [row for row in active if row["deliveries"] >= FEW] or active
+        p99, slowest_hosts = _ranking(busy, "", slowest)
+        online_p99, slowest_online = _ranking(busy, "online_", slowest)
         return {
             **{verdict: verdicts[verdict] for verdict in (CLEAN, VIOLATED, UNDECIDED)},
             "pending": sum(row["pending"] for row in rows),
             "active": len(active),
-            "p99_us": {"median": p99[len(p99) // 2] if p99 else None, "max": max(p99, default=None)},
+            "p99_us": p99,
+            "online_p99_us": online_p99,
             "worst": rows[:worst],
-            "slowest": [
-                {key: row[key] for key in ("host", "deliveries", "p50_us", "p99_us")} for row in timed[:slowest]
-            ],
+            "slowest": slowest_hosts,
+            "slowest_online": slowest_online,
         }
 
     # ---- aggregates ----
 
-    def _latencies(self, subject: str) -> tuple[Ints, Ints, Ints]:
+    def _latencies(self, subject: str, *, is_online: bool = False) -> tuple[Ints, Ints, Ints]:
         """Return the columns id, bucket and count of one kind of histogram."""
-        latencies = self._report.latencies
-        chosen = latencies.filter(pc.equal(latencies.column("of"), subject))
+        rows = self._report.histograms
+        chosen = rows.filter(
+            pc.and_(pc.equal(rows.column("of"), subject), pc.equal(rows.column("is_online"), is_online))
+        )
         return tables.column(chosen, "id"), tables.column(chosen, "bucket"), tables.column(chosen, "count")
+
+    def _spreads(self, subject: str, group_of: Callable[[Ints], Ints], groups: int) -> tuple[Spread, Spread]:
+        """Return the latencies with and without the time offline. `group_of` maps the histograms' ids to groups."""
+        whole, online = (self._latencies(subject, is_online=is_online) for is_online in (False, True))
+        return spread(group_of(whole[0]), *whole[1:], groups), spread(group_of(online[0]), *online[1:], groups)
 
     def _gap_histograms(self) -> tuple[Ints, Ints, Ints]:
         rows = [row for row in self._gaps if row["hour"] is not None]
@@ -241,9 +252,23 @@ def _totals(rows: Iterable[Row], key: str) -> Counter[int]:
     return totals
 
 
-def _delivery_columns(latency: Spread, index: int) -> dict[str, Any]:
+def _ranking(rows: Sequence[Row], prefix: str, length: int) -> tuple[dict[str, int | None], list[Row]]:
+    """Return the median and the highest p99 of some hosts, and the slowest ones. `prefix` selects the percentiles."""
+    p50, p99 = f"{prefix}p50_us", f"{prefix}p99_us"
+    timed = sorted((row for row in rows if row[p99] is not None), key=lambda row: (-row[p99], row["host"]))
+    values = [row[p99] for row in timed]
+    return (
+        {"median": values[len(values) // 2] if values else None, "max": max(values, default=None)},
+        [{key: row[key] for key in ("host", "deliveries", p50, p99)} for row in timed[:length]],
+    )
+
+
+def _delivery_columns(spreads: tuple[Spread, Spread], index: int) -> dict[str, Any]:
+    latency, online = spreads
     return {
         "deliveries": int(latency.count[index]),
         "p50_us": rounded(latency.p50[index]),
         "p99_us": rounded(latency.p99[index]),
+        "online_p50_us": rounded(online.p50[index]),
+        "online_p99_us": rounded(online.p99[index]),
     }

@@ -265,6 +265,12 @@ KINDS: dict[str, Kind] = {
     "logs_given_up": Kind(
         "Not waited for any longer", "Logs have been missing for a week, so the audit continues without them.", _LATE
     ),
+    "discarded": Kind(
+        "Discarded",
+        "Messages waited for a host when it expired, left or was revoked or erased, or changed its device.",
+        "The senders are not told. The table `warehouse/discards` lists the messages. If hosts expire too soon, raise "
+        "`away-max` or `spool-bytes-max`.",
+    ),
     "discontinuity": Kind(
         "Notified of a gap", "A host was notified, for a valid reason, that messages were discarded.", _NOTE, SESSION
     ),

@@ -1,63 +1,65 @@
-"""The parts that the audit's HTML pages share. Arguments are HTML unless they are called names."""
+"""The rendering of the audit's HTML pages from the templates in this package, which escape every value."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+import unicodedata
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cache
 from importlib.resources import files
+from typing import Any
 
-from roamcast.analytics.report.proof import name
+from jinja2 import Environment, FunctionLoader, StrictUndefined
 
-NOTHING = "Nothing was delivered."
+from roamcast.analytics.report import words
 
-ICONS = {
-    "clean": '<circle cx="24" cy="24" r="20"/><path d="M15 25l6.5 6.5L34 18"/>',
-    "violated": '<path d="M16 4h16l12 12v16L32 44H16L4 32V16z"/><path d="M17 17l14 14M31 17L17 31"/>',
-    "undecided": '<path d="M24 5L45 42H3z"/><path d="M24 19v11M24 36v.5"/>',
-}
-"""The icon of each verdict. They differ in shape as well as in colour."""
+LATENCY_KEYS = {"p50": "p50 online", "p99": "p99 online", "offline": "p99 with time offline"}
+"""The lines of a chart of latencies, by CSS class."""
 
 
-def document(title: str, group_name: str, period: str, body: str) -> str:
+@dataclass(frozen=True, slots=True)
+class Figure:
+    """A chart with its caption."""
+
+    title: str
+    note: str
+    svg: str
+    """From plots.py, whose XML writer has escaped the text in it. Empty if there is nothing to draw."""
+    keys: tuple[tuple[str, str], ...] = ()
+    """The legend, as (CSS class, text)."""
+    nothing: str = "Nothing was delivered."
+    """What stands in place of an empty chart."""
+
+
+def render(template: str, **values: Any) -> str:
     """Return a page that has no scripts and loads nothing."""
-    css = (files(__package__) / "page.css").read_text("utf-8")
-    policy = "default-src 'none'; style-src 'unsafe-inline'"
-    return (
-        '<!DOCTYPE html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
-        f'<meta http-equiv="Content-Security-Policy" content="{policy}">\n'
-        '<meta name="viewport" content="width=device-width, initial-scale=1">\n'
-        f"<title>{title} – Roamcast audit</title>\n<style>\n{css}</style>\n</head>\n"
-        f'<body>\n<main>\n<div class="top"><span>Roamcast delivery audit · group {name(group_name)}</span>'
-        f"<span>{period}</span></div>\n{body}</main>\n</body>\n</html>\n"
+    return _templates().get_template(template).render(values)
+
+
+@cache
+def _templates() -> Environment:
+    templates = Environment(
+        loader=FunctionLoader(lambda name: (files(__package__) / name).read_text("utf-8")),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        keep_trailing_newline=True,
     )
+    formats = (words.count, words.counted, words.duration, words.instant, words.share, words.shown, words.sentence)
+    templates.filters |= {format.__name__: format for format in formats}
+    templates.filters |= {"around_code": _around_code, "around_names": _around_names}
+    templates.globals["NAME_MAX"] = words.NAME_MAX
+    return templates
 
 
-def banner(verdict: str, sentence: str) -> str:
-    """Return the box with which a page opens."""
-    return (
-        f'<section class="verdict {verdict}"><svg viewBox="0 0 48 48" aria-hidden="true" '
-        f'xmlns="http://www.w3.org/2000/svg">{ICONS[verdict]}</svg><h1>{verdict.capitalize()}</h1>'
-        f"<p>{sentence}</p></section>"
-    )
+def _around_code(text: str) -> list[str]:
+    """Split the audit's own text, so that every second part is a command that stood in backticks."""
+    return re.split(r"`([^`]+)`", text)
 
 
-def key(style: str, text: str) -> str:
-    """Return an entry of a legend."""
-    return f'<span class="key"><i class="{style}"></i>{text}</span>'
-
-
-def figure(title: str, note: str, svg: str, nothing: str = NOTHING) -> str:
-    """Return a chart with its caption, or the text `nothing` if `svg` is empty."""
-    inside = svg or f'<p class="none">{nothing}</p>'
-    return f'<figure class="sheet"><figcaption>{title} <span>{note}</span></figcaption>{inside}</figure>\n'
-
-
-def table(head: Sequence[str], rows: Sequence[Sequence[str]], left: int = 1) -> str:
-    """Return a table of HTML cells. The first `left` columns and cells that begin with ¶ are aligned as text."""
-
-    def cell(i: int, text: str, tag: str) -> str:
-        style = ' class="left wrap"' if text.startswith("¶") else ' class="left"' if i < left else ""
-        return f"<{tag}{style}>{text.removeprefix('¶')}</{tag}>"
-
-    top = "".join(cell(i, text, "th") for i, text in enumerate(head))
-    body = "".join("<tr>" + "".join(cell(i, text, "td") for i, text in enumerate(row)) + "</tr>" for row in rows)
-    return f'<div class="sheet scroll"><table><thead><tr>{top}</tr></thead><tbody>{body}</tbody></table></div>'
+def _around_names(text: str, names: Iterable[str]) -> list[str]:
+    """Split a text, so that every second part is a right-to-left name, which could reorder its surroundings."""
+    found = [name for name in names if any(unicodedata.bidirectional(sign) in ("R", "AL") for sign in name)]
+    return re.split(f"({'|'.join(map(re.escape, found))})", text) if found else [text]

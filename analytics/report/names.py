@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.ids import topic_text
 from roamcast.analytics.report.words import NAME_MAX, listed, shown
 from roamcast.middleware.model.rows import HOST_BITS, PRESENCE, PRESENCE_PREFIX, WILDCARD
 from roamcast.middleware.model.topics import HOST_PLACEHOLDER
@@ -58,6 +59,10 @@ class Names:
         if not (name := self.stations.get(slot)):
             return str(slot)
         return shown(name, NAME_MAX) + (f" (slot {slot})" if self._uses[name] > 1 or name.isdigit() else "")
+
+    def topic(self, number: int) -> str:
+        """Return a topic in words, such as "topic news"."""
+        return self.in_text(topic_text(number))
 
     def in_text(self, witness: str) -> str:
         """Return the text of a finding with names in place of numbers, as far as they are known."""

@@ -11,12 +11,14 @@ from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.kinds import kind_of
-from roamcast.analytics.report.words import counted, duration, share, shown
+from roamcast.analytics.report.words import counted, duration, sentence, share, shown
 
 HOSTS = 10
 NAME_MAX = 24
 LINES = 20
 """Of the list of what is missing, and stations."""
+
+UNPUBLISHED = "Nothing was written, because the day precedes all logs and all audited days. Check --date."
 
 
 def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
@@ -28,7 +30,9 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     parts.append(f"Evidence: {summary['evidence']['sentence']}")
     if summary["provisional"]:
         parts.append("Provisional: the day is judged again when the missing logs have come.")
-    parts += _violations(summary)
+    if not summary["published"]:
+        parts.append(UNPUBLISHED)
+    parts += _findings(summary)
     parts += _missing(summary)
     parts += _unchecked(summary["coverage"])
     parts += _ignored(summary)
@@ -52,12 +56,17 @@ def missing(summary: Mapping[str, Any]) -> list[str]:
     return [each["witness"] for each in summary["missing"]["list"]]
 
 
-def _violations(summary: Mapping[str, Any]) -> list[str]:
+def _findings(summary: Mapping[str, Any]) -> list[str]:
     made = []
     for group in summary["findings"]:
-        if group["severity"] == VIOLATION:
+        if group["severity"] == VIOLATION or group["kind"] in ("discarded", "discontinuity"):
             made += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {group['count']:,}):"]
-            made += [f"  {each['witness']}" for each in group["examples"][:3]]
+            for each in group["examples"][:3]:
+                made += (
+                    [f"  {sentence(each['lead'])}", f"    {each['witness']}"]
+                    if each["lead"]
+                    else [f"  {each['witness']}"]
+                )
             made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
     return made
 
@@ -89,13 +98,14 @@ def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:
     if not rows:
         return []
     head = (
-        "\nstation", "\ndeliveries", "latency\np50", "latency\np99", "handoffs\nin", "handoffs\nout",
+        "\nstation", "\ndeliveries", "online\np50", "online\np99", "with offline\np99", "handoffs\nin", "handoffs\nout",
         "longest\nhandoff gap", "segments\nclosed", "segments\nopen", "segments\nbad",
     )  # fmt: skip
     cells = [
         (
             f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(), f"{row['deliveries']:,}",
-            duration(row["p50_us"]), duration(row["p99_us"]), f"{row['handoffs_in']:,}", f"{row['handoffs_out']:,}",
+            duration(row["online_p50_us"]), duration(row["online_p99_us"]), duration(row["p99_us"]),
+            f"{row['handoffs_in']:,}", f"{row['handoffs_out']:,}",
             duration(row["gap_max_us"]), f"{row['segments_closed']:,}", f"{row['segments_open']:,}",
             f"{row['segments_bad']:,}",
         )
@@ -125,11 +135,21 @@ def _live(rows: Sequence[Mapping[str, Any]]) -> list[str]:
 def _hosts(rows: Sequence[Mapping[str, Any]]) -> list[str]:
     if not rows:
         return []
-    head = ("worst hosts", "verdict", "violations", "undecided", "deliveries", "p99", "longest gap")
+    head = (
+        "worst hosts",
+        "verdict",
+        "violations",
+        "undecided",
+        "deliveries",
+        "online p99",
+        "with offline",
+        "longest gap",
+    )
     cells = [
         (
             shown(row["host"], NAME_MAX), row["verdict"], f"{row['violations']:,}", f"{row['undecided']:,}",
-            f"{row['deliveries']:,}", duration(row["p99_us"]), duration(row["gap_max_us"]),
+            f"{row['deliveries']:,}", duration(row["online_p99_us"]), duration(row["p99_us"]),
+            duration(row["gap_max_us"]),
         )
         for row in rows[:HOSTS]
     ]  # fmt: skip

@@ -57,6 +57,19 @@ class Spot:
 
 
 @dataclass(frozen=True, slots=True)
+class Sending:
+    """Who sent a message, and when."""
+
+    host: str
+    """Empty if the station itself sent it."""
+    station: int
+    wall: int
+    kind: int = -1
+    addressee: int = 0
+    """With `kind`, as in the log entry. Station mail and live messages have neither."""
+
+
+@dataclass(frozen=True, slots=True)
 class _Request:
     """Something to look up; a row of the relation `wanted`."""
 
@@ -101,8 +114,24 @@ class Positions:
 
     def sender_of(self, finding: Mapping[str, Any]) -> str:
         """Return the name of the host that sent the message of one of the findings, or "" if none is known."""
-        rows = [row for request in _requests(finding) if request.what == "sender" for row in self._answers[request]]
-        return self._host(rows[0]["client"]) if rows else ""
+        rows = self._answers.get(_Request("sender", slot=finding["slot"], n=finding["n"]), [])
+        is_entry = kind_of(finding["kind"]).place not in (MAIL, LIVE)
+        return self._host(rows[0]["client"]) if is_entry and rows and rows[0]["client"] is not None else ""
+
+    def sending_of(self, finding: Mapping[str, Any], prefix: str = "") -> Sending | None:
+        """Return how the message of one of the findings was sent, if a log has that. "other_" selects its other one."""
+        place, slot, n = kind_of(finding["kind"]).place, finding[f"{prefix}slot"], finding[f"{prefix}n"]
+        if place in (MAIL, LIVE):
+            rows = [
+                row for row in self._answers[_Request(place, finding["station"], slot=slot, n=n)] if not row["step"]
+            ]
+        else:
+            rows = self._answers[_Request("sender", slot=slot, n=n)]
+        if not rows:
+            return None
+        row = rows[0]
+        host = "" if row.get("client") is None else self._host(row["client"])
+        return Sending(host, slot, row["wall"], row.get("kind", -1), row.get("addressee", 0))
 
     def _spots(self, request: _Request) -> Iterator[Spot]:
         rows = self._answers[request]
@@ -180,6 +209,6 @@ def _requests(finding: Mapping[str, Any]) -> Iterator[_Request]:
     yield from (
         _Request("entry", each["slot"], remark="sent, in the order of its own station", **each) for each in named
     )
+    yield from (_Request("sender", **each) for each in named)
     if message["slot"]:
-        yield _Request("sender", **message)
         yield _Request("entry", **message)  # shown only if nothing else is found, as if its own station lacks it

@@ -1,7 +1,8 @@
 -- The log events behind the findings that the report shows. positions.py lists what it needs in `wanted`, by `request`.
 
 -- query located_orders
--- An entry at a position of a station's order, or by id. Station 0 stands for every station.
+-- One row for each event that shows a wanted entry in a station's order, found by position or by id. Station 0 stands
+-- for every station.
 SELECT w.request, o.station, o.seg, o.off, o.wall, o.id, o.position
 FROM {{ ref('wanted') }} w JOIN {{ ref('orders') }} o ON o.station = w.station AND o.position = w.place
 WHERE w.what = 'position'
@@ -11,18 +12,21 @@ FROM {{ ref('wanted') }} w JOIN {{ ref('orders') }} o ON o.id = {{ id('w.slot', 
 WHERE w.what = 'entry' AND w.station IN (0, o.station)
 
 -- query located_senders
-SELECT w.request, x.client
+-- One row for each wanted message: who sent it, to whom, and when.
+SELECT w.request, if(x.is_sent, x.client, NULL) AS client, x.kind, x.addressee, x.sent_at AS wall
 FROM {{ ref('wanted') }} w JOIN {{ ref('known_entries') }} x ON x.id = {{ id('w.slot', 'w.n') }}
-WHERE w.what = 'sender' AND x.is_sent
+WHERE w.what = 'sender'
 
 -- query located_sessions
+-- One row for each event that begins a wanted session.
 SELECT w.request, s.station, s.seg, s.off, s.wall
 FROM {{ ref('wanted') }} w JOIN {{ ref('logged_sessions') }} s ON s.client = w.client AND s.epoch = w.place
 WHERE w.what = 'session'
 
 -- query located_receipts
--- What shows that a client received an entry at a place, or for the first time if `place` is 0: a row of its journal,
--- or a row of an order or a spool with the acknowledgement. For a `cause`, the client is the sender of the later entry.
+-- One row for each event that shows that a client received an entry at a place, or for the first time if `place` is 0:
+-- a row of its journal, or a row of an order or a spool with the acknowledgement. For a `cause`, the client is the
+-- sender of the later entry.
 WITH asked AS (
     SELECT request, client, slot, n, place FROM {{ ref('wanted') }} WHERE what = 'receipt'
     UNION ALL
@@ -55,6 +59,7 @@ FROM received r JOIN {{ ref('journal_rows') }} g ON g.client = r.client AND g.id
 {% endif %}
 
 -- query located_mail
+-- One row for each posting and each arrival of wanted station mail.
 SELECT w.request, p.slot AS station, p.seg, p.off, p.wall, 0 AS step,
     concat('posted to station ', p.addressee) AS happening
 FROM {{ ref('wanted') }} w JOIN {{ ref('posts') }} p ON p.slot = w.slot AND p.n = w.n
@@ -65,10 +70,12 @@ FROM {{ ref('wanted') }} w JOIN {{ ref('arrivals') }} a ON a.slot = w.slot AND a
 WHERE w.what = 'mail'
 
 -- query located_live
-SELECT w.request, a.slot AS station, a.seg, a.off, a.wall, 0 AS step, concat('taken by station ', a.slot) AS happening
+-- One row for each acceptance of a wanted live message, and for each of its deliveries by a station.
+SELECT w.request, a.slot AS station, a.seg, a.off, a.wall, 0 AS step, concat('taken by station ', a.slot) AS happening,
+    a.client
 FROM {{ ref('wanted') }} w JOIN {{ ref('accepted') }} a ON a.slot = w.slot AND a.stamp = w.n
 WHERE w.what = 'live'
 UNION ALL
-SELECT w.request, h.station, h.seg, h.off, h.wall, 1, concat('handed down by station ', h.station)
+SELECT w.request, h.station, h.seg, h.off, h.wall, 1, concat('handed down by station ', h.station), NULL
 FROM {{ ref('wanted') }} w JOIN {{ ref('handed') }} h ON h.slot = w.slot AND h.stamp = w.n
 WHERE w.what = 'live' AND w.station IN (0, h.station)

@@ -13,6 +13,7 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import WHOLE
+from roamcast.analytics.model.discards import CAUSES as DISCARD_CAUSES
 from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.ids import split_place
 from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATION
@@ -23,11 +24,12 @@ from roamcast.analytics.report.basis import basis
 from roamcast.analytics.report.coverage import coverage
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
+from roamcast.analytics.report.leads import lead
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
 from roamcast.analytics.report.reopened import Reopened, with_reopened
-from roamcast.analytics.report.words import counted, listed, shown
+from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
 
@@ -79,7 +81,7 @@ def summary(
     stations = figures.by_station(row["station"] for row in missing)
     hosts = figures.hosts(WORST, SLOWEST)
     hosts["worst"] = [row | {"why": names.in_text(row["why"])} for row in hosts["worst"]]
-    latency = figures.latency()
+    latency, discards = figures.latency(), figures.discards()
     made = {
         "schema": SCHEMA,
         "day": about.day,
@@ -88,10 +90,12 @@ def summary(
         "evidence": basis(report),
         "coverage": coverage(report, names, latency["deliveries"], is_waiting=night.state.provisional),
         "provisional": night.state.provisional,
+        "published": True,
         "counts": {
             "messages": figures.messages(),
             "deliveries": latency["deliveries"],
             "expired": figures.expired(),
+            "discarded": sum(row["count"] for row in discards),
             "hosts": report.hosts.num_rows,
             "hosts_active": hosts["active"],
             "stations": len(stations),
@@ -102,7 +106,8 @@ def summary(
             "findings": {severity: _by_kind(rows, severity) for severity in (VIOLATION, UNDECIDED, INFO)},
         },
         "missing": _missing(missing, remedies, awaited_stations(report.doubts) if night.state.provisional else ()),
-        "findings": _groups(rows, report, remedies),
+        "findings": _groups(rows, report, remedies, names),
+        "discards": [row | {"host": shown(row["host"])} for row in discards[:EXAMPLES]],
         "stations": stations,
         "live": live.by_station(report),
         "hosts": {name: value for name, value in hosts.items() if name not in ("active", "pending")},
@@ -112,7 +117,7 @@ def summary(
         "settled": retention.settled(night),
         "run": {**asdict(about), "reopened": list(about.reopened)},
     }
-    made["sentence"] = _sentence(made, rows, names)
+    made["sentence"] = _sentence(made, rows, names, _discarded(discards))
     made = with_reopened(made, reopened)
     if secrets_of(about.logs):
         made = _without_url_secrets(made)
@@ -158,7 +163,9 @@ def _capped(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     return made
 
 
-def _groups(rows: Iterable[Mapping[str, Any]], report: Report, remedies: Remedies) -> list[dict[str, Any]]:
+def _groups(
+    rows: Iterable[Mapping[str, Any]], report: Report, remedies: Remedies, names: Names
+) -> list[dict[str, Any]]:
     """Return the findings grouped by severity and kind, violations first."""
     by: dict[tuple[str, str], list[Mapping[str, Any]]] = defaultdict(list)
     for row in rows:
@@ -169,7 +176,7 @@ def _groups(rows: Iterable[Mapping[str, Any]], report: Report, remedies: Remedie
         {
             "kind": kind, "severity": severity, "count": sum(row["count"] for row in mine), "rows": len(mine),
             "hosts": len({row["host"] for row in mine} - {""}), "remedy": remedies.of(mine),
-            "examples": [_example(row, positions) for row in mine[:EXAMPLES]],
+            "examples": [{"lead": lead(row, positions, names), **_example(row, positions)} for row in mine[:EXAMPLES]],
         }
         for (severity, kind), mine in sorted(by.items(), key=lambda item: (order.index(item[0][0]), item[0][1]))
     ]  # fmt: skip
@@ -201,7 +208,7 @@ def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
 # ---- the sentence ----
 
 
-def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
+def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names, discarded: str) -> str:
     counts = made["counts"]
     when = "In all these logs" if made["day"] == WHOLE else f"On {made['day']}"
     sent = sum(counts["messages"].values())
@@ -212,12 +219,15 @@ def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names:
     if counts["expired"]:
         traffic += f"; {counted(counts['expired'], 'delivery', 'deliveries')} expired"
     if made["verdict"] == CLEAN:
+        if discarded:
+            return f"{when} the stations discarded {discarded}. No guarantee was broken: {traffic}."
         if not (counts["deliveries"] or counts["expired"] or sent):
             return f"{when} nothing was sent or delivered, and nothing is wrong."
         return f"{when} nothing was lost, doubled or out of order: {traffic}."
+    also = f" The stations also discarded {discarded}." if discarded else ""
     if made["verdict"] == VIOLATED:
-        return _violated(when, made, rows, names)
-    return f"{when} no violation was found, but the evidence is incomplete: {_why(made)}."
+        return _violated(when, made, rows, names) + also
+    return f"{when} no violation was found, but the evidence is incomplete: {_why(made)}.{also}"
 
 
 def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
@@ -231,9 +241,25 @@ def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, An
     at = f", at {' and at '.join(places)}" if places else ""
     first = f": {what}"
     if len(broken) == 1:
-        at, first = "", f": {shown(broken[0]['witness'], 300)}"
+        [example] = made["findings"][0]["examples"]
+        witness = shown(example["witness"], 300)
+        at, first = "", f": {example['lead']}. The logs show that {witness}" if example["lead"] else f": {witness}"
     more = f" Evidence is missing, too, so there may be more: {_why(made)}." if _missing_at(made) else ""
     return f"{when} there {'was' if total == 1 else 'were'} {counted(total, 'violation')}{at}{first}.{more}"
+
+
+def _discarded(discards: Sequence[Mapping[str, Any]]) -> str:
+    """Return the number of discarded messages in words that name the first three hosts, or nothing."""
+    if not discards:
+        return ""
+    total = sum(row["count"] for row in discards)
+    parts = [
+        f"{row['count']:,} for {shown(row['host'], NAME_MAX)} (the host {DISCARD_CAUSES[row['cause']]})"
+        for row in discards[:3]
+    ]
+    if rest := discards[3:]:
+        parts.append(f"{sum(row['count'] for row in rest):,} in {counted(len(rest), 'other backlog')}")
+    return f"{counted(total, 'waiting message')}: {listed(parts)}"
 
 
 def _some(noun: str, names: list[str]) -> str:

@@ -15,7 +15,7 @@ from roamcast.analytics.engines.interface import Engine, Row
 from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.model.ids import place_text, topic_text
+from roamcast.analytics.model.ids import place_text
 from roamcast.analytics.model.kept_tables import FOR_TIMELINES
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
@@ -172,7 +172,7 @@ class Timelines:
         for row in fetch("host_handoffs"):
             yield _Event(row["wall"], row["station"], f"is handed off to {self._station(row['to'])}", rank=2)
         for row in fetch("host_ends"):
-            what = f"subscription to {self._topic(row['topic'])}" if row["slot"] else "subscriptions"
+            what = f"subscription to {self._names.topic(row['topic'])}" if row["slot"] else "subscriptions"
             yield _Event(row["wall"], row["station"], f"loses its {what}")
         for row in fetch("host_sessions"):
             remarks = (
@@ -207,7 +207,7 @@ class Timelines:
     def _described(self, entry: Row) -> str:
         kind, addressee = entry["kind"], entry["addressee"]
         if kind in PRESENCE_KINDS:
-            return f"{self._topic(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
+            return f"{self._names.topic(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
         if entry["scope"] is None:
             known = kind in CONTROL_ENTRIES
             return f"a control entry, {Kind(kind).name} ({CONTROL_ENTRIES[kind]})" if known else "a control entry"
@@ -215,18 +215,15 @@ class Timelines:
             Kind.BROADCAST: "a broadcast",
             Kind.MAIL: f"a direct message to {self._hosts.get(addressee, f'#{addressee}')}",
             Kind.REFUSED: "a refused message",
-            Kind.SUB: f"a subscription to {self._topic(addressee)}",
-            Kind.UNSUB: f"an unsubscription from {self._topic(addressee)}",
-            Kind.NOSUB: f"a refused subscription to {self._topic(addressee)}",
-        } | dict.fromkeys(TOPIC_KINDS, f"a message on {self._topic(addressee)}")
+            Kind.SUB: f"a subscription to {self._names.topic(addressee)}",
+            Kind.UNSUB: f"an unsubscription from {self._names.topic(addressee)}",
+            Kind.NOSUB: f"a refused subscription to {self._names.topic(addressee)}",
+        } | dict.fromkeys(TOPIC_KINDS, f"a message on {self._names.topic(addressee)}")
         return f"{what[kind]}, number {entry['number']} of {shown(entry['sender'] or 'an unknown host', NAME_MAX)}"
 
     def _findings(self, rows: Sequence[Row]) -> str:
         lines = [f"  {row['kind']} ({row['severity']}): {shown(self._names.in_text(row['witness']))}" for row in rows]
         return "\n".join(["Findings:", *lines]) if lines else "No findings."
-
-    def _topic(self, number: int) -> str:
-        return self._names.in_text(topic_text(number))
 
     def _station(self, slot: int) -> str:
         return self._names.station(slot) if slot in self._names.stations else f"station {slot}"

@@ -2,7 +2,7 @@
 -- engine.
 
 -- view stored_entries
--- Each entry with its audience, as in derived/orders.sql.
+-- One row for each log entry, with its audience as in derived/orders.sql.
 SELECT m.*, c.name AS sender,
     CASE
         WHEN kind = {{ Kind.BROADCAST }} THEN {{ TO_ALL }}
@@ -16,7 +16,7 @@ SELECT m.*, c.name AS sender,
 FROM {{ ref('stored_messages') }} m LEFT JOIN {{ ref('stored_clients') }} c ON c.client = m.client
 
 -- table chosen_entries
--- The entry that was asked for, and the other entries of that message if it was resent.
+-- One row for each entry of the message that was asked for. It has several if it was resent.
 SELECT x.*
 FROM {{ ref('stored_entries') }} x
 SEMI JOIN (SELECT * FROM {{ ref('stored_messages') }} WHERE slot = {{ slot }} AND n = {{ n }}) asked
@@ -24,18 +24,21 @@ SEMI JOIN (SELECT * FROM {{ ref('stored_messages') }} WHERE slot = {{ slot }} AN
         AND {{ among('x.kind', SENT_KINDS) }} AND {{ among('asked.kind', SENT_KINDS) }})
 
 -- table chosen_orders
+-- One row for each position of those entries in a station's order.
 SELECT o.*, x.kind, x.scope, x.target, d.n IS NOT NULL AS is_duplicate
 FROM {{ ref('stored_orders') }} o JOIN {{ ref('chosen_entries') }} x USING (slot, n)
 LEFT JOIN {{ ref('stored_duplicates') }} d USING (station, slot, n)
 
 -- query message_entries
+-- One row for each entry of the message, oldest first.
 SELECT * FROM {{ ref('chosen_entries') }} ORDER BY wall, slot, n
 
 -- query message_orders
+-- One row for each position of the message in a station's order.
 SELECT * FROM {{ ref('chosen_orders') }} ORDER BY station, position
 
 -- query message_deliveries
--- `wall` is null for a delivery that no acknowledgement covers.
+-- One row for each delivery of the message. `wall` is null if no acknowledgement covers it.
 WITH delivered AS (
     SELECT DISTINCT r.client, r.epoch, r.station, o.position, r.acked
     FROM {{ with_via(ref('chosen_orders'), 'target') }} o
@@ -56,11 +59,13 @@ GROUP BY ALL
 ORDER BY c.name, d.epoch
 
 -- query message_pending
+-- One row for each host for which the message is pending.
 SELECT DISTINCT c.name FROM {{ ref('stored_pending') }} p SEMI JOIN {{ ref('chosen_entries') }} USING (slot, n)
 JOIN {{ ref('stored_clients') }} c USING (client)
 ORDER BY c.name
 
 -- query message_findings
+-- One row for each finding that names the message.
 SELECT * FROM {{ ref('stored_findings') }} f
 SEMI JOIN {{ ref('chosen_entries') }} x ON (x.slot = f.slot AND x.n = f.n)
     OR (x.slot = f.other_slot AND x.n = f.other_n)
@@ -68,7 +73,7 @@ WHERE kind NOT LIKE 'mail%'
 ORDER BY kind, witness
 
 -- query host_sessions
--- Each session with its last acknowledgement.
+-- One row for each session of the host, with its last acknowledgement.
 SELECT s.station, s.epoch, s.gap, s.wall, s.seg, s.off, shiftright(size(s.spool), 1) AS spooled, r.alone,
     a.cursor AS acked,
     a.station AS ack_station, a.wall AS ack_wall, a.seg AS ack_seg, a.off AS ack_off
@@ -81,21 +86,25 @@ WHERE {{ among('s.client', clients) }}
 ORDER BY s.client, s.epoch
 
 -- query host_members
+-- One row for each enrolment, expiry or departure of the host.
 SELECT station, what, wall FROM {{ ref('stored_members') }} WHERE {{ among('client', clients) }} ORDER BY wall
 
 -- query host_handoffs
+-- One row for each handoff of the host.
 SELECT * FROM {{ ref('stored_handoffs') }} WHERE {{ among('client', clients) }} ORDER BY wall
 
 -- query host_ends
+-- One row for each end of a subscription of the host that a station logged.
 SELECT * FROM {{ ref('stored_ended') }} WHERE {{ among('client', clients) }} ORDER BY wall
 
 -- query host_sends
+-- One row for each of the last messages that the host sent.
 SELECT *, count(*) OVER () AS total FROM {{ ref('stored_entries') }}
 WHERE {{ among('client', clients) }} AND {{ among('kind', SENT_KINDS) }}
 ORDER BY wall DESC, number DESC LIMIT {{ limit }}
 
 -- query host_deliveries
--- The last messages that the host received, by the rules of `message_deliveries`.
+-- One row for each of the last messages that the host received, by the rules of `message_deliveries`.
 WITH its_sessions AS (SELECT * FROM {{ ref('stored_sessions') }} WHERE {{ among('client', clients) }}),
 its_orders AS (
     SELECT DISTINCT r.client, r.epoch, r.station, o.position, r.acked, x.slot, x.n, x.kind, x.client AS sender,
@@ -132,10 +141,12 @@ FROM its_timed t LEFT JOIN {{ ref('stored_entries') }} x ON x.slot = t.slot AND 
 ORDER BY t.client, t.epoch, t.position
 
 -- query host_pending
+-- One row for each of the oldest messages that are pending for the host.
 SELECT x.*, count(*) OVER () AS total
 FROM {{ ref('stored_pending') }} p JOIN {{ ref('stored_entries') }} x USING (slot, n)
 WHERE {{ among('p.client', clients) }}
 ORDER BY x.wall, slot, n LIMIT {{ limit }}
 
 -- query host_findings
+-- One row for each finding at the host.
 SELECT * FROM {{ ref('stored_findings') }} WHERE {{ among('client', clients) }} ORDER BY kind, witness

@@ -27,12 +27,18 @@ class Totals:
     handoffs: int
     latency_p50_us: int | None
     latency_p99_us: int | None
+    discarded: int | None = None
+    online_latency_p50_us: int | None = None
+    online_latency_p99_us: int | None = None
+    """The reports of releases up to 0.4.0 lack the last three."""
 
     def __post_init__(self) -> None:
         """Raise ValueError or TypeError for the values of a damaged file."""
-        counts = [value for name, value in asdict(self).items() if name != "verdict" and not name.endswith("_us")]
-        latencies = (self.latency_p50_us or 0, self.latency_p99_us or 0)
-        if self.verdict not in EXIT_CODES or not all(isinstance(value, int) for value in (*counts, *latencies)):
+        numbers = {name: value for name, value in asdict(self).items() if name != "verdict"}
+        unknown = {name for name in numbers if numbers[name] is None and (name.endswith("_us") or name == "discarded")}
+        if self.verdict not in EXIT_CODES or not all(
+            isinstance(numbers[name], int) for name in numbers.keys() - unknown
+        ):
             raise ValueError("these are not the totals of a report")
 
     @classmethod
@@ -49,4 +55,7 @@ class Totals:
             expired=counts.get("expired", 0),
             latency_p50_us=report["latency"]["p50_us"],
             latency_p99_us=report["latency"]["p99_us"],
+            discarded=counts.get("discarded"),
+            online_latency_p50_us=report["latency"].get("online_p50_us"),
+            online_latency_p99_us=report["latency"].get("online_p99_us"),
         )

@@ -7,6 +7,21 @@ from datetime import UTC, datetime, timedelta
 NAME_MAX, TEXT_MAX = 48, 600
 """The number of characters that are shown of a name and of a text."""
 
+_OWN_WORDS = (
+    "host ",
+    "station ",
+    "stations ",
+    "session ",
+    "segment",
+    "the ",
+    "there ",
+    "of ",
+    "own ",
+    "logs ",
+    "only ",
+)
+"""The beginnings of a finding's text that may be capitalised. Other texts begin with a name."""
+
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -19,6 +34,11 @@ def shown(text: str, length: int = TEXT_MAX) -> str:
 
 def _escaped(sign: str) -> str:
     return sign.encode("ascii", "backslashreplace").decode() if ord(sign) > 127 else repr(sign)[1:-1]
+
+
+def sentence(text: str) -> str:
+    """Return the text of a finding with a full stop, and with a capital unless it begins with a name."""
+    return (text[:1].upper() + text[1:] if text.startswith(_OWN_WORDS) else text) + "."
 
 
 def count(number: float) -> str:

@@ -19,7 +19,7 @@ from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import key_of
+from roamcast.analytics.nightly.nights import is_new_notice, key_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import part_name, row_groups, write_table, written_by_tasks
 from roamcast.analytics.report.publish import JSON, TABLES
@@ -29,7 +29,7 @@ from roamcast.analytics.warehouse import schemas
 from roamcast.transport.url_secrets import shown as redacted
 
 FOLDER = "warehouse"
-NAMES = ("messages", "deliveries", "findings", "daily")
+NAMES = ("messages", "deliveries", "discards", "findings", "daily")
 PART = part_name(0)
 LABELS = pa.schema([("id", pa.int64()), ("name", pa.string())])
 
@@ -81,10 +81,11 @@ class Partitions:
         self._run = run
 
     def write_traffic(self, report: Report, names: Names, *, with_deliveries: bool) -> None:
-        """Replace the messages and the deliveries. Without deliveries, a partition that has no rows gets none."""
+        """Replace the messages, discards and deliveries. Without deliveries, a partition without rows gets none."""
         define_labels(report, names)
         self._replace("messages", report.workspace, schemas.MESSAGES)
-        schema = self._schema_of_deliveries()
+        self._replace("discards", report.workspace, schemas.DISCARDS)
+        schema = self._schema_of("deliveries", schemas.DELIVERIES)
         report.workspace.enter(Columns(has_offline="offline_us" in schema.names))
         if with_deliveries or row_count(self._output, "deliveries", self._day):
             self._replace("deliveries", report.workspace, schema)
@@ -107,7 +108,8 @@ class Partitions:
         rows = [
             _finding(row, names)
             for row in found
-            if _identity(row) not in repeated and (row["severity"] == UNDECIDED or key_of(row) not in start.reported)
+            if _identity(row) not in repeated
+            if row["severity"] == UNDECIDED or is_new_notice(row, report) or key_of(row) not in start.reported
         ]
         self._replace_rows("findings", rows, schemas.FINDINGS)
         if later and found:  # a day that was audited before this one may have been the first to see them
@@ -118,19 +120,16 @@ class Partitions:
 
     def write_daily(self, totals: Totals) -> None:
         """Replace the day's row of totals."""
-        self._replace_rows("daily", [asdict(totals)], schemas.DAILY)
+        self._replace_rows("daily", [asdict(totals)], self._schema_of("daily", schemas.DAILY))
 
-    def _schema_of_deliveries(self) -> pa.Schema:
-        """Return the columns, without `offline_us` if the next partition is of a release that lacked it.
+    def _schema_of(self, table: str, schema: pa.Schema) -> pa.Schema:
+        """Return the columns, without those that the next partition lacks because an earlier release wrote it.
 
         DuckDB takes a table's columns from its first file, and fails on a later file that has fewer.
         """
-        schema = schemas.DELIVERIES
-        for day in self._days_of("deliveries"):
-            for footer in _footers(self._output, "deliveries", day) if day > self._day else ():
-                return (
-                    schema if "offline_us" in footer.schema.names else schema.remove(schema.names.index("offline_us"))
-                )
+        for day in self._days_of(table):
+            for footer in _footers(self._output, table, day) if day > self._day else ():
+                return pa.schema(field for field in schema if field.name in footer.schema.names)
         return schema
 
     def _days_of(self, table: str) -> list[str]:
@@ -141,7 +140,7 @@ class Partitions:
             write_table(create, PART, [pa.Table.from_pylist(rows, schema)], schema)
 
     def _replace(self, table: str, workspace: Workspace, schema: pa.Schema) -> None:
-        workspace.say(f"writing the warehouse's {table}")
+        workspace.say("writing the tables for queries")
         step = f"warehouse_{table}"
         with self._output.replacing(folder_of(table, self._day), self._run) as create:
             if not written_by_tasks(create, workspace, step, schema, lambda parts: list(map(part_name, range(parts)))):

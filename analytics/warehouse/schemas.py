@@ -21,6 +21,11 @@ DELIVERIES = _schema(
     station=_TEXT, sent_at=_TIME, delivered_at=_TIME, latency_us=_INTEGER, expired=pa.bool_(), offline_us=_INTEGER,
 )  # fmt: skip
 
+DISCARDS = _schema(
+    message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
+    sent_at=_TIME, discarded_at=_TIME, cause=_TEXT,
+)  # fmt: skip
+
 FINDINGS = _schema(
     finding=_TEXT, kind=_TEXT, severity=_TEXT, host=_TEXT, station=_TEXT, message=_TEXT, other=_TEXT, occurred_at=_TIME,
     count=_INTEGER, witness=_TEXT,
@@ -29,5 +34,6 @@ FINDINGS = _schema(
 DAILY = _schema(
     verdict=_TEXT, provisional=pa.bool_(), violations=_INTEGER, undecided=_INTEGER, messages=_INTEGER,
     deliveries=_INTEGER, expired=_INTEGER, pending=_INTEGER, hosts_active=_INTEGER, stations=_INTEGER,
-    handoffs=_INTEGER, latency_p50_us=_INTEGER, latency_p99_us=_INTEGER,
+    handoffs=_INTEGER, latency_p50_us=_INTEGER, latency_p99_us=_INTEGER, discarded=_INTEGER,
+    online_latency_p50_us=_INTEGER, online_latency_p99_us=_INTEGER,
 )  # fmt: skip

@@ -1,10 +1,11 @@
--- The warehouse's messages and deliveries, with the columns of schemas.py. They are the rows that the report counts, so
--- a night has only those of its own day. Times are microseconds, which the writer stores as timestamps.
+-- The warehouse's messages, deliveries and discards, with the columns of schemas.py. They are the rows that the report
+-- counts, so a night has only those of its own day. Times are microseconds, which the writer stores as timestamps.
 --
 -- `labels` has the names of topics and hosts by their numbers, which never coincide, and of stations by minus their
 -- slot. A topic family has its prefix there. What has no name is written as # and its number.
 
 -- view labelled_entries
+-- One row for each log entry, with names in place of numbers.
 SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS message,
     CASE x.kind {% for kind in DELIVERED_KINDS | sort %}WHEN {{ kind }} THEN '{{ kind.name | lower }}' {% endfor %}END
         AS kind,
@@ -26,10 +27,12 @@ LEFT JOIN {{ ref('labels') }} topic_label ON topic_label.id = coalesce({{ wildca
 LEFT JOIN {{ ref('labels') }} host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
 
 -- query warehouse_sizes
+-- One row, with the number of rows that it has for each table.
 SELECT (SELECT count(*) FROM {{ ref('counted_messages') }}) AS messages,
     (SELECT count(*) FROM {{ ref('counted_claims') }}) AS deliveries
 
 -- query warehouse_messages if any('order_events')
+-- One row for each message that is new in this night.
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at,
     {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at
 FROM {{ ref('labelled_entries') }} x
@@ -37,13 +40,22 @@ FROM {{ ref('labelled_entries') }} x
 SEMI JOIN {{ ref('counted_messages') }} m ON m.message = x.id
 
 -- query warehouse_deliveries if any('session_events')
+-- One row for each message and recipient that acknowledged it during the day.
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name AS recipient,
     coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at,
     if(d.is_expired, NULL, d.wall) AS delivered_at, if(d.is_expired, NULL, d.wall - d.sent_at) AS latency_us,
     d.is_expired AS expired
-    {% if has_offline %}, if(d.is_expired, NULL, greatest(least(s.wall, d.wall) - d.sent_at, 0)) AS offline_us{% endif %}
+    {% if has_offline %}, if(d.is_expired, NULL, d.offline) AS offline_us{% endif %}
 FROM {{ ref('counted_claims') }} d
 JOIN {{ ref('labelled_entries') }} x ON x.id = d.id
 JOIN {{ ref('clients') }} c ON c.client = d.client
-JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch AND s.station = d.station
 LEFT JOIN {{ ref('labels') }} station_label ON station_label.id = -d.station
+
+-- query warehouse_discards if any('discards')
+-- One row for each message and recipient for which it was discarded during the day.
+SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name AS recipient, x.sent_at, d.discarded_at,
+    d.cause
+FROM {{ ref('discards') }} d
+JOIN {{ ref('labelled_entries') }} x ON x.id = d.message
+JOIN {{ ref('clients') }} c ON c.client = d.client
+WHERE d.is_new AND d.cause IS NOT NULL AND d.discarded_at >= {{ counted_from }}

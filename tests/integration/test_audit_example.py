@@ -33,6 +33,7 @@ def checked_deliveries(example: Example) -> int:
         True
     ] * 2
     assert re.search(r"PLANTED FAULT.*van3 never acknowledged (\S+),.*\nMessage \1:", output, re.S), output
+    assert "host van3 missed the direct message that office sent on" in output
     assert "2 clean and 1 violated" in Path(unquote(example.lines[-1].partition("file://")[2])).read_text()
     check_clean_exit(example)
     return sum(map(int, got.values()))

@@ -15,6 +15,7 @@ import pytest
 
 from roamcast.analytics.checks import findings
 from roamcast.analytics.checks.report import SCHEMAS
+from roamcast.analytics.derived.counting import NextNight
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark.engine import SparkEngine, ddl
 from roamcast.analytics.engines.steps import Step, all_steps
@@ -137,6 +138,13 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     night.report.workspace.any("early_bases")  # a condition asks for it only if there are no journals
     define_labels(night.report, Names.of(night.report))
     night.report.workspace.enter(Columns(has_offline=True))
-    for name in ("all_positions", "warehouse_sizes", "warehouse_messages", "warehouse_deliveries"):
+    night.report.workspace.enter(NextNight(is_settled=night.state.provisional))  # the other form of the positions
+    for name in (
+        "counted_positions",
+        "warehouse_sizes",
+        "warehouse_messages",
+        "warehouse_deliveries",
+        "warehouse_discards",
+    ):
         night.report.workspace.fetch(name)
     assert [step.name for step in all_steps() if step not in rendered and step.file != "timeline"] == []

@@ -16,7 +16,8 @@ from roamcast.analytics import cli
 from roamcast.analytics import spark as api
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.model.days import span
-from roamcast.middleware.model.delivery_log import EVENTS
+from roamcast.middleware.model.delivery_log import EVENTS, LEFT
+from tests.unit.analytics.audit_world import A, C
 from tests.unit.analytics.uploads import DAYS, audit, rows, three_days, upload
 
 BLOCK = re.compile(r"<!-- test: skip \S*test_guide\.py.*\n```python\n((?s:.*?))```")
@@ -28,6 +29,9 @@ def test_the_queries(
     guide = (Path(__file__).resolve().parents[3] / "docs/operations/audit.md").read_text()
     monkeypatch.setattr(cli, "today", lambda: date.max)
     world = three_days()
+    world.send(A, to=C)
+    world.spread()
+    world.log(1, "member", C, 0, LEFT, [])
     folders = upload(world, tmp_path / "logs")
     assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}") == 0
     shutil.copy(folders[1] / "00000001.rclog", tmp_path / "logs" / "copy.rclog")
@@ -42,13 +46,14 @@ def test_the_queries(
         capsys.readouterr()
         exec(code.replace('"audit/', f'"{tmp_path}/out/').replace('"uploaded"', f'"{tmp_path}/logs"'), scope)
         shown.append([line.replace("|", " ").split() for line in capsys.readouterr().out.splitlines() if "|" in line])
-    latencies, topics, waiting, sessions = (table[1:] for table in shown)
+    latencies, topics, waiting, discards, sessions = (table[1:] for table in shown)
 
     everywhere = [[day, station] for day in DAYS for station in ("north", "south")]
     assert [row[:2] for row in latencies] == everywhere[1:], "north delivers nothing on the first day"
     assert [row[:2] for row in latencies if float(row[2]) > 86_400_000] == [[DAYS[2], "north"]]
     assert topics == [["pos.ann", "2", "80"], ["news", "1", "40"]]
     assert waiting == [["cid", "1"]]
+    assert [row[:5] for row in discards] == [[DAYS[2], "cid", "revoked", "ann", str(world.number[A])]]
     assert sessions == [["north", DAYS[0], "2"], ["south", DAYS[0], "1"]]
 
     by_day = deliveries_by_day(session, f"{tmp_path}/out").collect()

@@ -29,8 +29,9 @@ from tests.unit.analytics.states import load_before, save
 from tests.unit.analytics.test_anomalies import CASES, EVIDENCE
 
 KEYS = {
-    "schema", "day", "verdict", "sentence", "provisional", "counts", "missing", "findings", "stations", "hosts",
-    "latency", "gaps", "hours", "run", "live", "evidence", "day_verdict", "reopened", "settled", "coverage",
+    "schema", "day", "verdict", "sentence", "provisional", "published", "counts", "missing", "findings", "stations",
+    "hosts", "latency", "gaps", "hours", "run", "live", "evidence", "day_verdict", "reopened", "settled", "coverage",
+    "discards",
 }  # fmt: skip
 
 

@@ -14,6 +14,7 @@ from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
+from roamcast.analytics.report.leads import LEADS
 from roamcast.analytics.report.page import BYTES_MAX, page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
@@ -96,6 +97,20 @@ def test_a_violation_is_told_with_its_rows() -> None:
     assert "session 2 of ann begins" in words and "station2-2.log" in words
 
 
+@pytest.mark.usefixtures("without_charts")
+def test_a_finding_says_who_missed_whose_message_and_when_before_any_id() -> None:
+    made = told(skipped(story()))
+    second = (story().find(2, "order", slot=2, n=3)[0] - audit_world.NOON) // 1_000_000
+    lead = f"host ann missed the broadcast that bob sent on 2027-01-15 at 12:00:{second} UTC"
+    assert made["findings"][0]["examples"][1]["lead"] == lead
+    for shown in ("".join(checked(page(made)).words), text(made)):
+        assert 0 < shown.index(f"H{lead[1:]}.") < shown.index("2:3")
+
+
+def test_every_lead_belongs_to_a_kind_of_finding() -> None:
+    assert LEADS.keys() <= KINDS.keys()
+
+
 def test_missing_logs_are_told_before_the_plots() -> None:
     made = page(told(whole=False))
     assert 0 < made.index("What is missing") < made.index("The day")
@@ -153,7 +168,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     spot = {"what": bad, "station": 1, "segment": 1, "row": 1, "wall": 1_800_000_000_000_000, "file": bad}
     example = {
         "host": bad, "station": 1, "wall": 1, "count": 9, "witness": bad, "message": "1:1", "other": "",
-        "place": None, "other_place": None, "sender": bad, "log": [spot] * 10,
+        "place": None, "other_place": None, "sender": bad, "lead": bad, "log": [spot] * 10,
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,

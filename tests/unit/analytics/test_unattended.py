@@ -33,7 +33,8 @@ HOSTILE = '"><script>\n'
 
 TOTALS = Totals(
     verdict="clean", provisional=False, violations=0, undecided=0, messages=5, deliveries=1_234, pending=2,
-    hosts_active=3, stations=2, handoffs=1, latency_p50_us=1_500, latency_p99_us=2_000_000,
+    hosts_active=3, stations=2, handoffs=1, latency_p50_us=1_500, latency_p99_us=2_000_000, discarded=17,
+    online_latency_p50_us=1_000, online_latency_p99_us=30_000,
 )  # fmt: skip
 HISTORY = {
     "2027-01-10": Day(replace(TOTALS, verdict="violated", violations=2), HOSTILE, 7_000_000, []),
@@ -141,6 +142,47 @@ def test_the_index_shows_every_day_and_every_gap() -> None:
     assert re.findall(r'class="bar (\w+)"', made) == ["violated", "clean", "undecided"]
 
 
+def banner(days: dict[str, Day]) -> str:
+    section = re.search(r'<section class="verdict (\w+)">.*?</svg>(.*?)</section>', page(days), re.DOTALL)
+    return " ".join([section[1], *re.sub(r"<.*?>", "", section[2]).split()])
+
+
+def test_a_recent_violation_heads_the_index(without_charts: None) -> None:
+    violated, clean = HISTORY["2027-01-10"], Day(TOTALS, "", 1, [])
+    assert banner({"2027-01-10": violated, "2027-01-16": clean}).startswith(
+        "violated Violated on 2027-01-10 A delivery guarantee was broken on 2027-01-10. "
+        "The latest audited day, 2027-01-16, is clean."
+    )
+    old = {"2027-01-10": violated, "2027-01-17": clean}
+    assert banner(old).startswith("clean Clean The latest") and "Days with violations" in page(old)
+    found_late = old | {"2027-01-17": HISTORY["2027-01-11"]}
+    assert "Late logs show violations on 2027-01-10. The latest" in banner(found_late)
+    assert banner(found_late | {"2027-01-18": clean}).startswith("violated Violated on 2027-01-10")
+
+
+def test_the_index_shows_the_latency_online_first_and_days_that_lack_it() -> None:
+    earlier = replace(TOTALS, discarded=None, online_latency_p50_us=None, online_latency_p99_us=None)
+    made = page({DAYS[0]: Day(earlier, "", 1, []), DAYS[1]: Day(TOTALS, "", 1, [])})
+    assert 0 < made.index("<td>30.0 ms</td>") < made.index("<td>2.00 s</td>") and "<td>17</td>" in made
+    assert made.count("<td>–</td>") == 3 and made.index("p99 online") < made.index("p99 with time offline")
+
+
+@pytest.mark.usefixtures("without_charts")
+def test_a_day_before_all_logs_and_reports_changes_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def output() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in (tmp_path / "out").rglob("[!.]*") if path.is_file()}
+
+    upload(three_days(), tmp_path / "logs", days=1)
+    assert audit(tmp_path, "2026-01-14..2026-01-15") == 4
+    assert output() == {} and "written:" not in capsys.readouterr().out
+    assert audit(tmp_path, DAYS[0]) == 0
+    before, _ = output(), capsys.readouterr()
+    assert audit(tmp_path, "2026-01-15") == 4
+    said = capsys.readouterr().out
+    assert f"the logs begin on {DAYS[0]}" in said and "Nothing was written" in said
+    assert "Provisional" not in said and "report.html" not in said and output() == before
+
+
 def test_a_day_no_longer_waits_for_logs_once_a_later_one_is_settled(without_charts: None) -> None:
     made = page(HISTORY | {"2027-01-16": Day(TOTALS, "", 1, [])})
     assert "lacks logs" in made and "waits for logs" not in made
@@ -161,7 +203,8 @@ def test_the_metrics_describe_the_latest_day_and_the_last_violation() -> None:
         ("verdict", "clean"): 0, ("verdict", "violated"): 0, ("verdict", "undecided"): 1,
         ("findings", "violation"): 0, ("findings", "undecided"): 4,
         ("messages",): 5, ("deliveries",): 1_234, ("pending_deliveries",): 2,
-        ("latency_seconds", "50"): 0.0015, ("latency_seconds", "99"): 2,
+        ("latency_seconds", "50"): 0.0015, ("latency_seconds", "99"): 2, ("discarded_messages",): 17,
+        ("online_latency_seconds", "50"): 0.001, ("online_latency_seconds", "99"): 0.03,
     }  # fmt: skip
 
 

@@ -11,13 +11,14 @@ from typing import Any
 
 import pytest
 
+from roamcast.analytics.report.words import duration
 from roamcast.analytics.warehouse import schemas
 from tests.unit.analytics.audit_world import STEP, A, C, story
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts", "days_are_over")
 
-TABLES = ("messages", "deliveries", "findings", "daily")
+TABLES = ("messages", "deliveries", "discards", "findings", "daily")
 WHOLE_RANGE = f"{DAYS[0]}..yesterday"
 _in_order: dict[str, list[dict[str, Any]]] = {}
 
@@ -104,6 +105,16 @@ def test_the_time_offline_is_told_apart(tmp_path: Path) -> None:
     assert audit(tmp_path, DAYS[0], "--tables=minimal") == 0
     [row] = [row for row in rows(tmp_path, "deliveries") if (row["kind"], row["recipient"]) == ("mail", "cid")]
     assert row["offline_us"] == world.find(2, "session", host=C)[0] - sent == row["latency_us"] - 2 * STEP
+
+    made, [daily] = report(tmp_path, DAYS[0]), rows(tmp_path, "daily")
+    slowest = max(row["latency_us"] - row["offline_us"] for row in rows(tmp_path, "deliveries"))
+    assert daily["latency_p99_us"] == made["latency"]["p99_us"] == pytest.approx(row["latency_us"], rel=0.04)
+    assert daily["online_latency_p99_us"] == made["latency"]["online_p99_us"] == pytest.approx(slowest, rel=0.04)
+    for rows_of_report in (made["stations"], made["hours"], made["hosts"]["worst"], made["hosts"]["slowest_online"]):
+        assert max(each["online_p99_us"] or 0 for each in rows_of_report) == daily["online_latency_p99_us"]
+    assert made["hosts"]["slowest"][0]["p99_us"] == daily["latency_p99_us"]
+    page = (tmp_path / "out" / DAYS[0] / "report.html").read_text()
+    assert page.index(duration(daily["online_latency_p99_us"])) < page.index(duration(daily["latency_p99_us"]))
 
 
 @pytest.mark.full("timelines")
