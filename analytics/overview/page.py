@@ -75,7 +75,7 @@ def _charts(days: Mapping[str, Day]) -> list[Figure]:
         else None
         for each in totals
     ]
-    lines = {"online_latency_p50_us": "p50", "online_latency_p99_us": "p99", "latency_p99_us": "offline"}
+    lines = {"latency_p99_us": "offline", "online_latency_p50_us": "p50", "online_latency_p99_us": "p99"}
     series = [
         (LATENCY_KEYS[style], style, [getattr(each, name) if each else None for each in totals])
         for name, style in lines.items()

@@ -118,7 +118,7 @@ def _day_in_plots(summary: Json) -> list[Figure]:
     handoffs = plots.hourly(column["handoffs"], short, "handoffs") if summary["counts"]["handoffs"] else ""
     gap_series = [("p50", "p50", column["gap_p50_us"]), ("longest", "p99", column["gap_max_us"])]
     no_gap = "No gap was measured."
-    lines = {"online_p50_us": "p50", "online_p99_us": "p99", "p99_us": "offline"}
+    lines = {"p99_us": "offline", "online_p50_us": "p50", "online_p99_us": "p99"}
     series = [(LATENCY_KEYS[style], style, column[name]) for name, style in lines.items()]
     latencies = plots.lines(series, duration) if any(column["p99_us"]) else ""
     return [

@@ -190,6 +190,7 @@ def test_a_day_no_longer_waits_for_logs_once_a_later_one_is_settled(without_char
 
 def test_the_index_of_one_day_without_traffic() -> None:
     idle = replace(TOTALS, deliveries=0, latency_p50_us=None, latency_p99_us=None)
+    idle = replace(idle, online_latency_p50_us=None, online_latency_p99_us=None)
     assert "Nothing was delivered." in page({DAYS[0]: Day(idle, "", 1, [])})
 
 
