@@ -156,6 +156,8 @@ def _is_of_day(doubt: Doubt) -> bool:
 
 def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequence[int]) -> bool:
     is_in_time = bool(finding.get("wall", 0) <= doubt.until + margin)
+    if doubt.cause == "journal_ahead" and not doubt.affects_day and finding.get("station"):
+        return False  # what a station has logged does not depend on the journal's last moments before midnight
     if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
         is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
         return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)

@@ -280,9 +280,10 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 
 -- table gap_notices if any('logged_sessions', 'gap AND seen')
 -- One row for each session in which the host was notified of a gap, with the `reason` that allows the notice, or null.
--- The valid reasons are an expiry, a new incarnation and the loss of a station. `given_up` counts the client's
--- discarded messages, on its first notice only.
+-- The valid reasons are an expiry, a new incarnation and the loss of a station. `given_up` counts the messages that
+-- were discarded during that absence, or is null if an earlier version has not counted them.
 --
+-- An expiry no longer explains a gap once the host has acknowledged a session that began after it.
 -- An expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit. A loss is logged
 -- after its notices, so just before midnight the next night decides. A loss no longer explains a gap once the host has
 -- had a session without one, more than the grace period after the loss.
@@ -292,13 +293,23 @@ WITH inherited AS (
     JOIN {{ ref('members') }} m ON m.client = a.client
     WHERE m.what = {{ EXPIRED }}
         AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
+after_expiry AS (
+    SELECT DISTINCT s.session
+    FROM {{ ref('logged_sessions') }} s
+    JOIN {{ ref('members') }} m ON m.host = s.host AND m.what <> {{ ENROLLED }}
+    ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch AND p.reported > 0
+        AND p.wall > m.wall AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
+    WHERE s.gap),
 notices AS (
-    SELECT s.session, s.client, s.station, s.epoch AS place, s.wall, l.has_expired, i.client IS NOT NULL AS inherits_expiry,
+    SELECT s.session, s.client, s.station, s.epoch AS place, s.wall,
+        l.has_expired AND e.session IS NOT NULL AS has_expired,
+        i.client IS NOT NULL AND e.session IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
             l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new
         {% if lost %}, p.epoch IS NULL AS may_follow_loss{% endif %}
     FROM {{ ref('logged_sessions') }} s JOIN {{ ref('lifetimes') }} l ON l.client = s.client
     LEFT JOIN inherited i ON i.client = s.client
+    LEFT JOIN after_expiry e ON e.session = s.session
     {% if lost %}
     LEFT JOIN (
         SELECT DISTINCT client, epoch FROM {{ ref('logged_sessions') }}

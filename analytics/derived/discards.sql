@@ -106,8 +106,9 @@ ORDER BY host, began
 
 -- check discarded if any('discards')
 -- says host {host} {reason}: {amount} discarded, from {message} on
--- One row for each absence with new discards. It finds no fault, but a loss that the limits allow: for example, bob
--- stays away beyond `away-max` while three messages wait for him. A night also reports the days that were skipped.
+-- Finds, as information, each absence with new discards: a loss that the limits allow. A night also reports the days
+-- that were skipped.
+-- Example: bob stays away beyond `away-max` while three messages wait for him.
 SELECT 'info' AS severity, client, min(station) AS station, min(message) AS message,
     min(discarded_at) AS wall, count(*) AS count,
     concat(count(*), if(count(*) = 1, ' waiting message', ' waiting messages')) AS amount,

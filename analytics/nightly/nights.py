@@ -35,7 +35,8 @@ from roamcast.analytics.nightly.overtaking import overtaken
 from roamcast.analytics.nightly.repairs import repaired
 from roamcast.analytics.nightly.settling import given_up, settled
 
-_NOTICES = ("discontinuity", "gap_unexplained")
+_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs")
+"""The findings that can occur again with the same host and message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +124,7 @@ def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MAR
     fresh = [
         row
         for row, key in zip(findings, keys, strict=True)
-        if row["severity"] == UNDECIDED or is_new_notice(row, report) or not folded.get(key, {key}) <= carried.reported
+        if row["severity"] == UNDECIDED or has_recurred(row, report) or not folded.get(key, {key}) <= carried.reported
     ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
     state = replace(settled(report, carried, day), reported=frozenset(keys).union(*folded.values()))
@@ -175,9 +176,9 @@ def key_of(finding: Mapping[str, Any]) -> str:
     return _digest([where, *(finding[name] for name in names)])
 
 
-def is_new_notice(finding: Mapping[str, Any], report: Report) -> bool:
-    """Return whether a finding is about a gap notice that no earlier night has seen. A host's notices share one key."""
-    return finding["kind"] in _NOTICES and finding["wall"] >= report.options.unjudged_from
+def has_recurred(finding: Mapping[str, Any], report: Report) -> bool:
+    """Return whether a finding is about an event that no earlier night has seen, although it may have a known key."""
+    return finding["kind"] in _RECURRING and finding["wall"] >= report.options.unjudged_from
 
 
 def _folded_keys(report: Report) -> dict[str, set[str]]:

@@ -121,13 +121,14 @@ ORDER BY f.id
 
 -- table kept_sessions
 -- One row for each session that is carried to the next night. A session is dropped only if the host saw a later one,
--- and the base of the next such session covers nothing but settled entries outside the client's backlog.
+-- and the base of the next such session covers nothing but settled entries outside the client's backlog. A gap notice
+-- just before midnight keeps its predecessor too, because the next night judges that notice.
 --
 -- A base that is too high is the evidence for `base_unearned`. So if a session that could be dropped has a base that
 -- covers more than that, it and all later sessions are kept for the time `patience`.
 WITH marked AS (
     SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(owed#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
-        AS covers_unsettled
+        OR (gap AND wall >= {{ edge }}) AS covers_unsettled
     FROM {{ ref('logged_sessions') }}
     LEFT JOIN (
         SELECT client, {{ each('min(if(' ~ slot_of('id') ~ ' = #, ' ~ n_of('id') ~ ', NULL)) AS owed#') }}

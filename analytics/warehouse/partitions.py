@@ -19,7 +19,7 @@ from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import is_new_notice, key_of
+from roamcast.analytics.nightly.nights import has_recurred, key_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import part_name, row_groups, write_table, written_by_tasks
 from roamcast.analytics.report.publish import JSON, TABLES
@@ -109,7 +109,7 @@ class Partitions:
             _finding(row, names)
             for row in found
             if _identity(row) not in repeated
-            if row["severity"] == UNDECIDED or is_new_notice(row, report) or key_of(row) not in start.reported
+            if row["severity"] == UNDECIDED or has_recurred(row, report) or key_of(row) not in start.reported
         ]
         self._replace_rows("findings", rows, schemas.FINDINGS)
         if later and found:  # a day that was audited before this one may have been the first to see them

@@ -117,7 +117,7 @@ class Fault:
     def _repeat(self, station: Any, attempt: Any, start: Any) -> None:
         receipts = reversed(self._run.applications.receipts)
         last = next((each.entry for each in receipts if each.client == attempt.host_id and each.is_acknowledged), None)
-        if last is None or station.table.find(*last) is None or not self._takes("repeat"):
+        if last is None or not (station.table.find(*last) or station.queues.entries) or not self._takes("repeat"):
             return
 
         def lowered(vector: Any) -> Any:

@@ -84,6 +84,9 @@ class History:
         """Return whether the host has acknowledged past the harm, and whether a journal covers a fault in a frame."""
         if self.acknowledged_at(harm.client, harm.place) is None:
             return False
+        sessions = (values for rows in self.events.values() for _, event, values in rows if event == SESSION)
+        if self.fault.kind == "skip" and any(each[:3] == [*harm.client, harm.place[0]] and each[6] for each in sessions):
+            return False  # the application was notified of a gap in that very session
         journals = (each for each in self.segments if each.header.get("incarnation") == harm.client[1])
         places = (list(zip(given["e"], given["c"], strict=True)) for each in journals if (given := each.events.get(GIVEN)))
         return self.fault.kind in IN_LOGS or any(min(each) < harm.place <= max(each) for each in places)
