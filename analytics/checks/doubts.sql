@@ -232,7 +232,7 @@ WITH sightings AS (
 -- A log may end early although its segments are complete, for example if its station's clock is far ahead.
 short_logs AS (
     SELECT station
-    FROM {{ ref('disowned') }} WHERE severity <> 'violation' AND NOT {{ among('station', gap_ends) }})
+    FROM {{ ref('disowned') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }})
 SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
 FROM {{ ref('interruptions') }} i

@@ -232,7 +232,6 @@ lapsed AS (
     LEFT JOIN (SELECT host, incarnation, max(epoch) AS epoch FROM {{ ref('session_events') }} GROUP BY host, incarnation) s
         ON s.host = h.host AND s.incarnation = h.incarnation AND h.what = {{ LEFT }}
     ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
-        AND (h.what = {{ LEFT }} OR (h.what = {{ ENROLLED }} AND h.wiped <= h.epoch))
     ANTI JOIN known later ON later.host = c.host AND later.incarnation = c.incarnation AND later.topic = c.topic
         AND later.number > c.number AND later.number <= h.number
     ANTI JOIN {{ ref('ended_events') }} e
