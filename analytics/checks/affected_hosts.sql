@@ -22,7 +22,7 @@ GROUP BY g.client
 SELECT if(wall >= {{ edge }}, 'info', 'undecided') AS severity, client, place, wall
 FROM {{ ref('clients_ahead') }}
 
--- table orphaned_sessions
+-- table sessions_with_unknown_past
 -- One row for each session that continues a history whose end the logs may lack. Either the previous session is in no
 -- log, or it was at another station (`former`) that has logged no handoff, or it belongs to an earlier incarnation.
 -- `former` is null in the first and the last case.
@@ -37,13 +37,13 @@ SELECT s.session, s.client, p.station AS former, s.wall >= {{ edge }} OR z.sessi
 FROM {{ ref('logged_sessions') }} s
 LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch
 LEFT JOIN departures d ON d.client = p.client AND d.station = p.station
-LEFT JOIN {{ ref('lifetimes') }} l ON l.first_session = s.session
+LEFT JOIN {{ ref('client_starts') }} l ON l.first_session = s.session
 LEFT JOIN late_sessions z ON z.session = s.session
 WHERE if(s.previous_epoch = 0, l.turn > 1 OR l.join_rank <> 0, p.epoch IS NULL
     OR (p.station <> s.station AND coalesce(d.epoch, 0) <= p.epoch))
 
--- view straddlers if until and any('orphaned_sessions', 'is_late')
+-- view clients_moved_at_midnight if until and any('sessions_with_unknown_past', 'is_late')
 -- One row for each client that changed station or incarnation around midnight, and whose earlier history may be
 -- incomplete. Each station ends the day by its own clock, so the client's last events at the old station may be in
 -- tomorrow's log. The next night reads those.
-SELECT DISTINCT client FROM {{ ref('orphaned_sessions') }} WHERE is_late
+SELECT DISTINCT client FROM {{ ref('sessions_with_unknown_past') }} WHERE is_late

@@ -5,7 +5,7 @@
 -- view early_bases
 -- One row for each session and origin for which the base is below the base of the host's enrolment. Such a session may
 -- deliver messages from before the enrolment. Only a host's first incarnation is considered.
-SELECT b.client FROM {{ ref('bases') }} b JOIN {{ ref('lifetimes') }} l ON l.client = b.client
+SELECT b.client FROM {{ ref('bases') }} b JOIN {{ ref('client_starts') }} l ON l.client = b.client
 WHERE l.is_enrolled AND l.turn = 1 AND b.base < {{ pick('l.start', 'b.slot') }}
 
 -- check not_owed if any('journals') or any('early_bases')
@@ -13,12 +13,12 @@ WHERE l.is_enrolled AND l.turn = 1 AND b.base < {{ pick('l.start', 'b.slot') }}
 -- Finds a broadcast that a host received although it was sent before the host's enrolment.
 -- Example: ada broadcasts m, then bob is enrolled. His first session has a base below m, and he acknowledges m.
 SELECT d.client, d.station, d.id AS message, d.place, d.wall
-FROM {{ ref('deliveries') }} d JOIN {{ ref('lifetimes') }} l ON l.client = d.client
+FROM {{ ref('deliveries') }} d JOIN {{ ref('client_starts') }} l ON l.client = d.client
 JOIN {{ ref('entries') }} x ON x.id = d.id
 WHERE l.is_enrolled AND l.turn = 1 AND d.position > 0 AND x.kind = {{ Kind.BROADCAST }}
     AND {{ n_of('d.id') }} <= {{ pick('l.start', slot_of('d.id')) }}
 
--- table listed if any('spools') or any('journals')
+-- table explicit_deliveries if any('spools') or any('journals')
 -- One row for each delivery that a spool or a journal names explicitly, with the message's audience and sender. All
 -- other deliveries are derived from a range of positions, so they cannot have the wrong audience.
 SELECT d.*, x.scope, x.target, {{ each('x.position#') }}, x.slot, x.n, sender.host AS sender_host, c.host
@@ -28,7 +28,7 @@ LEFT JOIN {{ ref('known_entries') }} x ON x.id = d.id AND d.message IS NOT NULL
 LEFT JOIN {{ ref('clients') }} sender ON sender.client = x.client
 WHERE d.position < 0 OR d.station = 0
 
--- check invented if any('listed', 'message IS NULL')
+-- check invented if any('explicit_deliveries', 'message IS NULL')
 -- says host {host} received {message} by station {station}, but no station has logged that message
 -- Finds a delivery, in a spool or a journal, of an entry that no station has logged. It is undecided if the only copy
 -- may be in a log that is missing or was lost. Just before midnight it is not reported, because the entry may be in the
@@ -37,42 +37,43 @@ WHERE d.position < 0 OR d.station = 0
 SELECT client, station, id AS message, place, wall,
     if({{ among(slot_of('id'), gaps_of_day | list + lost | list) }}
         OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), last_unknown, 0) }}, 'undecided', 'violation') AS severity
-FROM {{ ref('listed') }}
+FROM {{ ref('explicit_deliveries') }}
 WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ edge }}
 
--- check below_window if floor and any('listed', 'message IS NULL')
+-- check below_window if floor and any('explicit_deliveries', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
 -- Finds a lack of evidence: a spool or a journal names messages that an earlier night has settled and did not carry for
 -- this host, so their order cannot be checked.
 -- Example: Monday's night settles m and carries nothing for bob. On Tuesday, station 2 replays m from bob's spool.
 SELECT 'undecided' AS severity, d.client, min_by(d.station, d.place) AS station, min_by(d.id, d.place) AS message,
     min(d.place) AS place, min_by(d.wall, d.place) AS wall, count(*) AS count
-FROM {{ ref('listed') }} d JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
+FROM {{ ref('explicit_deliveries') }} d JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
 WHERE d.message IS NULL AND {{ n_of('d.id') }} < {{ lookup(slot_of('d.id'), floor, 0) }} AND s.wall >= {{ since }}
 GROUP BY d.client
 
--- check not_meant if any('listed')
+-- check not_meant if any('explicit_deliveries')
 -- says host {host} received {message}, which is not for it
 -- Finds a delivery of another host's direct message or subscription change, or of an entry that is for no host at all.
 -- Example: ada sends a direct message to bob, and cid's journal shows that cid received it.
 SELECT client, station, id AS message, place, wall
-FROM {{ ref('listed') }}
+FROM {{ ref('explicit_deliveries') }}
 WHERE scope = {{ TO_NOBODY }} OR (scope = {{ TO_HOST }} AND target <> host)
     OR (scope = {{ TO_SENDER }} AND sender_host <> host)
 
--- table unsubscribed if any('listed', 'scope = ' ~ TO_TOPIC)
+-- table unsubscribed if any('explicit_deliveries', 'scope = ' ~ TO_TOPIC)
 -- One row for each delivery of a topic message, in a spool or a journal, that no known subscription allowed. It
 -- `is_unknown` if the host may have been subscribed all the same: no change is known on the topic, or on its wildcard,
 -- and the host's subscriptions from before these logs are unknown.
 WITH published AS (
     SELECT d.*, s.session, s.station AS session_station, d.n > {{ item('s.base', 'd.slot') }} AS is_uncovered
-    FROM {{ with_via(ref('listed'), 'target') }} d
+    FROM {{ with_via(ref('explicit_deliveries'), 'target') }} d
     JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
     WHERE d.scope = {{ TO_TOPIC }}
         AND (d.wall < {{ edge }} OR d.position < 0 OR {{ pick('d.position', 's.station') }} > 0)),
 in_order AS (
     SELECT d.client, d.place, d.id, d.via, {{ pick('d.position', 'd.session_station') }} <= v.allowed AS is_allowed
-    FROM published d JOIN {{ ref('spans') }} v ON v.session = d.session AND v.depth = 0 AND v.topic = d.via
+    FROM published d JOIN {{ ref('subscription_ranges') }} v
+        ON v.session = d.session AND v.depth = 0 AND v.topic = d.via
     WHERE d.position >= 0 AND d.is_uncovered
         AND {{ pick('d.position', 'd.session_station') }} > v.low
         AND {{ pick('d.position', 'd.session_station') }} <= v.high),
@@ -99,16 +100,17 @@ origins AS (
     GROUP BY d.client, d.place, d.id, d.message, d.epoch, d.via),
 at_origin AS (
     SELECT d.client, d.place, d.id, d.via, {{ pick('m.position', 'v.station') }} <= v.allowed
-        {% if any('ends') %}
+        {% if any('subscription_ends') %}
         AND coalesce(x.final_epoch > d.epoch OR (x.final_epoch = d.epoch AND x.final_cursor > {{ BEFORE }}), true)
         {% endif %} AS is_allowed
     FROM origins d
     JOIN {{ ref('messages') }} m ON m.message = d.message
-    JOIN {{ ref('spans') }} v ON v.session = d.session AND v.topic = d.via
-    {% if any('ends') %}LEFT JOIN {{ ref('ends') }} x ON x.client = v.client AND x.topic = v.topic
+    JOIN {{ ref('subscription_ranges') }} v ON v.session = d.session AND v.topic = d.via
+    {% if any('subscription_ends') %}LEFT
+    JOIN {{ ref('subscription_ends') }} x ON x.client = v.client AND x.topic = v.topic
     AND x.change = v.change{% endif %}
     WHERE {{ pick('m.position', 'v.station') }} > v.low AND {{ pick('m.position', 'v.station') }} <= v.high),
-rulings AS (
+decisions AS (
     SELECT client, place, id, bool_or(is_allowed) AS is_allowed, count(DISTINCT via) AS judged
     FROM (SELECT * FROM in_order UNION ALL SELECT * FROM in_spool UNION ALL SELECT * FROM at_origin)
     GROUP BY client, place, id),
@@ -119,7 +121,7 @@ SELECT d.client, d.station, d.id AS message, d.place, d.wall, d.target AS topic,
         AND {{ 'h.begins_late' if has_subscriptions else 'true' }} AS is_unknown
 FROM published d
 JOIN histories h ON h.client = d.client
-LEFT JOIN rulings r ON r.client = d.client AND r.place = d.place AND r.id = d.id
+LEFT JOIN decisions r ON r.client = d.client AND r.place = d.place AND r.id = d.id
 WHERE d.via = d.target AND NOT coalesce(r.is_allowed, false)
 
 -- check not_subscribed if any('unsubscribed')

@@ -8,7 +8,7 @@
 SELECT slot, {{ lookup('slot', floor, 1) }} - 1 AS last_settled
 FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }}
 
--- view revived_clients
+-- view clients_after_expiry
 -- One row for each host whose backlog an earlier night dropped after an expiry or a departure, and which then went on
 -- in a session without the notice of a gap. `client` is the incarnation in that session. This need not be a fault: a
 -- correct station may have admitted the host before it learned of the expiry or departure.
@@ -31,6 +31,9 @@ HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
 -- acknowledged. That can be correct, because the host's replicated floor lags behind its acknowledgements. There is no
 -- row if a carried session shows that an earlier night knew of this, because that night has passed on the doubt or seen
 -- it end.
+--
+-- Only this step finds the following history. On Monday, bob's old phone acknowledges m, and the night settles m. On
+-- Tuesday, his new phone begins before m. Monday's night could not know of that device.
 SELECT DISTINCT s.client
 FROM {{ ref('logged_sessions') }} s
 JOIN {{ ref('clients') }} own ON own.client = s.client
@@ -51,7 +54,7 @@ WITH known AS (
     FROM {{ ref('member_events') }} m ANTI JOIN {{ ref('subscribed_events') }} s ON s.host = m.host AND s.seg = 0
     WHERE m.seg = 0 AND m.what = {{ ENROLLED }})
 SELECT l.client, min(k.slot) AS station
-FROM {{ ref('lifetimes') }} l
+FROM {{ ref('client_starts') }} l
 ANTI JOIN known h ON h.host = l.host
 LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
 JOIN {{ ref('running_origins') }} k
@@ -62,7 +65,7 @@ GROUP BY l.client
 -- One row for each client and each reason for which it may receive settled entries that were not carried for it.
 -- `doubt` is the carried doubt that says so, or null if this night has found the reason.
 SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_window'
-{% if floor %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('revived_clients') }}{% endif %}
+{% if floor %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('clients_after_expiry') }}{% endif %}
 {% if any('carried_marks') %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('repeating_clients') }}{% endif %}
 {% if gap_ends %}UNION ALL SELECT client, NULL, station FROM {{ ref('discovered_clients') }}{% endif %}
 {% if any('missing_from_state') %}
@@ -70,13 +73,14 @@ UNION ALL
 SELECT client, NULL, 0 FROM {{ ref('clients') }} SEMI JOIN {{ ref('missing_from_state') }} USING (host, incarnation)
 {% endif %}
 
--- view uncarried_backlogs if any('uncarried_clients')
--- One row for each client and each reason for which its backlog was not carried, with whether that `affects_day`, and
--- the time at which the doubt ends. `ends_at` is `NEVER` while it lasts, and 0 if the host is no longer active.
+-- view unknown_backlogs if any('uncarried_clients') or gap_ends
+-- One row for each client and each reason for which it may receive entries that this night does not have, with whether
+-- that `affects_day`, and the time at which the doubt ends. `ends_at` is `NEVER` while it lasts, and 0 if the host is
+-- no longer active. The entries were settled and not carried for the client or, in the last branch, are in no log.
 --
--- Such a backlog affects every day on which the client or a later incarnation advances, until that `is_past` the
--- settled entries. The delivery of an unsettled entry shows this, and so does an acknowledged position or a base beyond
--- the settled entries.
+-- A backlog that was not carried affects every day on which the client or a later incarnation advances, until that
+-- `is_past` the settled entries. The delivery of an unsettled entry shows this, and so does an acknowledged position or
+-- a base beyond the settled entries.
 WITH affected AS (
     SELECT u.*, c.host, coalesce(i.turn, 0) AS turn
     FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client
@@ -107,15 +111,12 @@ SELECT u.client, u.doubt, u.station, coalesce(p.first_of_day <= p.ends_at, false
     if(coalesce(l.is_active, true), coalesce(p.ends_at, {{ NEVER }}), 0) AS ends_at
 FROM affected u
 LEFT JOIN progress p ON p.affected_client = u.client
-LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('lifetimes') }} GROUP BY host) l ON l.host = u.host
-
--- view unknown_backlogs
--- One row for each client and each reason for which it may receive entries that this night does not have: they were
--- settled and not carried for it, or a gap has removed them from all logs.
-SELECT client, doubt, station, affects_day, ends_at FROM {{ ref('uncarried_backlogs') }}
+LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('client_starts') }} GROUP BY host) l
+    ON l.host = u.host
+{% if gap_ends %}
 UNION ALL
 SELECT s.client, NULL, min(k.slot), true, 0
-FROM {{ ref('catching_up') }} s
+FROM {{ ref('sessions_passing_gaps') }} s
 JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
-WHERE {{ 'true' if gap_ends else 'false' }}
 GROUP BY s.client
+{% endif %}

@@ -9,14 +9,14 @@
 SELECT *, least(gap_end, {{ NEVER - margin }}) + {{ margin }} AS horizon, cause = 'log_lost' AS is_lost
 FROM {{ ref('doubts') }} WHERE client IS NULL
 
--- table broken_chains if any('doubts')
+-- table sessions_after_gaps if any('doubts')
 -- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
 -- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
 -- station is still running, that session may have gone on after the gap, until the next restatement.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, max(p.wall) AS last_known
     FROM {{ ref('logged_sessions') }} s
-    SEMI JOIN {{ ref('orphaned_sessions') }} o ON o.session = s.session AND o.former IS NULL
+    SEMI JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session AND o.former IS NULL
     LEFT JOIN {{ ref('logged_sessions') }} p
         ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
     GROUP BY s.session, s.client, s.epoch, s.previous_epoch, s.wall)
@@ -28,7 +28,7 @@ SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
     END AS horizon
 FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
 
--- table catching_up if any('doubts')
+-- table sessions_passing_gaps if any('doubts')
 -- One row for each session that acknowledged positions during the day which may lie in or before a gap in its station's
 -- order. If its earlier acknowledgements are in that gap, a restatement may show how far it had come. `base` is then
 -- the restated one, and otherwise the session's own.
@@ -73,7 +73,8 @@ WHERE NOT t.gap AND (s.given <= 0 OR s.previous_epoch <> {{ UNKNOWN_EPOCH }} OR 
 SELECT DISTINCT p.client, p.message
 FROM {{ ref('passings') }} p
 JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
-JOIN {{ ref('spans') }} v ON v.session = p.session AND v.topic = m.via AND v.depth = 0 AND v.allowed > v.low
+JOIN {{ ref('subscription_ranges') }} v
+    ON v.session = p.session AND v.topic = m.via AND v.depth = 0 AND v.allowed > v.low
 WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.station') }} IS NULL
     AND {{ in_gap('v.station', 'm.first_wall') }} AND NOT {{ among('v.station', lost) }}
 
@@ -108,14 +109,14 @@ explained AS (
         OR (d.is_denied AND d.left_at >= {{ unjudged_from }}) AS affects_day, d.fate, false AS is_fallback
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
-    LEFT JOIN {{ ref('catching_up') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
+    LEFT JOIN {{ ref('sessions_passing_gaps') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
         AND NOT (d.is_denied AND d.is_unconditional)
     UNION ALL
     SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unjudged_from }}, c.fate, false
     FROM placed c
     JOIN {{ ref('lineage') }} l ON l.client = c.client
-    JOIN {{ ref('broken_chains') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
+    JOIN {{ ref('sessions_after_gaps') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
     JOIN {{ ref('bases') }} b ON b.session = k.session AND b.slot = c.slot AND b.seen AND b.final_base >= c.n
     WHERE c.is_passed
     UNION ALL
@@ -126,7 +127,8 @@ explained AS (
     JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0
     LEFT JOIN (
         SELECT client, station FROM {{ ref('logged_sessions') }}
-        UNION SELECT client, station FROM {{ ref('broken_chains') }}) v ON v.client = c.client AND v.station = g.station
+        UNION SELECT client, station
+        FROM {{ ref('sessions_after_gaps') }}) v ON v.client = c.client AND v.station = g.station
     WHERE c.is_passed AND NOT c.is_unconditional
         AND (v.client IS NOT NULL OR (NOT g.affects_day AND g.gap_end <= {{ since }}))
     UNION ALL
@@ -171,7 +173,7 @@ JOIN {{ ref('placements') }} x ON x.station = a.station AND x.scope = a.scope AN
 ANTI JOIN {{ ref('doubtful_messages') }} d ON d.client = a.client AND d.message = x.message
 GROUP BY a.client, a.epoch
 
--- view interruptions
+-- view clients_touched_by_gaps
 -- One row for each client and each reason for which a gap may hide part of its history. The client had a session at the
 -- gap's station, was handed off to it or was enrolled there; or an earlier night has carried the doubt; or the start of
 -- one of its sessions is in no log. The doubt ends when the host acknowledges something after `gap_end`, or in session
@@ -219,12 +221,12 @@ LEFT JOIN changed k ON k.client = c.client
 WHERE coalesce(k.topics, 0) < (SELECT count(*) FROM used)
 GROUP BY c.client
 
--- table host_doubts if any('doubts') or any('disowned') or any('clients_ahead') or any('unknown_sessions') or any('uncarried_clients')
+-- table host_doubts if any('doubts') or any('entries_missing_at_origin') or any('clients_ahead') or any('unknown_sessions') or any('uncarried_clients')
 -- One row for each client and each reason to doubt that the logs show its whole history. The doubt lasts until
 -- `ends_at`, and makes this night undecided if it `affects_day`. `doubt` identifies the row of `doubts` from which it
 -- follows, if any. `witness` is its text in the report, and `deliveries` counts the deliveries that it leaves
 -- unchecked.
-WITH sightings AS (
+WITH signs_of_life AS (
     SELECT s.host, s.client, s.epoch, a.wall
     FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
     UNION ALL
@@ -232,12 +234,12 @@ WITH sightings AS (
 -- A log may end early although its segments are complete, for example if its station's clock is far ahead.
 short_logs AS (
     SELECT station
-    FROM {{ ref('disowned') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }})
+    FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }})
 SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
-FROM {{ ref('interruptions') }} i
+FROM {{ ref('clients_touched_by_gaps') }} i
 JOIN {{ ref('clients') }} c ON c.client = i.client
-LEFT JOIN sightings s ON s.host = c.host
+LEFT JOIN signs_of_life s ON s.host = c.host
     AND (s.wall > i.gap_end OR (s.client = i.client AND i.epoch > 0 AND s.epoch >= i.epoch))
 GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
 UNION ALL
@@ -247,7 +249,7 @@ FROM (
     -- One gap stands for all that could explain a host's sessions, so that the rows do not multiply with the stations.
     SELECT *, row_number() OVER (
         PARTITION BY client, affects_day ORDER BY session DESC, station <> session % {{ SLOT_LIMIT }}, doubt) AS turn
-    FROM {{ ref('broken_chains') }} WHERE {{ among('station', gap_ends) }})
+    FROM {{ ref('sessions_after_gaps') }} WHERE {{ among('station', gap_ends) }})
 WHERE turn = 1
 UNION ALL
 SELECT m.client, m.doubt, g.station, NULL,
@@ -269,7 +271,7 @@ SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',
     concat('it may have been at station ', l.station, ', whose log ends early'), 0, false, 0, {{ NEVER }}
 FROM (
     SELECT client, station FROM {{ ref('logged_sessions') }}
-    UNION SELECT client, NULL FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL) s
+    UNION SELECT client, NULL FROM {{ ref('sessions_with_unknown_past') }} WHERE former IS NULL) s
 JOIN short_logs l ON coalesce(s.station = l.station, true)
 
 -- query listed_host_doubts if any('host_doubts')
@@ -290,4 +292,6 @@ FROM {{ ref('pending') }} p
 ANTI JOIN {{ ref('doubtful_messages') }} m ON m.client = p.client AND m.message = p.message
 ANTI JOIN {{ ref('host_doubts') }} d ON d.client = p.client AND (d.affects_day OR d.ends_at = {{ NEVER }})
 {% endif %}
-{% if any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} z ON z.client = p.client{% endif %}
+{% if any('clients_moved_at_midnight') %}
+ANTI JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = p.client
+{% endif %}

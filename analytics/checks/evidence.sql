@@ -40,7 +40,8 @@ LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = k.slot
 -- query next_position
 -- One row in all, with the first position that `station` logged at or after `time`, or 0 if there is none. The caller
 -- supplies both variables.
-SELECT coalesce(min(position), 0) AS position FROM {{ ref('orders') }} WHERE station = {{ station }} AND wall >= {{ time }}
+SELECT coalesce(min(position), 0) AS position FROM {{ ref('orders') }}
+WHERE station = {{ station }} AND wall >= {{ time }}
 
 -- check positions_missing if any('position_gaps')
 -- says the order of station {station} has no {positions} in its log
@@ -68,6 +69,8 @@ WHERE low.seg <> 1 OR low.wall <> b.wall
 SELECT {{ weighed('min(s.wall)', 's.station', otherwise='undecided') }} AS severity,
     s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM {{ ref('logged_sessions') }} s LEFT JOIN {{ ref('order_extents') }} x ON x.station = s.station
-{% if until and any('straddlers') %}ANTI JOIN {{ ref('straddlers') }} z ON z.client = s.client{% endif %}
+{% if until and any('clients_moved_at_midnight') %}
+ANTI JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = s.client
+{% endif %}
 GROUP BY s.station
 HAVING max(s.reported) > coalesce(max(x.highest), 0)

@@ -8,9 +8,9 @@
 -- point, those in its carried backlog, and what its subscriptions require. A message beyond the cut of a lost station
 -- has no row. Nor has a contested one, because some stations deliver it and others only its refusal.
 WITH audiences AS (
-    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('lifetimes') }}
+    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('client_starts') }}
     UNION ALL
-    SELECT *, {{ TO_HOST }}, host FROM {{ ref('lifetimes') }}),
+    SELECT *, {{ TO_HOST }}, host FROM {{ ref('client_starts') }}),
 required AS (SELECT * FROM {{ ref('messages') }} WHERE is_within_cut AND NOT is_contested)
 SELECT a.client, m.message
 FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
@@ -25,7 +25,7 @@ UNION ALL
 SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN required USING (message)
 {% endif %}
 
--- view ledger
+-- view owed_and_acked
 -- One row for each message that a client must receive (`is_owed`), and one for each acknowledged delivery. Summed by
 -- client and message, `acks` and `claimed` both count the deliveries. They differ only for a client with a journal, for
 -- which `acks` counts the journal's rows and `claimed` the stations' claims.
@@ -37,25 +37,27 @@ UNION ALL
 SELECT client, message, 0, 1, false FROM {{ ref('journal_claims') }} WHERE acked AND message IS NOT NULL
 {% endif %}
 
--- table unbalanced
+-- table mismatched_stretches
 -- One row for each client and each `stretch` of consecutive message ids in which the client did not acknowledge exactly
 -- what it must receive. In all other stretches the counts and the salted hashes of both sides cancel out. Deliveries
 -- are thus summed up where they are stored, and only these stretches are matched message by message.
 SELECT client, shiftright(message, {{ bucket_bits }}) AS stretch
-FROM {{ ref('ledger') }}
+FROM {{ ref('owed_and_acked') }}
 GROUP BY client, shiftright(message, {{ bucket_bits }})
-HAVING bool_or(acks <> claimed) OR sum(if(is_owed, 1, -1)) <> 0 OR bit_xor({{ hash_function }}({{ salt }}, message)) <> 0
+HAVING bool_or(acks <> claimed) OR sum(if(is_owed, 1, -1)) <> 0
+    OR bit_xor({{ hash_function }}({{ salt }}, message)) <> 0
 
--- table imbalances if any('unbalanced')
+-- table mismatched_messages if any('mismatched_stretches')
 -- One row for each client and each message that it acknowledged more than once, or that it must receive and has not
 -- acknowledged. With a journal, a required message also has a row if only the journal or only the stations show it.
 SELECT g.client, g.message, sum(g.acks) AS acks, sum(g.claimed) AS claimed, bool_or(g.is_owed) AS is_owed
-FROM {{ ref('ledger') }} g
-SEMI JOIN {{ ref('unbalanced') }} u ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
+FROM {{ ref('owed_and_acked') }} g
+SEMI JOIN {{ ref('mismatched_stretches') }} u
+    ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
 GROUP BY g.client, g.message
 HAVING sum(g.acks) > 1 OR (bool_or(g.is_owed) AND (sum(g.acks) = 0 OR sum(g.claimed) = 0))
 
--- check duplicate if any('imbalances', 'acks > 1')
+-- check duplicate if any('mismatched_messages', 'acks > 1')
 -- says host {host} acknowledged {message} {acks} times: at {other_place:place} ({first_station:source}) and {place:place} ({station:source})
 -- Finds a message that a client acknowledged more than once. After the loss of a station, an agent without a resume
 -- token may fail to recognise a resent message by its id, so two deliveries under different ids are then undecided.
@@ -66,7 +68,8 @@ SELECT client, id AS message, acks, station, place, wall, first_place AS other_p
 FROM (
     SELECT d.*, b.acks, row_number() OVER same AS turn, first_value(d.place) OVER same AS first_place,
         first_value(d.station) OVER same AS first_station, first_value(d.id) OVER same AS first_id
-    FROM {{ ref('deliveries') }} d JOIN {{ ref('imbalances') }} b ON b.client = d.client AND b.message = d.message
+    FROM {{ ref('deliveries') }} d
+    JOIN {{ ref('mismatched_messages') }} b ON b.client = d.client AND b.message = d.message
     WHERE d.acked AND b.acks > 1
     WINDOW same AS (PARTITION BY d.client, d.message ORDER BY d.place, d.wall, d.station))
 WHERE turn = 2
@@ -115,10 +118,10 @@ SELECT l.client, d.message
 FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
 WHERE l.client <> l.ancestor AND d.acked
 
--- table undelivered if any('imbalances', 'is_owed AND (acks = 0 OR claimed = 0)')
+-- table undelivered if any('mismatched_messages', 'is_owed AND (acks = 0 OR claimed = 0)')
 -- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks the
--- messages that the stations do not claim, and that its journal has or need not have, such as a refusal. A vector covers
--- a resent message if it covers any of its entries.
+-- messages that the stations do not claim, and that its journal has or need not have, such as a refusal. A vector
+-- covers a resent message if it covers any of its entries.
 --
 -- `fate` is one of:
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed if it moved around
@@ -127,10 +130,10 @@ WHERE l.client <> l.ancestor AND d.acked
 -- - 'given up': the client was notified of a gap that covers it.
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
 -- - 'missing': the client is past it, and none of the above explains that.
-WITH unpaid AS (
+WITH unacknowledged AS (
     SELECT b.client, b.message, b.acks > 0 {{ 'OR excused.client IS NOT NULL' if any('journals') }} AS by_journal
-    FROM {{ ref('imbalances') }} b
-    {% if any('lifetimes', 'turn > line') %}
+    FROM {{ ref('mismatched_messages') }} b
+    {% if any('client_starts', 'turn > line') %}
     ANTI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
     {% endif %}
     {% if any('journals') %}
@@ -148,8 +151,8 @@ covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
         bool_or(x.n > p.kept AND x.n <= p.given_up) AS is_given_up, bool_or(x.n <= p.unverified) AS is_unverified
-    FROM unpaid u
-    JOIN {{ ref('lifetimes') }} l ON l.client = u.client
+    FROM unacknowledged u
+    JOIN {{ ref('client_starts') }} l ON l.client = u.client
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
     LEFT JOIN {{ ref('host_progress') }} p ON p.client = u.client AND p.slot = x.slot
     GROUP BY u.client, u.message, u.by_journal, l.is_active
@@ -159,12 +162,14 @@ SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
             THEN if(c.is_active, 'pending', 'void')
         WHEN c.is_given_up THEN 'given up'
-        {% if any('straddlers') %}WHEN z.client IS NOT NULL THEN 'pending'{% endif %}
+        {% if any('clients_moved_at_midnight') %}WHEN z.client IS NOT NULL THEN 'pending'{% endif %}
         WHEN c.is_unverified THEN 'unverified'
         ELSE 'missing'
     END AS fate
 FROM covered c
-{% if any('straddlers') %}LEFT JOIN {{ ref('straddlers') }} z ON z.client = c.client{% endif %}
+{% if any('clients_moved_at_midnight') %}
+LEFT JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = c.client
+{% endif %}
 {% if any('spools') %}
 -- What waits in the spool of the client's current session is pending, although the base covers it.
 LEFT JOIN (
@@ -181,7 +186,7 @@ LEFT JOIN (
 -- One row for each client and each message that it must receive and is still waiting for.
 SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE fate = 'pending' AND NOT by_journal
 
--- table skipped if any('undelivered', "fate IN ('missing', 'unverified')")
+-- table passed_undelivered if any('undelivered', "fate IN ('missing', 'unverified')")
 -- One row for each client and each message that it went past without acknowledging it, with the first session whose
 -- base covers the message, if there is one. `place` is that session's epoch.
 --
@@ -195,7 +200,8 @@ WITH passed AS (
     FROM {{ ref('undelivered') }} u
     LEFT JOIN {{ ref('doubtful_messages') }} d ON d.client = u.client AND d.message = u.message
     LEFT JOIN (
-        SELECT DISTINCT o.client FROM {{ ref('orphaned_sessions') }} o ANTI JOIN {{ ref('broken_chains') }} b ON b.session = o.session
+        SELECT DISTINCT o.client FROM {{ ref('sessions_with_unknown_past') }} o
+        ANTI JOIN {{ ref('sessions_after_gaps') }} b ON b.session = o.session
         WHERE o.former IS NULL) k ON k.client = u.client
     WHERE u.fate IN ('missing', 'unverified') AND coalesce(d.affects_day, true)
 {% else %}
@@ -214,14 +220,15 @@ SELECT c.client, c.message, c.fate, c.by_journal, s.station, s.epoch AS place, s
         concat('session ', s.epoch, ' at station ', s.station, ' marks it as delivered')) AS reason
 FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.session
 
--- check missing if any('skipped')
+-- check missing if any('passed_undelivered')
 -- says host {host} never acknowledged {message}, and {reason}
 -- Finds a lost message: a host went past a message that it had to receive, never acknowledged it, and was not notified
 -- of a gap.
 -- Example: ada broadcasts m while bob is away. He returns at station 2, whose base for his session already covers m.
-SELECT client, message, station, place, wall, reason FROM {{ ref('skipped') }} WHERE fate = 'missing' AND NOT by_journal
+SELECT client, message, station, place, wall, reason FROM {{ ref('passed_undelivered') }}
+WHERE fate = 'missing' AND NOT by_journal
 
--- check unverified if any('skipped')
+-- check unverified if any('passed_undelivered')
 -- says no log shows that host {host} acknowledged {message}, although {reason}; {lack}
 -- Finds a lack of evidence: a host is past a message that no log shows it to have acknowledged, but the log that would
 -- show the delivery is incomplete.
@@ -231,15 +238,16 @@ SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place
     if(k.previous_epoch > 0 AND k.previous_epoch < {{ E_LIMIT // 2 }} AND p.client IS NULL,
         concat('the log of its earlier session ', k.previous_epoch, ' is missing'),
         'the log of the session that had to deliver it is incomplete') AS lack
-FROM {{ ref('skipped') }} k LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = k.client AND p.epoch = k.previous_epoch
+FROM {{ ref('passed_undelivered') }} k
+LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = k.client AND p.epoch = k.previous_epoch
 WHERE k.fate = 'unverified' AND NOT k.by_journal
 
--- check given_unclaimed if any('journals') and any('skipped')
+-- check given_unclaimed if any('journals') and any('passed_undelivered')
 -- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that
 -- Finds a message that the stations skipped according to their logs, but that the host's journal has. Journals are not
 -- signed, so this is undecided.
 -- Example: bob acknowledges nothing at station 1, and his next base at station 2 covers m. His journal has m.
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped') }}
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('passed_undelivered') }}
 WHERE fate = 'missing' AND by_journal
 
 -- check base_too_low if any('carried_marks')
@@ -254,7 +262,7 @@ FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_marks') }} m ON m.clien
 WHERE s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }}
 GROUP BY s.client, m.slot, m.n, m.epoch
 
--- table regressions
+-- table lowered_bases
 -- One row for each session and origin for which the base is below `marked`, the highest entry that the client's
 -- sessions so far have marked as delivered for good.
 SELECT client, epoch, slot, marked
@@ -264,7 +272,7 @@ FROM (
     FROM {{ ref('bases') }})
 WHERE base < marked
 
--- check base_unearned if any('regressions')
+-- check base_unearned if any('lowered_bases')
 -- says session {marking_epoch} of host {host} at station {station} marks {message} as delivered, but it was delivered in session {epoch}
 -- Finds a session whose base marked a message as delivered that the host received only in a later session.
 -- Example: the base of bob's session 2 covers m, which he has not received. His session 3 has a lower base and delivers
@@ -272,7 +280,7 @@ WHERE base < marked
 SELECT d.client, d.id AS message, d.epoch, d.place, d.wall, min(b.epoch) AS marking_epoch,
     min_by(b.station, b.session) AS station
 FROM {{ ref('deliveries') }} d
-JOIN {{ ref('regressions') }} r ON r.client = d.client AND r.epoch = d.epoch AND r.slot = {{ slot_of('d.id') }}
+JOIN {{ ref('lowered_bases') }} r ON r.client = d.client AND r.epoch = d.epoch AND r.slot = {{ slot_of('d.id') }}
     AND {{ n_of('d.id') }} <= r.marked
 JOIN {{ ref('bases') }} b ON b.client = r.client AND b.slot = r.slot AND b.seen AND b.final_base >= {{ n_of('d.id') }}
 WHERE d.acked AND d.position > 0 AND d.message IS NOT NULL
@@ -289,7 +297,7 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- had a session without one, more than the grace period after the loss.
 WITH inherited AS (
     SELECT DISTINCT l.client
-    FROM {{ ref('lifetimes') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
+    FROM {{ ref('client_starts') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
     JOIN {{ ref('members') }} m ON m.client = a.client
     WHERE m.what = {{ EXPIRED }}
         AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
@@ -307,7 +315,7 @@ notices AS (
         s.session = l.first_session AND (
             l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new
         {% if lost %}, p.epoch IS NULL AS may_follow_loss{% endif %}
-    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('lifetimes') }} l ON l.client = s.client
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('client_starts') }} l ON l.client = s.client
     LEFT JOIN inherited i ON i.client = s.client
     LEFT JOIN after_expiry e ON e.session = s.session
     {% if lost %}
@@ -340,7 +348,8 @@ LEFT JOIN (
 -- Finds, as information, the notice of a gap that has a valid reason.
 -- Example: bob stays away until station 1 expires him. When he returns, he is notified that messages were discarded.
 SELECT 'info' AS severity, *, greatest(given_up, 1) AS count,
-    concat(coalesce(CAST(given_up AS STRING), 'an unknown number of'), if(given_up = 1, ' message', ' messages')) AS amount
+    concat(coalesce(CAST(given_up AS STRING), 'an unknown number of'), if(given_up = 1, ' message', ' messages'))
+        AS amount
 FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')

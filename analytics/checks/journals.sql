@@ -10,7 +10,7 @@ SELECT client, station, id AS message, place, wall, if(is_after_journal, 'undeci
 FROM {{ ref('journal_claims') }}
 WHERE acked AND message IS NOT NULL AND log IS NULL AND NOT (is_before_journal OR is_in_hole OR is_withheld)
 
--- check journal_hole if any('journals') and any('holes')
+-- check journal_hole if any('journals') and any('journal_holes')
 -- says the journal of {host} has a hole where its agent was killed: the stations' logs are used for {count} messages
 -- Finds, as information, the deliveries for which the stations' logs stand in because a killed agent lost part of its
 -- journal.
@@ -58,7 +58,7 @@ FROM {{ ref('journal_sends') }} s
 JOIN {{ ref('entries') }} x ON x.client = s.client AND x.number = s.number AND x.is_sent
 WHERE x.place < s.place
 
--- check skipped_early if any('skips')
+-- check skipped_early if any('expired_skips')
 -- says host {host} skipped {message} as expired at {place:place}, but {reason}
 -- Finds a message that an agent skipped as expired although it had no lifetime, or its lifetime had not ended.
 --
@@ -68,8 +68,9 @@ WHERE x.place < s.place
 -- Example: ada's message m expires at 12:00. At 11:00, bob's agent skips m and station 1 logs the acknowledgement.
 WITH latest AS (
     SELECT k.client, k.id, k.place, k.wall,
-        max(if(c.wall > 0, greatest(c.wall, k.wall) + if(a.client IS NULL, {{ margin }}, {{ SECOND }}), NULL)) AS skipped_by
-    FROM {{ ref('skips') }} k
+        max(if(c.wall > 0, greatest(c.wall, k.wall) + if(a.client IS NULL, {{ margin }}, {{ SECOND }}), NULL))
+            AS skipped_by
+    FROM {{ ref('expired_skips') }} k
     LEFT JOIN {{ ref('claims') }} c ON c.client = k.client AND c.message = k.message AND c.acked
     LEFT JOIN {{ ref('acks') }} a ON a.client = c.client AND a.epoch = c.epoch AND a.station = c.station
         AND a.wall = c.wall

@@ -55,12 +55,16 @@ FROM {{ ref('untold_events') }} GROUP BY station
 SELECT station, slot, stamp AS n, position AS place, wall, reading - stamp - deadline AS excess
 FROM {{ ref('handed') }} WHERE reading > stamp + deadline
 
--- check live_twice if any('handed')
--- says station {station} delivered live message {message} again
--- Finds a live message that one station delivered more than once.
--- Example: station 2 logs two `handed` events for the same live message of ada.
-SELECT station, slot, stamp AS n, position AS place, wall
-FROM (SELECT *, row_number() OVER (PARTITION BY station, slot, stamp ORDER BY log) AS turn FROM {{ ref('handed') }})
+-- check live_twice if any('handed') or any('heard')
+-- says {receiver} received live message {message} again
+-- Finds a live message that one station delivered more than once, or that a host's journal has more than once.
+-- Example: bob receives ada's live message at station 1, moves to station 2 and receives it again.
+WITH received AS (
+    SELECT station, CAST(NULL AS BIGINT) AS client, slot, stamp, position AS place, wall, log FROM {{ ref('handed') }}
+    UNION ALL
+    SELECT 0, client, slot, stamp, place, wall, log FROM {{ ref('heard') }})
+SELECT station, client, slot, stamp AS n, place, wall
+FROM (SELECT *, row_number() OVER (PARTITION BY station, client, slot, stamp ORDER BY log) AS turn FROM received)
 WHERE turn > 1
 
 -- check live_early if any('handed')
@@ -75,7 +79,8 @@ SELECT {{ weighed('coalesce(x.sent_at, h.wall)', 'h.station') }} AS severity, h.
     h.position AS place, h.wall, {{ id('b.slot', 'b.had + 1') }} AS other
 FROM {{ first_beyond('probes', 'station, log, slot, had') }} b
 JOIN {{ ref('handed') }} h ON h.log = b.log
-LEFT JOIN {{ ref('entries') }} x ON x.id = {{ id('b.slot', 'b.had + 1') }} AND {{ pick('x.position', 'b.station') }} IS NULL
+LEFT JOIN {{ ref('entries') }} x
+    ON x.id = {{ id('b.slot', 'b.had + 1') }} AND {{ pick('x.position', 'b.station') }} IS NULL
 JOIN (SELECT station, slot, min(n) AS lowest FROM {{ ref('runs') }} GROUP BY station, slot) r ON r.station = b.station
     AND r.slot = b.slot
 WHERE coalesce(b.position > h.position, true) AND b.had + 1 >= r.lowest
@@ -128,14 +133,6 @@ SELECT h.station, h.slot, h.stamp AS n, h.position AS place, h.wall, o.id AS oth
 FROM {{ ref('handed') }} h JOIN {{ ref('live_neighbours') }} b ON b.log = h.log
 JOIN {{ ref('orders') }} o ON o.station = h.station AND o.position = b.later
 WHERE b.later <= h.position
-
--- check live_twice if any('heard')
--- says {host} received live message {message} again, at {place:place}
--- Finds a live message that a host received more than once, according to its journal.
--- Example: bob receives ada's live message at station 1, moves to station 2 and receives it again.
-SELECT client, slot, stamp AS n, place, wall
-FROM (SELECT *, row_number() OVER (PARTITION BY client, slot, stamp ORDER BY log) AS turn FROM {{ ref('heard') }})
-WHERE turn > 1
 
 -- check live_late if any('heard')
 -- says {host} received live message {message} after its deadline, at {place:place}
@@ -212,15 +209,9 @@ FROM (
     FROM merged m CROSS JOIN sizes s)
 
 -- check live_causal if any('live_inversions')
--- says station {station} delivered live message {message} after live message {other}, which comes after it
--- Finds two live messages that a station delivered against their causal order.
+-- says {receiver} received live message {message} after live message {other}, which comes after it
+-- Finds two live messages that a station delivered, or that a host's journal has, against their causal order.
 -- Example: bob receives ada's live message and answers with another. Station 2 delivers the answer first.
-SELECT owner AS station, slot, n, other_slot, other_n, place, other_place, wall
-FROM {{ ref('live_inversions') }} WHERE event = {{ LIVE_HANDED }}
-
--- check live_causal if any('live_inversions')
--- says {host} received live message {message} after live message {other}, which comes after it, at {place:place}
--- Finds two live messages that a host received against their causal order, according to its journal.
--- Example: bob receives ada's live message and answers with another. cid's journal has the answer first.
-SELECT owner AS client, slot, n, other_slot, other_n, place, other_place, wall
-FROM {{ ref('live_inversions') }} WHERE event = {{ LIVE_HEARD }}
+SELECT if(event = {{ LIVE_HANDED }}, owner, 0) AS station, if(event = {{ LIVE_HEARD }}, owner, NULL) AS client,
+    slot, n, other_slot, other_n, place, other_place, wall
+FROM {{ ref('live_inversions') }}

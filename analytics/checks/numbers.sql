@@ -28,7 +28,7 @@ GROUP BY x.client, x.number, x.id
 -- One row for each client that may have had a session at a lost station, even after that was declared lost. Either a
 -- log shows such a session, or one of the client's sessions has no logged predecessor.
 SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
-UNION SELECT client FROM {{ ref('orphaned_sessions') }} WHERE former IS NULL
+UNION SELECT client FROM {{ ref('sessions_with_unknown_past') }} WHERE former IS NULL
 
 -- check send_lost if any('sends', 'number > previous + 1')
 -- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between

@@ -61,13 +61,13 @@ WHERE {{ pick('x.position', 'd.station') }} = {{ pick('m.position', 'd.station')
     AND x.kind <> {{ Kind.REFUSED }} AND NOT x.is_contested
 {% endif %}
 
--- table unproved_clients if any('unproved_stations') or any('regressions') or any('spools') or any('journals')
+-- table unproved_clients if any('unproved_stations') or any('lowered_bases') or any('spools') or any('journals')
 -- One row for each client that cannot inherit the proof of its stations' orders, so that its deliveries must be checked
 -- one by one. It had a session at an unproved station, a spool or a base that went back, or it has a journal.
 SELECT client
 FROM {{ ref('logged_sessions') }}
 WHERE size(spool) > 0 OR station IN (SELECT station FROM {{ ref('unproved_stations') }})
-UNION SELECT client FROM {{ ref('regressions') }}
+UNION SELECT client FROM {{ ref('lowered_bases') }}
 {% if any('journals') %}UNION SELECT client FROM {{ ref('journals') }}{% endif %}
 
 -- fixpoint pasts
@@ -120,7 +120,7 @@ FROM (
     WHERE scope <> {{ TO_NOBODY }} AND NOT repeats_settled
     UNION ALL
     SELECT client, message, place, turn, id
-    FROM {{ ref('receipts') }} SEMI JOIN {{ ref('unproved_clients') }} USING (client)
+    FROM {{ ref('ordered_deliveries') }} SEMI JOIN {{ ref('unproved_clients') }} USING (client)
     {% if any('pending') %}
     UNION ALL
     SELECT client, message, {{ NEVER }}, 0, message
@@ -132,7 +132,7 @@ ANTI JOIN (SELECT id FROM {{ ref('entries') }} WHERE is_resent AND kind = {{ Kin
 {% endif %}
 GROUP BY receiver, message
 
--- table late if any('sequences')
+-- table possibly_late if any('sequences')
 -- One row for each receiver and each message that may have reached it too late, because an earlier delivery or the past
 -- of one covers it. received# is the highest entry of origin # among those earlier deliveries and their pasts.
 WITH bounded AS (
@@ -148,14 +148,14 @@ LEFT JOIN {{ ref('aliases') }} a ON a.message = s.message
 {% endif %}
 WHERE {{ n_of(entry) }} <= {{ pick('s.received', slot_of(entry)) }}
 
--- table suspects if any('late') or (any('sequences') and any('pasts', 'n <= ' ~ pick('past', 'slot')))
+-- table suspects if any('possibly_late') or (any('sequences') and any('pasts', 'n <= ' ~ pick('past', 'slot')))
 -- One row for each message whose real effects will be followed: it may have been delivered too late, or may be in its
 -- own past. The effects that matter lie in (low#, high#] of each origin #. `cost` is the number of those entries. Only
 -- the cheapest messages have a row, as far as the budget goes.
 WITH highs AS (
     SELECT message, {{ each('max(received#) AS high#') }}
     FROM (
-        SELECT message, {{ each('received#') }} FROM {{ ref('late') }}
+        SELECT message, {{ each('received#') }} FROM {{ ref('possibly_late') }}
         UNION ALL
         SELECT x.message, {{ each('p.past#') }} FROM {{ ref('pasts') }} p JOIN {{ ref('entries') }} x ON x.id = p.id
         WHERE x.is_sent AND p.n <= {{ pick('p.past', 'p.slot') }})
@@ -188,7 +188,7 @@ LEFT JOIN {{ ref('sends') }} d ON d.client = x.client AND d.number = x.number AN
 -- table relevant_receipts
 -- One row for each client and each suspect or candidate that it has received, with the place of the first delivery.
 SELECT client, message, min(place) AS place
-FROM {{ ref('receipts') }}
+FROM {{ ref('ordered_deliveries') }}
 WHERE message IN (SELECT message FROM {{ ref('candidates') }} UNION SELECT message FROM {{ ref('suspects') }})
 GROUP BY client, message
 
@@ -237,7 +237,7 @@ WITH inverted AS (
             WHEN f.suspect IS NOT NULL THEN if(own.suspect IS NULL, 'causal', NULL)
             WHEN {{ n_of('l.id') }} <= {{ pick('t.stamp', slot_of('l.id')) }} THEN 'causal_stamp'
         END AS breaks
-    FROM {{ ref('late') }} l
+    FROM {{ ref('possibly_late') }} l
     JOIN {{ ref('suspects') }} s ON s.message = l.message
     JOIN {{ ref('candidates') }} c ON c.suspect = l.message
     JOIN {{ ref('sequences') }} y ON y.receiver = l.receiver AND y.message = c.message
@@ -312,7 +312,7 @@ FROM {{ ref('effects') }} f JOIN {{ ref('entries') }} x ON x.id = f.message
 WHERE f.suspect = f.message
 HAVING count(*) > 0
 
--- check order_unverified if any('late')
+-- check order_unverified if any('possibly_late')
 -- says {receiver} received {count} messages, from {message} on, after others that may follow them; there are too many to examine
 -- Finds a lack of evidence: a receiver has messages that may be out of order, and the budget did not suffice to follow
 -- their effects.
@@ -320,5 +320,5 @@ HAVING count(*) > 0
 SELECT 'undecided' AS severity, if(receiver < 0, NULL, receiver) AS client,
     if(receiver < 0, -1 - receiver, 0) AS station,
     min(id) AS message, count(*) AS count
-FROM {{ ref('late') }} ANTI JOIN {{ ref('suspects') }} USING (message)
+FROM {{ ref('possibly_late') }} ANTI JOIN {{ ref('suspects') }} USING (message)
 GROUP BY receiver

@@ -22,7 +22,7 @@ histories AS (
         bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
         bool_or(x.id IS NOT NULL OR l.first_session IS NOT NULL OR m.wall < {{ since - grace }}) AS is_replicated,
         min(if(m.what = {{ ENROLLED }}, {{ item('m.base', 'shiftright(l.host, 32)') }}, NULL)) AS enrolled_after
-    FROM {{ ref('lifetimes') }} l
+    FROM {{ ref('client_starts') }} l
     LEFT JOIN {{ ref('member_events') }} m ON m.host = l.host
     LEFT JOIN (
         SELECT c.host, x.id FROM {{ ref('entries') }} x JOIN {{ ref('clients') }} c ON c.client = x.client
@@ -72,8 +72,8 @@ differences AS (
         SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number
         FROM {{ ref('changes') }}) c
         ON c.client = h.client AND c.is_sub AND coalesce(c.next_number > h.number, true)
-    {% if any('ends') %}
-    ANTI JOIN {{ ref('ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
+    {% if any('subscription_ends') %}
+    ANTI JOIN {{ ref('subscription_ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
     {% endif %}
     ANTI JOIN {{ ref('restated_sub_events') }} x
         ON x.station = h.station AND x.host = h.host AND x.position = h.position AND x.topic = c.topic
@@ -91,12 +91,12 @@ differences AS (
     {% if any('changes') %}
     ANTI JOIN (
         SELECT c.client, c.topic, c.number, c.next_number,
-            {{ 'e.epoch + if(e.cursor = ' ~ BEFORE ~ ', 0, 1)' if any('ends') else NEVER }} AS ended_before
+            {{ 'e.epoch + if(e.cursor = ' ~ BEFORE ~ ', 0, 1)' if any('subscription_ends') else NEVER }} AS ended_before
         FROM (
             SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number
             FROM {{ ref('changes') }}) c
-        {% if any('ends') %}
-        LEFT JOIN {{ ref('ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
+        {% if any('subscription_ends') %}
+        LEFT JOIN {{ ref('subscription_ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
             AND NOT c.is_contested
         {% endif %}
         WHERE c.is_sub) k

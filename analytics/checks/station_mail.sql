@@ -17,21 +17,18 @@ LEFT JOIN (SELECT station, max(number) AS number FROM {{ ref('posted_events') }}
     ON c.station = p.station
 WHERE p.seg = 0 OR p.number > coalesce(c.number, -1)
 
--- view first_posts
--- One row for each mail that was posted, with its first `posted` event (`log`) and that event's addressee.
-SELECT id, min(log) AS log, min_by(addressee, log) AS addressee FROM {{ ref('posts') }} GROUP BY id
-
 -- table arrivals if any('arrived_events')
 -- One row for each `arrived` event, in which mail (`slot`, `n`) entered the inbox of `station` at `position`. The rows
--- that the previous night carried replace the events that are read again. `post` identifies the mail's `posted` event.
--- It is null, like `addressee`, if no log has that event or the mail is settled.
+-- that the previous night carried replace the events that are read again. `post` identifies the mail's first `posted`
+-- event. It is null, like `addressee`, if no log has that event or the mail is settled.
 SELECT a.station, a.position, a.slot, a.number AS n, {{ id('a.slot', 'a.number') }} AS id, a.wall, a.seg, a.off,
     f.log + a.off AS log, a.seg = 0 AS is_carried, p.log AS post, p.addressee
 FROM {{ ref('arrived_events') }} a
 JOIN {{ ref('files') }} f ON f.file = a.file
 LEFT JOIN (SELECT station, max(position) AS position FROM {{ ref('arrived_events') }} WHERE seg = 0 GROUP BY station) c
     ON c.station = a.station
-LEFT JOIN {{ ref('first_posts') }} p ON p.id = {{ id('a.slot', 'a.number') }} AND p.addressee <> 0
+LEFT JOIN (SELECT id, min(log) AS log, min_by(addressee, log) AS addressee FROM {{ ref('posts') }} GROUP BY id) p
+    ON p.id = {{ id('a.slot', 'a.number') }} AND p.addressee <> 0
 WHERE a.seg = 0 OR a.position > coalesce(c.position, -1)
 
 -- table mail_origins
@@ -62,10 +59,10 @@ WITH changed AS (
 SELECT log AS post, origin, if(origin = slot, n - 1, highest) AS value
 FROM {{ scan('changed', 'slot, origin', 'n', ties='log', max={'highest': 'value'}) }}
 
--- table mail_fates if any('posts')
+-- table mail_outcomes if any('posts')
 -- One row for each post, with what became of it. `arrived_at` is its first position in its addressee's inbox.
 -- `overtaken_at` is the first position there of mail that has it in its past, if that came first. It `is_excused` if
--- its sender or addressee has ended, and `is_in_flight` if it is unsettled and none of these applies.
+-- its sender or addressee was lost, and `is_in_flight` if it is unsettled and none of these applies.
 WITH merged AS (
     SELECT a.station, h.origin, h.value, a.position, CAST(NULL AS BIGINT) AS post
     FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_headers') }} h ON h.post = a.post
@@ -83,7 +80,7 @@ arrived AS (
 fates AS (
     SELECT p.*, a.position AS arrived_at, a.wall AS arrival_wall,
         if(s.successor < coalesce(a.position, {{ NEVER }}), s.successor, NULL) AS overtaken_at,
-        {{ among('p.slot', ended) }} OR {{ among('p.addressee', ended) }} AS is_excused
+        {{ among('p.slot', lost) }} OR {{ among('p.addressee', lost) }} AS is_excused
     FROM {{ ref('posts') }} p JOIN successors s ON s.post = p.log LEFT JOIN arrived a ON a.id = p.id)
 SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT is_excused AS is_in_flight FROM fates
 
@@ -106,7 +103,8 @@ WHERE NOT is_carried AND (number <> previous + 1 OR log < previous_log)
 -- Finds mail that arrived although its sender did not post it, or posted it to another station. Mail that its sender's
 -- log lacks is undecided until that log continues with a higher number or for the grace period.
 -- Example: station 1 posts its mail 3 to itself, and that mail arrives at station 2.
-SELECT if(is_certain, {{ weighed('posted_after', 'slot') }}, {{ weighed('posted_after', 'slot', otherwise='undecided') }})
+SELECT if(is_certain, {{ weighed('posted_after', 'slot') }},
+    {{ weighed('posted_after', 'slot', otherwise='undecided') }})
         AS severity,
     station, id AS message, position AS place, wall,
     if(post IS NULL, 'has not logged it', concat('had posted it to station ', addressee)) AS reason
@@ -133,13 +131,14 @@ JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
 WHERE NOT a.is_carried AND (a.turn > 1 OR (
     a.post IS NULL AND a.n <= o.settled AND NOT {{ among('a.slot', ended) }} AND NOT {{ among('a.station', ended) }}))
 
--- table overtaken_mail if any('mail_fates', 'overtaken_at IS NOT NULL')
+-- table overtaken_mail if any('mail_outcomes', 'overtaken_at IS NOT NULL')
 -- One row for each mail (`message`) that was overtaken: mail that has it in its past (`other`) reached its addressee
 -- first. `place` is its own position in that inbox, or null if it never arrived.
 SELECT {{ weighed('p.wall', 'p.addressee', 'p.slot') }} AS severity,
     p.addressee AS station, p.id AS message, a.id AS other,
     p.arrived_at AS place, p.overtaken_at AS other_place, coalesce(p.arrival_wall, a.wall) AS wall, p.is_excused
-FROM {{ ref('mail_fates') }} p JOIN {{ ref('arrivals') }} a ON a.station = p.addressee AND a.position = p.overtaken_at
+FROM {{ ref('mail_outcomes') }} p
+JOIN {{ ref('arrivals') }} a ON a.station = p.addressee AND a.position = p.overtaken_at
 
 -- check mail_causal if any('overtaken_mail')
 -- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that came at {place}
@@ -149,12 +148,12 @@ SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NOT NULL
 
 -- check mail_lost if any('overtaken_mail')
 -- says station {station} received mail {other} at {other_place}, which has mail {message} in its past; that never came
--- Finds mail that never arrived, although mail which causally follows it has. Mail from or to a station that has ended
+-- Finds mail that never arrived, although mail which causally follows it has. Mail from or to a station that was lost
 -- is exempt.
 -- Example: station 1 posts mails 1 and 2 to station 2, where only mail 2 arrives.
 SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NULL AND NOT is_excused
 
--- check mail_waiting if any('mail_fates', 'is_in_flight')
+-- check mail_waiting if any('mail_outcomes', 'is_in_flight')
 -- says mail {message} to station {station} has not arrived there
 -- Finds mail that has neither arrived nor been overtaken. Mail may wait for a full inbox, so this is never a violation.
 -- It is undecided once both stations' logs continue for the grace period. Before that it is information, and only in a
@@ -165,7 +164,7 @@ SELECT if(is_overdue, {{ weighed('wall', 'addressee', otherwise='undecided') }},
 FROM (
     SELECT *, wall + {{ grace }} < least({{ lookup('slot', reach, 0) }}, {{ lookup('addressee', reach, 0) }})
         AS is_overdue
-    FROM {{ ref('mail_fates') }} WHERE is_in_flight)
+    FROM {{ ref('mail_outcomes') }} WHERE is_in_flight)
 WHERE is_overdue OR {{ until }} = 0
 
 -- check mail_header if any('posts') and any('arrivals')

@@ -1,12 +1,13 @@
 -- Checks of each station's order by itself, and of the stations' agreement on the facts.
 
--- check order_conflict if any('displaced')
+-- check order_conflict if any('position_conflicts')
 -- says station {station} has two messages at position {place} of its order: {message} and {other}
 -- Finds two different entries at the same position of one station's order.
 -- Example: the log of station 1 has both ada's m1 and bob's m2 at position 7.
-SELECT station, holder AS message, id AS other, position AS place, wall FROM {{ ref('displaced') }} WHERE id <> holder
+SELECT station, holder AS message, id AS other, position AS place, wall FROM {{ ref('position_conflicts') }}
+WHERE id <> holder
 
--- check facts_differ if any('testimonies')
+-- check facts_differ if any('conflicting_entry_events')
 -- says stations {station} and {other_station} disagree about message {message}: {differences}
 -- Finds an entry whose facts, such as its sender, kind or addressee, differ between two `order` events.
 -- Example: station 1 logs its entry 5 as a direct message to bob, and station 2 logs it as one to cid.
@@ -19,7 +20,8 @@ FROM (
             {% for fact in FACTS %},
                 if(o.{{ fact }} <> r.{{ fact }}, concat('{{ fact }} ', o.{{ fact }}, ' and ', r.{{ fact }}), NULL)
             {% endfor %}) AS differences
-        FROM {{ ref('testimonies') }} o JOIN {{ ref('testimonies') }} r ON r.id = o.id AND r.turn = 1)
+        FROM {{ ref('conflicting_entry_events') }} o
+        JOIN {{ ref('conflicting_entry_events') }} r ON r.id = o.id AND r.turn = 1)
     WHERE differences <> '')
 WHERE rank = 1
 
@@ -33,10 +35,10 @@ SELECT station, id AS message, position AS place, wall FROM {{ ref('repeats') }}
 -- One row for each range of positions that is absent from a station's log. The log has the positions `low` and `high`,
 -- and none between them.
 WITH present AS (
-    SELECT station, lowest, highest FROM {{ ref('order_words') }} WHERE bit_count(bits) = 32
+    SELECT station, lowest, highest FROM {{ ref('position_bitmaps') }} WHERE bit_count(bits) = 32
     UNION ALL
     SELECT station, 32 * word + bit, 32 * word + bit
-    FROM (SELECT *, explode(sequence(0, 31)) AS bit FROM {{ ref('order_words') }} WHERE bit_count(bits) < 32)
+    FROM (SELECT *, explode(sequence(0, 31)) AS bit FROM {{ ref('position_bitmaps') }} WHERE bit_count(bits) < 32)
     WHERE (shiftright(bits, CAST(bit AS INT)) & 1) = 1)
 SELECT station, low, lowest AS high
 FROM {{ scan('present', 'station', 'lowest', max={'low': 'highest'}, exclusive=true) }}
@@ -53,7 +55,7 @@ WITH neighbours AS (
     WHERE n > previous_n + 1)
 SELECT x.station, x.previous + 1 AS message, x.id AS other, x.position AS place, x.wall, x.id - x.previous - 1 AS count,
     x.previous, {{ pick('t.position', 'x.station') }} AS previous_position
-FROM neighbours x JOIN {{ ref('tallies') }} t ON t.id = x.previous
+FROM neighbours x JOIN {{ ref('entry_positions') }} t ON t.id = x.previous
 ANTI JOIN {{ ref('position_gaps') }} g ON g.station = x.station
     AND g.low >= least(x.position, {{ pick('t.position', 'x.station') }})
     AND g.high <= greatest(x.position, {{ pick('t.position', 'x.station') }})
@@ -69,7 +71,7 @@ WHERE NOT is_within_cut
     AND (false {% for slot in slots if slot not in lost %}
         OR (position{{ slot }} > 0 AND slot <> {{ slot }}){% endfor %})
 
--- table disowned if any('entries', 'NOT has_origin')
+-- table entries_missing_at_origin if any('entries', 'NOT has_origin')
 -- One row for each origin and severity, with the number of entries that other stations have ordered but the origin's
 -- own log lacks, and the first of them.
 --
@@ -97,19 +99,19 @@ FROM graded
 WHERE severity IS NOT NULL
 GROUP BY slot, severity
 
--- check invented if any('disowned')
+-- check invented if any('entries_missing_at_origin')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
 -- Finds entries that a station has ordered but their origin never logged, although the origin's log is complete and
 -- continues for the grace period.
 -- Example: station 2 orders entry 6 of station 1. The log of station 1 goes on for days and has no such entry.
-SELECT * FROM {{ ref('disowned') }} WHERE severity = 'violation'
+SELECT * FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'violation'
 
--- check origin_log_missing if any('disowned')
+-- check origin_log_missing if any('entries_missing_at_origin')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
 -- Finds a lack of evidence: entries are absent from their origin's log, which is incomplete or ends too soon to prove a
 -- fault. If the origin was lost, this is only information.
 -- Example: station 2 orders entry 6 of station 1, whose segment with that entry was not uploaded.
-SELECT * FROM {{ ref('disowned') }} WHERE severity <> 'violation'
+SELECT * FROM {{ ref('entries_missing_at_origin') }} WHERE severity <> 'violation'
 
 -- check messages_unknown
 -- says no log has {count} of station {station}'s messages {n} to {highest}

@@ -1,6 +1,6 @@
 -- Checks that the clock and the vector timestamp of each message exceed everything that its sender had received.
 
--- table outdated
+-- table understated_entries
 -- One row for each entry whose hybrid clock or vector timestamp is behind what its sender knew. prior# is the highest
 -- entry of origin # that the sender had received before it sent, and `clock` is the highest clock that it had received
 -- or sent.
@@ -16,20 +16,20 @@ JOIN {{ ref('entries') }} x ON x.client = p.client AND x.number = p.number AND x
 JOIN {{ ref('stamps') }} t ON t.id = x.id
 WHERE x.hlc <= p.clock OR {{ each('t.stamp# < p.prior#', ' OR ') }}
 
--- check clock_not_extension if any('outdated', 'hlc <= clock')
+-- check clock_not_extension if any('understated_entries', 'hlc <= clock')
 -- says {message} of host {host} has clock {hlc}, but the host had {other} with clock {clock} before it sent at {place:place}
 -- Finds a message whose hybrid clock does not exceed that of a message which its sender had received or sent before.
 -- Example: bob receives ada's m1 with clock 500 and then sends m2, to which station 2 gives clock 490.
-WITH known AS (SELECT client, hlc, id FROM {{ ref('receipts') }} UNION ALL SELECT client, hlc, id
+WITH known AS (SELECT client, hlc, id FROM {{ ref('ordered_deliveries') }} UNION ALL SELECT client, hlc, id
     FROM {{ ref('sends') }})
 SELECT y.client, y.slot AS station, y.id AS message, min(x.id) AS other, s.place, y.wall, y.hlc, y.clock
-FROM {{ ref('outdated') }} y
+FROM {{ ref('understated_entries') }} y
 JOIN {{ ref('sends') }} s ON s.client = y.client AND s.number = y.number
 JOIN known x ON x.client = y.client AND x.hlc = y.clock
 WHERE y.hlc <= y.clock AND y.is_within_cut
 GROUP BY y.client, y.slot, y.id, s.place, y.wall, y.hlc, y.clock
 
--- check stamp_understated if any('outdated')
+-- check stamp_understated if any('understated_entries')
 -- says host {host} had {other} at {other_place:place} when it sent {message} at {place:place}, but its stamp says {stamped} of station {origin}
 -- Finds a message whose vector timestamp does not cover an entry that its sender had received.
 --
@@ -40,7 +40,7 @@ GROUP BY y.client, y.slot, y.id, s.place, y.wall, y.hlc, y.clock
 WITH understated AS (
     SELECT y.id, y.slot, y.n, y.client, y.number, y.wall, k.origin, {{ pick('y.stamp', 'k.origin') }} AS stamped,
         {{ pick('y.prior', 'k.origin') }} AS had, max(r.n) AS unbroken_from
-    FROM {{ ref('outdated') }} y CROSS JOIN {{ all_slots('k', 'origin') }}
+    FROM {{ ref('understated_entries') }} y CROSS JOIN {{ all_slots('k', 'origin') }}
     JOIN {{ ref('runs') }} r ON r.station = y.slot AND r.slot = y.slot AND r.follows_gap AND r.n <= y.n
     WHERE y.has_origin AND {{ pick('y.stamp', 'k.origin') }} < {{ pick('y.prior', 'k.origin') }}
     GROUP BY ALL),
@@ -52,10 +52,11 @@ known AS (
         AND y.n)
 SELECT y.client, y.slot AS station, y.id AS message, x.id AS other, s.place, min(x.place) AS other_place, y.wall,
     y.stamped, y.origin,
-    if({{ 'y.stamped = 0' if gaps_of_day else 'false' }}, 'undecided', {{ weighed('min(x.hlc)', 'y.slot') }}) AS severity
+    if({{ 'y.stamped = 0' if gaps_of_day else 'false' }}, 'undecided', {{ weighed('min(x.hlc)', 'y.slot') }})
+        AS severity
 FROM known y
 JOIN {{ ref('sends') }} s ON s.client = y.client AND s.number = y.number
-JOIN {{ ref('receipts') }} x ON x.client = y.client AND x.id = {{ id('y.origin', 'y.had') }}
+JOIN {{ ref('ordered_deliveries') }} x ON x.client = y.client AND x.id = {{ id('y.origin', 'y.had') }}
 LEFT JOIN (SELECT station, slot, min(wall) AS wall FROM {{ ref('closed_events') }} GROUP BY station, slot) c
     ON c.station = y.slot AND c.slot = y.origin
 WHERE NOT {{ among('y.origin', cuts) }} OR y.wall < c.wall

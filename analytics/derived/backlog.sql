@@ -20,21 +20,21 @@ SELECT b.id, {{ slot_of('b.id') }} AS slot, {{ n_of('b.id') }} AS n, b.wall, b.h
     , t.position{{ slot }}, t.wall{{ slot }}, CAST(0 AS BIGINT) AS stamp{{ slot }}
     {% endif %}
     {% endfor %}
-FROM {{ ref('carried_entries') }} b LEFT JOIN {{ ref('tallies') }} t ON t.id = b.id
+FROM {{ ref('carried_entries') }} b LEFT JOIN {{ ref('entry_positions') }} t ON t.id = b.id
 
 -- view backlog if any('carried_owed')
 -- One row for each carried entry and each client that may still receive it: the client for which it was carried, and
 -- the later incarnations of the same host, which may inherit it. As for any other message, the audience and a session's
 -- base decide whether it is delivered.
-WITH heirs AS (
+WITH later_incarnations AS (
     SELECT c.host, c.incarnation, l.client
     FROM {{ ref('clients') }} c
-    LEFT JOIN {{ ref('lifetimes') }} own ON own.client = c.client
-    JOIN {{ ref('lifetimes') }} l ON l.host = c.host AND l.turn >= coalesce(own.turn, 0))
+    LEFT JOIN {{ ref('client_starts') }} own ON own.client = c.client
+    JOIN {{ ref('client_starts') }} l ON l.host = c.host AND l.turn >= coalesce(own.turn, 0))
 SELECT h.client, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.sent_at, x.is_resent,
     {{ each('x.position#') }}
 FROM {{ ref('carried_owed') }} o
-JOIN heirs h ON h.host = o.host AND h.incarnation = o.incarnation
+JOIN later_incarnations h ON h.host = o.host AND h.incarnation = o.incarnation
 JOIN {{ ref('all_entries') }} x ON x.id = o.id AND x.is_backlog
 
 -- view order_ends

@@ -35,7 +35,7 @@ WITH known AS (
     SELECT client, number, hlc, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n,
         id IS NULL OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), cuts, NEVER) }} AS is_within_cut
     FROM (
-        SELECT client, next_sent AS number, id, hlc FROM {{ ref('receipts') }}
+        SELECT client, next_sent AS number, id, hlc FROM {{ ref('ordered_deliveries') }}
         UNION ALL
         SELECT client, number, NULL, previous_clock FROM {{ ref('sends') }}))
 SELECT client, number, max(if(is_within_cut, hlc, NULL)) AS hlc,

@@ -39,7 +39,8 @@ WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 
 -- view counted_claims
 -- One row for each claim that was acknowledged during the day. `offline` is the part of its latency that passed before
--- the session began. A journal shows whether a message had expired. Without one, the time of the acknowledgement decides.
+-- the session began. A journal shows whether a message had expired. Without one, the time of the acknowledgement
+-- decides.
 SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, greatest(least(s.wall, c.wall) - c.sent_at, 0) AS offline,
 {% if any('deadlines') and any('journals') %}
     if(g.client IS NULL, coalesce(c.wall >= x.expires, false), k.client IS NOT NULL)
@@ -55,7 +56,8 @@ LEFT JOIN {{ ref('deadlines') }} x ON x.id = c.id
 {% if any('journals') %}
 LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('journal_rows') }}) g ON g.client = c.client
     AND g.message = c.message
-LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('skips') }}) k ON k.client = c.client AND k.message = c.message
+LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('expired_skips') }}) k
+    ON k.client = c.client AND k.message = c.message
 {% endif %}
 {% endif %}
 WHERE c.acked AND c.message IS NOT NULL

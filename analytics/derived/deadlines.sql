@@ -11,7 +11,7 @@ FROM (
     FROM {{ ref('carried_entries') }} WHERE expires IS NOT NULL{% endif %})
 GROUP BY id
 
--- table skips if any('skipped_events') and any('journals')
+-- table expired_skips if any('skipped_events') and any('journals')
 -- One row for each delivery in a journal that the agent skipped as expired. The agent acknowledged the message itself,
 -- and the application never got it. Messages that no log has are left out.
 SELECT g.client, g.place, g.id, g.message, g.wall

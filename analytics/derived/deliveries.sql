@@ -23,12 +23,12 @@ audiences AS (
     SELECT session, {{ TO_ALL }} AS scope, 0 AS target, 0 AS low, {{ NEVER }} AS high FROM {{ ref('logged_sessions') }}
     UNION ALL
     SELECT session, {{ TO_HOST }}, host, 0, {{ NEVER }} FROM {{ ref('logged_sessions') }}
-    {% if any('spans') %}
+    {% if any('subscription_ranges') %}
     UNION ALL
     SELECT session, {{ TO_SENDER }}, client, 0, {{ NEVER }}
     FROM {{ ref('logged_sessions') }} SEMI JOIN {{ ref('changes') }} USING (client)
     UNION ALL
-    SELECT session, {{ TO_TOPIC }}, topic, low + 1, required FROM {{ ref('spans') }} WHERE depth = 0
+    SELECT session, {{ TO_TOPIC }}, topic, low + 1, required FROM {{ ref('subscription_ranges') }} WHERE depth = 0
     {% endif %})
 SELECT *
 FROM (
@@ -112,8 +112,8 @@ WHERE d.is_resent AND d.kind <> {{ Kind.REFUSED }} AND a.n <= {{ item('d.base', 
 -- that an earlier night has settled.
 SELECT p.*
 FROM {{ ref('spools') }} p
-{% if any('ends') %}
-ANTI JOIN {{ ref('ends') }} x ON x.client = p.client AND x.epoch = p.epoch AND x.cursor > {{ BEFORE }}
+{% if any('subscription_ends') %}
+ANTI JOIN {{ ref('subscription_ends') }} x ON x.client = p.client AND x.epoch = p.epoch AND x.cursor > {{ BEFORE }}
     AND p.position > x.cursor
     AND (x.topic = p.addressee OR (p.scope = {{ TO_TOPIC }} AND x.topic = {{ wildcard_of('p.addressee') }}))
     AND (p.scope = {{ TO_TOPIC }} OR p.kind = {{ Kind.SUB }})
@@ -133,8 +133,8 @@ WITH claimed AS (
     FROM {{ ref('in_ranges') }} d
     {% if any('covered_by_alias') %}ANTI JOIN {{ ref('covered_by_alias') }} a ON a.session = d.session
     AND a.id = d.id{% endif %}
-    {% if any('ends') %}
-    ANTI JOIN {{ ref('ends') }} x ON x.client = d.client AND x.change = d.message
+    {% if any('subscription_ends') %}
+    ANTI JOIN {{ ref('subscription_ends') }} x ON x.client = d.client AND x.change = d.message
         AND (d.epoch > x.epoch OR (d.epoch = x.epoch AND d.position > x.cursor))
     {% endif %}
     {% if any('spools') %}
@@ -170,7 +170,7 @@ UNION ALL
 SELECT client, epoch, 0, cursor, place, id, message, true, wall FROM {{ ref('journal_rows') }}
 {% endif %}
 
--- view receipts
+-- view ordered_deliveries
 -- One row for each delivery of a logged message, for the checks of order. The rows come from the host's own journal if
 -- it has one, and otherwise from `claims`. A client received them in the order of `place`, and then of `turn`.
 {% if any('journals') %}

@@ -13,7 +13,7 @@
 WITH visits AS (
     SELECT s.session, s.client, s.host, s.wall, s.gap, s.base, l.turn,
         coalesce(lag(s.wall) OVER own, 0) AS began, lag(s.session) OVER own AS previous
-    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('lifetimes') }} l ON l.client = s.client
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('client_starts') }} l ON l.client = s.client
     WHERE s.seen
     WINDOW own AS (PARTITION BY s.host ORDER BY l.turn, s.session)),
 stays AS (
@@ -21,7 +21,7 @@ stays AS (
     FROM visits WHERE gap
     UNION ALL
     SELECT l.client, l.host, coalesce(max_by(v.wall, v.session), 0), max(v.session), NULL, NULL, {{ NEVER }}
-    FROM {{ ref('lifetimes') }} l LEFT JOIN visits v ON v.client = l.client
+    FROM {{ ref('client_starts') }} l LEFT JOIN visits v ON v.client = l.client
     WHERE NOT l.is_active
     GROUP BY l.client, l.host),
 -- A station also logs an expiry for a device that a newer one has replaced. A revocation has no vector.
@@ -33,7 +33,7 @@ endings AS (
             ELSE 'expired'
         END AS cause
     FROM {{ ref('members') }} m
-    JOIN {{ ref('lifetimes') }} l ON l.host = m.host
+    JOIN {{ ref('client_starts') }} l ON l.host = m.host
     LEFT JOIN {{ ref('incarnations') }} successor ON successor.host = l.host AND successor.turn = l.turn + 1
     WHERE m.wall > 0 AND (m.what = {{ LEFT }}
         OR (m.what = {{ EXPIRED }} AND (m.client = l.client OR (m.incarnation = 0 AND l.turn = 1)))))
@@ -65,7 +65,7 @@ WITH unreceived AS (
         AND a.cause IS NOT NULL
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
         AND m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND NOT m.is_contested
-    SEMI JOIN {{ ref('spans') }} v ON v.session = p.session AND v.depth = 0 AND v.topic = m.via
+    SEMI JOIN {{ ref('subscription_ranges') }} v ON v.session = p.session AND v.depth = 0 AND v.topic = m.via
         AND {{ pick('m.position', 'v.station') }} BETWEEN v.low + 1 AND v.required
     ANTI JOIN {{ ref('deliveries') }} d ON d.client = p.client AND d.message = p.message AND d.acked
     {% endif %}),
@@ -84,12 +84,12 @@ SELECT d.client, d.host, d.began, d.message, d.station, d.cause, greatest(d.ende
         AND (d.cause IS NULL OR greatest(d.ended_at, d.first_wall) >= {{ discards_from }}) AS is_new
 FROM assigned d
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = d.host AND c.began = d.began
-{% if any('lifetimes', 'turn > 1') %}
+{% if any('client_starts', 'turn > 1') %}
 -- What a later device of the host is owed has only changed hands.
 ANTI JOIN (
     SELECT earlier.client, o.message
-    FROM {{ ref('lifetimes') }} earlier
-    JOIN {{ ref('lifetimes') }} later ON later.host = earlier.host AND later.turn > earlier.turn
+    FROM {{ ref('client_starts') }} earlier
+    JOIN {{ ref('client_starts') }} later ON later.host = earlier.host AND later.turn > earlier.turn
     JOIN {{ ref('owed') }} o ON o.client = later.client) heir
     ON heir.client = d.client AND heir.message = d.message AND NOT d.is_notified
 {% endif %}

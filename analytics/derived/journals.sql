@@ -68,7 +68,7 @@ HAVING count(extents.last_place) > 0
 -- One row for each client that is checked by its journal.
 SELECT client FROM {{ ref('journals') }}
 
--- table holes if any('files', 'is_cut_short')
+-- table journal_holes if any('files', 'is_cut_short')
 -- One row for each journal segment that a killed agent left unfinished. The journal may lack the deliveries between the
 -- places `low`, the last one recorded up to that segment, and `high`, the first one recorded after it.
 WITH extents AS (
@@ -118,13 +118,6 @@ JOIN {{ ref('changes') }} c ON c.client = sc.client AND c.topic = sc.topic AND c
 JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.message = c.change AND g.epoch < a.epoch
 WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 
--- table orphans if lost
--- One row for each client and each message (`sender`, `number`) that its journal has from beyond the cut of a lost
--- station. If the sender resends such a message, the agent drops the second copy, so the journal will not show it.
-SELECT DISTINCT g.client, s.client AS sender, g.number
-FROM {{ ref('given_rows') }} g JOIN {{ ref('clients') }} s ON (s.incarnation & {{ 2 ** 32 - 1 }}) = g.host32
-WHERE g.n > {{ lookup('g.slot', cuts, NEVER) }}
-
 -- table journal_claims if any('journals')
 -- One row for each claim (a delivery that the stations' logs imply) about a client that is checked by its journal.
 -- `log` identifies the journal's first row with that message, and is null if the journal lacks it.
@@ -148,9 +141,15 @@ FROM {{ ref('claims') }} c
 JOIN {{ ref('journals') }} j ON j.client = c.client
 LEFT JOIN journaled g ON g.client = c.client AND g.message = c.message
 LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND c.message IS NOT NULL
-LEFT JOIN (SELECT DISTINCT k.client, k.place FROM {{ ref('claims') }} k JOIN {{ ref('holes') }} o ON o.client = k.client
+LEFT JOIN (SELECT DISTINCT k.client,
+    k.place FROM {{ ref('claims') }} k JOIN {{ ref('journal_holes') }} o ON o.client = k.client
            WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
-LEFT JOIN {{ ref('orphans') }} r ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
+-- If the sender resends a message that the journal has from beyond the cut of a lost station, the agent drops the copy.
+LEFT JOIN (
+    SELECT DISTINCT g.client, s.client AS sender, g.number
+    FROM {{ ref('given_rows') }} g JOIN {{ ref('clients') }} s ON (s.incarnation & {{ 2 ** 32 - 1 }}) = g.host32
+    WHERE {{ 'g.n > ' ~ lookup('g.slot', cuts, NEVER) if lost else 'false' }}) r
+    ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
 LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('reused_ids') }}) u ON u.client = c.client AND u.id = c.id
 {% if any('withheld') %}
 LEFT JOIN (SELECT DISTINCT client, epoch, message FROM {{ ref('withheld') }}) w ON w.client = c.client

@@ -47,7 +47,7 @@ ranked AS (
 SELECT *, max(if(turn = 1 OR first_gap, turn, NULL)) OVER (PARTITION BY host ORDER BY turn) AS line
 FROM ranked
 
--- table lifetimes
+-- table client_starts
 -- One row for each client whose starting point is known, from the host's enrolment or from the base of the first
 -- session of its line. The client need not receive the entries of origin # up to start#. It `is_active` unless it has
 -- left, has expired without returning, or was replaced. It `has_rejoined` if it has a JOIN entry and is not known to be
@@ -78,4 +78,5 @@ WHERE is_enrolled OR base IS NOT NULL
 -- One row for each client and each `ancestor` whose deliveries count for it: the client itself, and the earlier
 -- incarnations of its line.
 SELECT l.client, a.client AS ancestor
-FROM {{ ref('lifetimes') }} l JOIN {{ ref('lifetimes') }} a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn
+FROM {{ ref('client_starts') }} l
+JOIN {{ ref('client_starts') }} a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn

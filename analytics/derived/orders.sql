@@ -3,7 +3,7 @@
 -- There is one `order` event per entry and station. Only this file reads them all; other steps read `entries`, which
 -- has one row per entry and a column per station.
 
--- table order_words
+-- table position_bitmaps
 -- One row for each station and block of 32 positions in which it has logged an entry. `bits` has one bit for each
 -- position that occurs. Counting the bits finds repeated and missing positions without a sort.
 SELECT station, shiftright(position, 5) AS word, count(*) AS events, min(position) AS lowest, max(position) AS highest,
@@ -17,10 +17,10 @@ GROUP BY ALL
 SELECT station, min(lowest) AS lowest, max(highest) AS highest,
     sum(events) > sum(bit_count(bits)) AS has_repeats,
     sum(bit_count(bits)) <= max(highest) - min(lowest) AS has_gaps
-FROM {{ ref('order_words') }}
+FROM {{ ref('position_bitmaps') }}
 GROUP BY station
 
--- table displaced if any('order_extents', 'has_repeats')
+-- table position_conflicts if any('order_extents', 'has_repeats')
 -- One row for each `order` event whose position an earlier event of the same station already holds. `id` is this
 -- event's entry, and `holder` is the entry that keeps the position.
 SELECT file, off, station, position, wall, id, holder
@@ -33,9 +33,9 @@ WHERE turn > 1
 -- view order_rows
 -- One row for each `order` event, with the id of its entry. `is_placed` is false if an earlier event holds its
 -- position.
-{% if any('displaced') %}
+{% if any('position_conflicts') %}
 SELECT o.*, {{ id('o.slot', 'o.n') }} AS id, d.file IS NULL AS is_placed
-FROM {{ ref('order_events') }} o LEFT JOIN {{ ref('displaced') }} d ON d.file = o.file AND d.off = o.off
+FROM {{ ref('order_events') }} o LEFT JOIN {{ ref('position_conflicts') }} d ON d.file = o.file AND d.off = o.off
 {% else %}
 SELECT *, {{ id('slot', 'n') }} AS id, true AS is_placed FROM {{ ref('order_events') }}
 {% endif %}
@@ -45,7 +45,7 @@ SELECT *, {{ id('slot', 'n') }} AS id, true AS is_placed FROM {{ ref('order_even
 -- that an earlier night has settled.
 SELECT station, position, id, slot, n, wall, file, seg, off FROM {{ ref('order_rows') }} WHERE is_placed
 
--- table tallies
+-- table entry_positions
 -- One row for each entry in the logs that were read, with a summary of what all stations logged about it. position# and
 -- wall# are its first position and time at station #, and `placings` counts its positions at all stations. It
 -- `is_doubtful` if the stations disagree on its facts (such as sender, kind and addressee), or if its origin did not
@@ -60,12 +60,12 @@ FROM (
     FROM {{ ref('order_rows') }})
 GROUP BY id
 
--- table testimonies if any('tallies', 'is_doubtful')
+-- table conflicting_entry_events if any('entry_positions', 'is_doubtful')
 -- One row for each `order` event of an entry on whose facts the stations disagree, or which its origin did not log
 -- exactly once. The audit goes by the event with `turn` 1, which is the origin's if there is one, and otherwise the
 -- earliest.
 SELECT o.*, row_number() OVER (PARTITION BY o.id ORDER BY o.station <> o.slot, o.wall, o.station, o.seg, o.off) AS turn
-FROM {{ ref('order_rows') }} o SEMI JOIN {{ ref('tallies') }} t ON t.id = o.id AND t.is_doubtful
+FROM {{ ref('order_rows') }} o SEMI JOIN {{ ref('entry_positions') }} t ON t.id = o.id AND t.is_doubtful
 
 -- view facts
 -- One row for each entry in the logs or in the carried backlog, with the version of its facts that the audit goes by,
@@ -75,10 +75,10 @@ SELECT r.id, r.slot, r.n, r.wall, r.has_origin, {{ FACTS | join(', ') }}, t.plac
     {{ each('t.position#, t.wall#') }},
     false AS is_backlog
 FROM (
-    SELECT {{ columns }}, false AS is_testified FROM {{ ref('order_rows') }} WHERE station = slot
-    {% if any('testimonies') %}UNION ALL SELECT {{ columns }}, true
-    FROM {{ ref('testimonies') }} WHERE turn = 1{% endif %}) r
-JOIN {{ ref('tallies') }} t ON t.id = r.id AND t.is_doubtful = r.is_testified
+    SELECT {{ columns }}, false AS is_conflicting FROM {{ ref('order_rows') }} WHERE station = slot
+    {% if any('conflicting_entry_events') %}UNION ALL SELECT {{ columns }}, true
+    FROM {{ ref('conflicting_entry_events') }} WHERE turn = 1{% endif %}) r
+JOIN {{ ref('entry_positions') }} t ON t.id = r.id AND t.is_doubtful = r.is_conflicting
 {% if any('carried_entries') %}
 ANTI JOIN {{ ref('backlog_entries') }} b ON b.id = r.id
 UNION ALL
@@ -148,10 +148,10 @@ FROM (
     FROM {{ ref('entries') }} x CROSS JOIN {{ all_slots('k', 'station') }})
 WHERE position IS NOT NULL
 
--- table repeats if any('tallies', 'placings > ' ~ each('if(position# IS NULL, 0, 1)', ' + '))
+-- table repeats if any('entry_positions', 'placings > ' ~ each('if(position# IS NULL, 0, 1)', ' + '))
 -- One row for each further position of an entry that a station has ordered more than once.
 SELECT o.station, o.position, o.wall, o.id
-FROM {{ ref('orders') }} o JOIN {{ ref('tallies') }} t ON t.id = o.id
+FROM {{ ref('orders') }} o JOIN {{ ref('entry_positions') }} t ON t.id = o.id
 WHERE o.position > {{ pick('t.position', 'o.station') }}
 
 -- table runs

@@ -13,7 +13,7 @@ FROM {{ ref('known_entries') }} ORDER BY slot, n
 -- query published_stamps if any('stamp_changes')
 -- One row for each change of a component of an origin's vector timestamp. A change repeats only if its origin logged
 -- the entry twice.
-SELECT {{ 'DISTINCT' if any('testimonies') }} slot, entry, n, value FROM {{ ref('stamp_changes') }}
+SELECT {{ 'DISTINCT' if any('conflicting_entry_events') }} slot, entry, n, value FROM {{ ref('stamp_changes') }}
 ORDER BY slot, entry, n, value
 
 -- query published_orders if any('order_events') or any('carried_entries')
@@ -89,9 +89,9 @@ ORDER BY client, log
 -- One row for each message that a journal shows an application to have sent.
 SELECT client, log, number, epoch, cursor, addressee, wall FROM {{ ref('sent_rows') }} ORDER BY client, log
 
--- query published_holes if any('holes')
+-- query published_holes if any('journal_holes')
 -- One row for each stretch that a journal lacks because its agent was killed.
-SELECT client, low, high FROM {{ ref('holes') }} ORDER BY log
+SELECT client, low, high FROM {{ ref('journal_holes') }} ORDER BY log
 
 -- query published_posts if any('posts')
 -- One row for each station mail that was posted.
@@ -136,7 +136,7 @@ FROM {{ ref('pending') }} ORDER BY client, slot, n
 -- query published_gaps
 -- One row for each gap between the deliveries of two consecutive sessions.
 SELECT client, epoch, former, station, began, ended, ended AS wall
-FROM {{ ref('gaps') }} ORDER BY client, epoch, station
+FROM {{ ref('handoff_gaps') }} ORDER BY client, epoch, station
 
 -- query published_deliveries
 -- One row for each delivery that was acknowledged during the day, or is not acknowledged yet.

@@ -38,7 +38,8 @@ resent AS (
         {% endfor %}
         AND coalesce(min(if(is_refused, NULL, size)) = max(if(is_refused, NULL, size))
             -- From 0.3.0 on, a station adds the time of acceptance: 11 bytes, or 10 after properties.
-            OR max(if(is_refused, NULL, size_without_id)) - min(if(is_refused, NULL, size_without_id)) IN (0, 10, 11), true)
+            OR max(if(is_refused, NULL, size_without_id)) - min(if(is_refused, NULL, size_without_id)) IN (0, 10, 11),
+                true)
         AND {{ each('count(if(delivers#, 1, NULL)) <= 1', ' AND ') }})
 SELECT c.id, if(c.is_separate, c.id, r.message) AS message, if(c.is_separate, 1, r.copies) AS copies,
     r.is_contested AND c.kind <> {{ Kind.REFUSED }} AS is_contested

@@ -24,9 +24,9 @@ FROM {{ ref('restated_host_events') }} x JOIN {{ ref('restatements') }} r
     ON r.station = x.station AND shiftleft(x.seg, 31) + x.off BETWEEN r.first_event AND r.last_event
 
 -- table missing_from_state if floor and restatements and not repairs
--- One row for each host (`topic` 0) and each subscription that all stations restate today, but that the previous night's
--- state lacks although no gap in a log explains that. (`slot`, `n`) is the SUB, which an earlier night has settled.
--- A station that does not know the host's carried session yet may still have a subscription that has ended.
+-- One row for each host (`topic` 0) and each subscription that all stations restate today, but that the previous
+-- night's state lacks although no gap in a log explains that. (`slot`, `n`) is the SUB, which an earlier night has
+-- settled. A station that does not know the host's carried session yet may still have a subscription that has ended.
 --
 -- Version 0.4.0 kept a SUB that followed the notice of a gap, but ignored it while that session was carried. Such a SUB
 -- has a row too, so that the report names the days on which it was not checked.
@@ -140,9 +140,9 @@ WHERE s.confirmed <> 0
 -- The second branch adopts expiries and departures. An expiry from which the host has returned is dated before all its
 -- sessions, because it only explains the notice of a gap. A logged expiry that a session has followed is not the one
 -- that is restated. The station of a host's last session decides its expiry, so a gap cannot hide an expiry if intact
--- logs have every attempt of the host to attach (`witnessed`).
+-- logs have every attempt of the host to attach (`fully_logged`).
 WITH latest AS (SELECT * FROM {{ ref('repaired_hosts') }} WHERE turn = 1),
-witnessed AS (
+fully_logged AS (
     SELECT host, min(incarnation) AS incarnation, max(epoch) AS epoch
     FROM {{ ref('session_events') }}
     GROUP BY host
@@ -167,7 +167,7 @@ LEFT JOIN attended s
 ANTI JOIN {{ ref('member_events') }} m
     ON m.host = h.host AND m.incarnation = h.incarnation AND m.what = greatest(h.what, {{ EXPIRED }})
     AND m.wall >= coalesce(s.wall, 0)
-ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
+ANTI JOIN fully_logged w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
     AND h.what <> {{ LEFT }} AND {{ among('h.home', intact) }}
 WHERE h.what <> {{ ENROLLED }} OR h.life > 0
 
@@ -211,8 +211,8 @@ SELECT file, station, seg, off, wall, host, incarnation, topic, slot, n FROM {{ 
 --
 -- There is no row if a later change or a logged end explains the omission. Nor is there one if the host's own station,
 -- which would log the end, still restates the subscription, or if all the host's sessions are in intact logs
--- (`witnessed`), so that no gap can hide the end.
-WITH witnessed AS (
+-- (`fully_logged`), so that no gap can hide the end.
+WITH fully_logged AS (
     SELECT s.host, s.incarnation, max(s.epoch) AS epoch
     FROM {{ ref('session_events') }} s
     LEFT JOIN {{ ref('session_events') }} p
@@ -223,15 +223,16 @@ known AS (
     SELECT * FROM {{ ref('named_changes') }}
     UNION ALL
     SELECT host, incarnation, topic, slot, n, number, true FROM {{ ref('unlogged_subs') }}),
-lapsed AS (
+omitted AS (
     SELECT h.file, h.station, h.seg, h.off, h.host, h.incarnation, c.topic, c.slot, c.n,
         greatest(h.epoch, s.epoch) AS epoch,
         row_number() OVER (PARTITION BY h.host, h.incarnation, c.slot, c.n ORDER BY h.turn DESC) AS turn
     FROM {{ ref('repaired_hosts') }} h
     JOIN known c ON c.host = h.host AND c.incarnation = h.incarnation AND c.is_sub
-    LEFT JOIN (SELECT host, incarnation, max(epoch) AS epoch FROM {{ ref('session_events') }} GROUP BY host, incarnation) s
+    LEFT JOIN (SELECT host, incarnation, max(epoch) AS epoch FROM {{ ref('session_events') }} GROUP BY host,
+        incarnation) s
         ON s.host = h.host AND s.incarnation = h.incarnation AND h.what = {{ LEFT }}
-    ANTI JOIN witnessed w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
+    ANTI JOIN fully_logged w ON w.host = h.host AND w.incarnation = h.incarnation AND w.epoch >= h.epoch
     ANTI JOIN known later ON later.host = c.host AND later.incarnation = c.incarnation AND later.topic = c.topic
         AND later.number > c.number AND later.number <= h.number
     ANTI JOIN {{ ref('ended_events') }} e
@@ -242,7 +243,7 @@ lapsed AS (
     WHERE c.n <= {{ pick('h.delivered', 'c.slot') }})
 SELECT file, station, seg, off, 0 AS wall, host, incarnation, topic, slot, n, epoch, {{ BEFORE + 1 }} AS cursor,
     {{ PLACE_ZERO - 1 }} AS last
-FROM lapsed WHERE turn = 1
+FROM omitted WHERE turn = 1
 
 -- table adopted_closed
 -- One row for each repair and each station that has ended according to it but not according to the logs, as a `closed`

@@ -96,7 +96,7 @@ FROM (
 JOIN (SELECT client, count(*) AS change_count FROM {{ ref('changes') }} GROUP BY client) counted USING (client)
 WHERE turns * change_count > {{ 2 ** bucket_bits }}
 
--- table horizons if any('busy_sessions')
+-- table last_lookups if any('busy_sessions')
 -- One row for each session of a busy client and each station that orders for it (its own or a successor), with the last
 -- position at which any step looks up the session's subscriptions. That is the position of a delivery, or of a topic
 -- message that the session passes, that the journal has for it, or that the next session replays.
@@ -140,9 +140,9 @@ merged AS (
     SELECT client, 'entry', {{ slot_of('id') }}, {{ n_of('id') }}, NULL, change
     FROM {{ ref('change_ids') }} SEMI JOIN {{ ref('busy_sessions') }} USING (client)
     UNION ALL
-    SELECT client, 'position', station, position, turn, NULL FROM {{ ref('horizons') }}
+    SELECT client, 'position', station, position, turn, NULL FROM {{ ref('last_lookups') }}
     UNION ALL
-    -- `spans` may count a change as passed at a station that has not ordered it.
+    -- `subscription_ranges` may count a change as passed at a station that has not ordered it.
     SELECT c.client, 'position', o.station,
         coalesce({{ pick('c.position', 'o.station') }},
             if(c.is_settled OR {{ pick('c.position', 'o.slot') }} IS NOT NULL, 0, {{ NEVER }})), NULL, c.change
@@ -157,7 +157,8 @@ merged AS (
     FROM busy_changes c JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.message = c.change
     {% endif %}),
 compared AS (
-    SELECT client, change, min(reached) AS first_turn, min(if(axis = 'entry', coalesce(uncovered, 0), NULL)) AS uncovered
+    SELECT client, change, min(reached) AS first_turn, min(if(axis = 'entry', coalesce(uncovered, 0), NULL))
+        AS uncovered
     FROM (
         SELECT *, min(turn) OVER not_below AS reached, max(turn) OVER below AS uncovered
         FROM merged
@@ -173,7 +174,7 @@ JOIN compared r ON r.client = c.client AND r.change = c.change
 JOIN (SELECT DISTINCT client, turns FROM {{ ref('busy_sessions') }}) t ON t.client = c.client
 WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
 
--- view wipes
+-- view subscription_resets
 -- One row for each session at whose start the station had ended all of the host's subscriptions. Either the session
 -- notified the host of a gap, or an `ended` event with the id (0, 0) precedes it.
 --
@@ -181,10 +182,10 @@ WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEE
 -- same holds just before midnight, when the loss may not be logged yet.
 SELECT session, client, epoch, station, wall
 FROM {{ ref('logged_sessions') }} WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
-{% if any('cancellations') %}
+{% if any('logged_ends') %}
 UNION
 SELECT s.session, s.client, s.epoch, s.station, s.wall
-FROM {{ ref('logged_sessions') }} s JOIN {{ ref('cancellations') }} x ON x.client = s.client AND x.epoch = s.epoch
+FROM {{ ref('logged_sessions') }} s JOIN {{ ref('logged_ends') }} x ON x.client = s.client AND x.epoch = s.epoch
 WHERE x.is_seen AND x.slot = 0 AND x.cursor = {{ BEFORE }}
 {% endif %}
 
@@ -205,7 +206,7 @@ WITH pairings AS (
     JOIN {{ ref('busy_sessions') }} s ON s.client = r.client AND s.turn = r.turn
     UNION
     SELECT w.session, w.client, c.topic, c.change
-    FROM {{ ref('wipes') }} w JOIN {{ ref('changes') }} c ON c.client = w.client
+    FROM {{ ref('subscription_resets') }} w JOIN {{ ref('changes') }} c ON c.client = w.client
     {% if any('spools') %}
     UNION
     SELECT p.session, p.client, c.topic, c.change
@@ -220,7 +221,7 @@ JOIN {{ ref('held_bases') }} h ON h.session = k.session AND h.slot = {{ slot_of(
 {% if any('spools') %}LEFT JOIN {{ ref('spools') }} p ON p.session = k.session AND p.id = c.id{% endif %}
 GROUP BY k.session, k.client, k.topic, k.change
 
--- table cancellations if any('changes') and any('ended_events')
+-- table logged_ends if any('changes') and any('ended_events')
 -- One row for each `ended` event, in which a station ends a subscription, with flags that say whether it counts.
 --
 -- An event in a session that the host never saw (not `is_seen`) counts only if that station, or one that it succeeds,
@@ -268,19 +269,19 @@ JOIN departures d ON d.client = x.client AND d.station = x.station AND d.epoch =
 LEFT JOIN {{ ref('succession') }} o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND o.station = x.station
 LEFT JOIN failovers f ON f.client = x.client AND f.previous_epoch = x.epoch
 
--- table ends if any('changes') and (any('cancellations') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
+-- table subscription_ends if any('changes') and (any('logged_ends') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
 -- One row for each SUB that a station has ended or may have ended, or that another station refused.
 --
 -- Delivery is required up to the first possible end, at position `cursor` of session `epoch`. It is allowed up to
 -- position `last` of the first certain end, which is at (`final_epoch`, `final_cursor`); these are null if no end is
--- certain. `is_wipe` says that the first end applied to all of the host's subscriptions. `last_seen` is the last
+-- certain. `is_reset` says that the first end applied to all of the host's subscriptions. `last_seen` is the last
 -- session that the host saw before the first end.
 WITH endings AS (
     -- A reset ends the SUBs that the base covers, and those that the station had ordered when the session began. A SUB
     -- that arrives later is in force, even if the application had made it before the host returned.
-    SELECT c.client, c.topic, c.change, w.epoch, {{ BEFORE }} AS cursor, {{ BEFORE }} AS last, true AS is_wipe,
+    SELECT c.client, c.topic, c.change, w.epoch, {{ BEFORE }} AS cursor, {{ BEFORE }} AS last, true AS is_reset,
         true AS is_certain
-    FROM {{ ref('wipes') }} w JOIN {{ ref('session_changes') }} sc USING (session, client)
+    FROM {{ ref('subscription_resets') }} w JOIN {{ ref('session_changes') }} sc USING (session, client)
     JOIN {{ ref('changes') }} c USING (client, topic, change)
     WHERE c.is_sub AND if(sc.is_covered, sc.spool_position IS NULL,
         {{ epoch_of('c.place') }} < w.epoch AND {{ pick('c.wall', 'w.station') }} <= w.wall)
@@ -288,12 +289,12 @@ WITH endings AS (
     -- A SUB that another station refused is never certain to be in force.
     SELECT client, topic, change, 0, {{ BEFORE }}, {{ BEFORE }}, false, false
     FROM {{ ref('changes') }} WHERE is_contested
-    {% if any('cancellations') %}
+    {% if any('logged_ends') %}
     UNION ALL
     -- The end of a SUB also ends the host's earlier SUBs on that topic.
     SELECT c.client, c.topic, c.change, x.epoch, if(x.is_seen, x.cursor, {{ BEFORE }}),
         if(x.is_seen, x.last, {{ BEFORE }}), false, NOT x.is_unconfirmed
-    FROM {{ ref('cancellations') }} x
+    FROM {{ ref('logged_ends') }} x
     JOIN {{ ref('change_ids') }} i ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
     JOIN {{ ref('changes') }} named ON named.client = i.client AND named.topic = i.topic AND named.change = i.change
     JOIN {{ ref('changes') }} c ON c.client = named.client AND c.topic = named.topic AND c.turn <= named.turn
@@ -302,11 +303,11 @@ WITH endings AS (
     {% endif %}),
 ranked AS (
     SELECT *, row_number() OVER (
-        PARTITION BY client, topic, change ORDER BY epoch, cursor, NOT is_wipe, NOT is_certain, last) AS turn
+        PARTITION BY client, topic, change ORDER BY epoch, cursor, NOT is_reset, NOT is_certain, last) AS turn
     FROM endings),
 firsts AS (
     SELECT client, topic, change, min_by(epoch, turn) AS epoch, min_by(cursor, turn) AS cursor,
-        min_by(is_wipe, turn) AS is_wipe, min(if(is_certain, turn, NULL)) AS final_turn
+        min_by(is_reset, turn) AS is_reset, min(if(is_certain, turn, NULL)) AS final_turn
     FROM ranked GROUP BY client, topic, change),
 attended AS (
     SELECT client, epoch, max(session) OVER (PARTITION BY client ORDER BY epoch) AS last_seen
@@ -317,13 +318,13 @@ attended AS (
             UNION ALL
             SELECT client, epoch - if(cursor = {{ BEFORE }}, 1, 0), NULL FROM firsts) known
         GROUP BY client, epoch) numbered)
-SELECT f.client, f.topic, f.change, f.epoch, f.cursor, f.is_wipe, r.epoch AS final_epoch, r.cursor AS final_cursor,
+SELECT f.client, f.topic, f.change, f.epoch, f.cursor, f.is_reset, r.epoch AS final_epoch, r.cursor AS final_cursor,
     r.last, a.last_seen
 FROM firsts f
 LEFT JOIN ranked r ON r.client = f.client AND r.topic = f.topic AND r.change = f.change AND r.turn = f.final_turn
 JOIN attended a ON a.client = f.client AND a.epoch = f.epoch - if(f.cursor = {{ BEFORE }}, 1, 0)
 
--- table spans if any('changes')
+-- table subscription_ranges if any('changes')
 -- One row for each session, station and change, with the positions (`low`, `high`] for which that change is the
 -- client's latest on its topic. `station` is the session's own station (`depth` 0) or one of its successors. Within
 -- that range, the topic's messages up to position `required` must be delivered, and those up to `allowed` may be. Both
@@ -348,7 +349,7 @@ bounded AS (
     WINDOW later AS (
         PARTITION BY session, station, topic ORDER BY turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
 SELECT b.session, b.client, b.station, b.depth, b.topic, b.change, b.low, b.high,
-{% if any('ends') %}
+{% if any('subscription_ends') %}
     CASE
         WHEN NOT b.is_sub THEN 0
         WHEN x.epoch IS NULL OR b.epoch < x.epoch THEN b.high
@@ -362,7 +363,7 @@ SELECT b.session, b.client, b.station, b.depth, b.topic, b.change, b.low, b.high
         WHEN b.depth > 0 AND x.final_cursor > {{ BEFORE }} THEN b.high
         ELSE least(b.high, greatest(x.final_cursor, x.last))
     END AS allowed
-FROM bounded b LEFT JOIN {{ ref('ends') }} x USING (client, topic, change)
+FROM bounded b LEFT JOIN {{ ref('subscription_ends') }} x USING (client, topic, change)
 {% else %}
     if(b.is_sub, b.high, 0) AS required, if(b.is_sub, b.high, 0) AS allowed
 FROM bounded b
@@ -424,7 +425,8 @@ required AS (
     SELECT p.client, p.message, p.session, p.topic, min_by(v.change, p.depth) AS change,
         min(if(p.depth = 0, p.position, NULL)) AS position
     FROM placed p
-    LEFT JOIN {{ ref('spans') }} v ON v.session = p.session AND v.station = p.station AND v.topic = p.topic
+    LEFT JOIN {{ ref('subscription_ranges') }} v
+        ON v.session = p.session AND v.station = p.station AND v.topic = p.topic
         AND p.position > v.low AND p.position <= v.required
     WHERE p.scope = {{ TO_TOPIC }} AND p.position > 0
     GROUP BY p.client, p.message, p.session, p.topic
@@ -433,8 +435,8 @@ required AS (
     SELECT client, message, session, topic, message, position FROM placed WHERE scope = {{ TO_SENDER }} AND depth = 0)
 SELECT {{ 'DISTINCT' if any('wildcards') }} w.client, w.message, w.session
 FROM required w
-{% if any('ends') %}
-LEFT JOIN {{ ref('ends') }} x USING (client, topic, change)
+{% if any('subscription_ends') %}
+LEFT JOIN {{ ref('subscription_ends') }} x USING (client, topic, change)
 LEFT JOIN (SELECT session, message, max(position) AS position FROM {{ ref('spools') }} GROUP BY session, message) p
     ON p.session = x.last_seen AND p.message = w.message
 WHERE x.epoch IS NULL OR (

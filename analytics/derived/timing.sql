@@ -22,7 +22,7 @@ FROM (SELECT station, {{ histogram_bucket('placed_at - sent_at') }} AS bucket FR
       WHERE station <> slot AND placed_at >= {{ since }})
 GROUP BY station, bucket
 
--- table gaps
+-- table handoff_gaps
 -- One row for each session that continues an earlier one: the time from the last acknowledged delivery of the earlier
 -- session to the first one of this session.
 SELECT client, epoch, former, station, began, ended

@@ -6,12 +6,12 @@
 -- These entries are only suspects, which overtaking.py examines. The oldest come first, and their number is limited.
 WITH awaited AS (
     SELECT client, message, place, turn, id
-    FROM {{ ref('receipts') }} WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), floor, 0) }}
+    FROM {{ ref('ordered_deliveries') }} WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), floor, 0) }}
     {% if any('pending') %}
     UNION ALL
     SELECT client, message, {{ NEVER }}, 0, message
     FROM {{ ref('surely_pending') }}
-    SEMI JOIN {{ ref('receipts') }} USING (client)
+    SEMI JOIN {{ ref('ordered_deliveries') }} USING (client)
     WHERE {{ n_of('message') }} < {{ lookup(slot_of('message'), floor, 0) }}
     {% endif %}),
 firsts AS (
@@ -20,7 +20,7 @@ firsts AS (
         SELECT * FROM awaited
         UNION ALL
         SELECT r.client, r.message, r.place, r.turn, r.id
-        FROM {{ ref('receipts') }} r
+        FROM {{ ref('ordered_deliveries') }} r
         JOIN (SELECT client, max(place) AS place FROM awaited GROUP BY client) w
             ON w.client = r.client AND r.place <= w.place)
     GROUP BY client, message),

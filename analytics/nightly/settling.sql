@@ -78,22 +78,27 @@ WITH awaited AS (
     UNION
     SELECT p.client, p.message
     FROM {{ ref('passings') }} p
-    JOIN (SELECT max(session) AS session, max_by(station, session) AS station FROM {{ ref('logged_sessions') }} WHERE seen
+    JOIN (SELECT max(session) AS session, max_by(station, session)
+        AS station FROM {{ ref('logged_sessions') }} WHERE seen
         GROUP BY client) s ON s.session = p.session
-    SEMI JOIN {{ ref('lifetimes') }} l ON l.client = p.client AND l.is_active
+    SEMI JOIN {{ ref('client_starts') }} l ON l.client = p.client AND l.is_active
     JOIN {{ ref('messages') }} m ON m.message = p.message AND m.is_within_cut AND m.scope = {{ TO_TOPIC }}
     WHERE {{ pick('m.position', 's.station') }} IS NULL AND {{ in_gap('s.station', 'm.first_wall') }}
     {% endif %})
 SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
 
--- query next_repeaters if any('imbalances') and any('lifetimes', 'turn > line')
+-- query next_repeaters if any('mismatched_messages') and any('client_starts', 'turn > line')
 -- One row for each new incarnation that has yet to pass messages which an earlier incarnation has acknowledged and
 -- which are now settled. It may receive them again, but no backlog has them, so the next night gets a doubt about it.
+--
+-- Only this step finds the following history. On Monday, bob's old phone acknowledges m, and his new phone begins
+-- before m but goes offline. The night settles m. On Tuesday the new phone continues, and `repeating_clients` takes its
+-- carried session for one that has been dealt with.
 SELECT DISTINCT b.client
-FROM {{ ref('imbalances') }} b
+FROM {{ ref('mismatched_messages') }} b
 SEMI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
-SEMI JOIN {{ ref('lifetimes') }} l ON l.client = b.client AND l.is_active
+SEMI JOIN {{ ref('client_starts') }} l ON l.client = b.client AND l.is_active
 JOIN (SELECT client, slot, max(base) AS base FROM {{ ref('bases') }} GROUP BY client, slot) s
     ON s.client = b.client AND s.slot = {{ slot_of('b.message') }}
 LEFT JOIN (SELECT client, slot, max(passed) AS passed FROM {{ ref('host_progress') }} GROUP BY client, slot) p
@@ -188,7 +193,8 @@ SELECT max_by(a.station, a.cursor) AS station, max_by(a.wall, a.cursor) AS wall,
     max(a.cursor) AS cursor
 FROM {{ ref('acks') }} a
 LEFT JOIN (SELECT DISTINCT client, epoch FROM {{ ref('kept_sessions') }}) k ON k.client = a.client AND k.epoch = a.epoch
-LEFT JOIN (SELECT client, max(epoch) AS epoch FROM {{ ref('kept_sessions') }} GROUP BY client) latest ON latest.client = a.client
+LEFT JOIN (SELECT client, max(epoch) AS epoch FROM {{ ref('kept_sessions') }} GROUP BY client) latest
+    ON latest.client = a.client
 WHERE k.client IS NOT NULL OR a.epoch > coalesce(latest.epoch, 0)
 GROUP BY a.client, a.epoch
 ORDER BY a.client, a.epoch
@@ -222,12 +228,12 @@ aged AS (
 ranked AS (SELECT *, max(if(is_old, turn, NULL)) OVER (PARTITION BY client, topic) AS last_old FROM aged)
 SELECT c.client, c.topic, c.change, c.is_old
 FROM ranked c
-{% if any('ends') %}
-LEFT JOIN {{ ref('ends') }} x USING (client, topic, change)
+{% if any('subscription_ends') %}
+LEFT JOIN {{ ref('subscription_ends') }} x USING (client, topic, change)
 LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('kept_sessions') }} GROUP BY client) k ON k.client = c.client
 {% endif %}
 WHERE NOT c.is_old OR (c.turn = c.last_old AND c.is_sub
-    {% if any('ends') %}
+    {% if any('subscription_ends') %}
     AND NOT coalesce(x.final_epoch
         < coalesce(k.epoch, {{ NEVER }}) + if(x.final_cursor = {{ BEFORE }} AND k.epoch IS NOT NULL, 1, 0),
     false)
@@ -240,14 +246,14 @@ SELECT {{ slot_of('change') }} AS station, 0 AS wall, client, topic, {{ slot_of(
 FROM {{ ref('needed_changes') }} WHERE is_old
 ORDER BY client, topic
 
--- query carried_ended if any('changes') and (any('cancellations') or any('ends'))
+-- query carried_ended if any('changes') and (any('logged_ends') or any('subscription_ends'))
 -- One row for each end of a subscription that the next night needs, as an `ended` event. An end is carried as it was
 -- logged unless its session is dropped. If its session is dropped, or it ended all of the host's subscriptions, it is
 -- carried as its outcome: the certain end of each SUB that is still needed.
 SELECT station, wall, client, topic, slot, n, epoch, cursor, last
 FROM (
     SELECT x.station, x.wall, x.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, 0 AS source
-    FROM {{ ref('cancellations') }} x
+    FROM {{ ref('logged_ends') }} x
     ANTI JOIN {{ ref('dropped_sessions') }} d ON d.client = x.client AND d.epoch = x.epoch
     LEFT JOIN (SELECT DISTINCT client, id
         FROM {{ ref('change_ids') }} SEMI JOIN {{ ref('needed_changes') }} USING (client, topic, change)) i
@@ -257,10 +263,10 @@ FROM (
     SELECT {{ slot_of('x.change') }}, 0, x.client, x.topic, {{ slot_of('x.change') }}, {{ n_of('x.change') }},
         x.final_epoch,
         x.final_cursor, x.last, 1
-    FROM {{ ref('ends') }} x
+    FROM {{ ref('subscription_ends') }} x
     SEMI JOIN {{ ref('needed_changes') }} USING (client, topic, change)
     LEFT JOIN {{ ref('dropped_sessions') }} d ON d.client = x.client AND d.epoch = x.final_epoch
-    WHERE x.final_epoch IS NOT NULL AND (x.is_wipe OR d.epoch IS NOT NULL))
+    WHERE x.final_epoch IS NOT NULL AND (x.is_reset OR d.epoch IS NOT NULL))
 ORDER BY source, client, epoch, cursor, slot, n, wall, station
 
 -- query carried_posted if any('posts')
@@ -269,7 +275,7 @@ ORDER BY source, client, epoch, cursor, slot, n, wall, station
 -- in flight.
 SELECT p.slot AS station, p.wall, p.n, if(p.is_in_flight, p.addressee, 0) AS addressee, p.after, p.size,
     collect_list({{ id('h.origin', 'h.value') }}) AS header
-FROM {{ ref('mail_fates') }} p
+FROM {{ ref('mail_outcomes') }} p
 JOIN {{ ref('mail_origins') }} o ON o.slot = p.slot
 LEFT JOIN {{ ref('mail_headers') }} h ON h.post = p.log AND h.origin <> p.slot AND h.value > 0
 WHERE p.is_in_flight OR p.n = o.highest

@@ -1,9 +1,9 @@
 -- The events of the day whose cause no log shows (see basis.py).
 
--- query restarted_clients if any('lifetimes', 'turn > 1 OR has_rejoined') or any('lost_events')
+-- query restarted_clients if any('client_starts', 'turn > 1 OR has_rejoined') or any('lost_events')
 -- One row for each incarnation that replaced an earlier one during the day. A journal shows that before the new one has
 -- a session.
-SELECT l.client FROM {{ ref('lifetimes') }} l JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
+SELECT l.client FROM {{ ref('client_starts') }} l JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
 WHERE (l.turn > 1 OR l.has_rejoined) AND s.wall >= {{ since }}
 {% if any('lost_events') %}
 UNION

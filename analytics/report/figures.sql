@@ -14,7 +14,8 @@ SELECT count(*) AS count FROM {{ ref('counted_claims') }} WHERE is_expired
 -- One row for each client, each pair of stations and each hour, with the number of sessions that a host saw after
 -- another one. Those at another station are handoffs, and are counted apart from reconnections.
 WITH moves AS (
-    SELECT client, former, station, former <> station AS is_handoff, CAST(floor(wall / {{ HOUR }}) AS BIGINT) % 24 AS hour
+    SELECT client, former, station, former <> station AS is_handoff, CAST(floor(wall / {{ HOUR }}) AS BIGINT) % 24
+        AS hour
     FROM (SELECT *, lag(station) OVER (PARTITION BY client ORDER BY session) AS former
         FROM {{ ref('logged_sessions') }} WHERE seen)
     WHERE former IS NOT NULL AND wall >= {{ since }})
@@ -28,7 +29,7 @@ GROUP BY GROUPING SETS ((is_handoff, client), (is_handoff, former, station), (is
 WITH handoff_gaps AS (
     SELECT client, station, CAST(floor(ended / {{ HOUR }}) AS BIGINT) % 24 AS hour, greatest(ended - began, 0) AS gap,
         {{ histogram_bucket('greatest(ended - began, 0)') }} AS bucket
-    FROM {{ ref('gaps') }} WHERE former <> station)
+    FROM {{ ref('handoff_gaps') }} WHERE former <> station)
 SELECT client, station, hour, bucket, count(*) AS count, max(gap) AS longest
 FROM handoff_gaps
 GROUP BY GROUPING SETS ((client), (station), (hour, bucket))

@@ -35,7 +35,7 @@ WITH asked AS (
     WHERE w.what = 'cause'),
 received AS (
     SELECT w.request, w.client, {{ id('w.slot', 'w.n') }} AS id, if(w.place > 0, w.place, min(r.place)) AS place
-    FROM asked w LEFT JOIN {{ ref('receipts') }} r ON r.client = w.client AND r.id = {{ id('w.slot', 'w.n') }}
+    FROM asked w LEFT JOIN {{ ref('ordered_deliveries') }} r ON r.client = w.client AND r.id = {{ id('w.slot', 'w.n') }}
     GROUP BY w.request, w.client, w.slot, w.n, w.place),
 claimed AS (
     SELECT r.request, r.client, r.place, {{ position_of('r.place') }} AS position, s.epoch, s.station, s.seg, s.off,

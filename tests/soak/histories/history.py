@@ -56,7 +56,9 @@ class History:
         return [
             segment
             for segment in self.written
-            if (lacks_ends and segment.station in self.run.group.lost and segment.header["seq"] >= last[segment.station])
+            if (
+                lacks_ends and segment.station in self.run.group.lost and segment.header["seq"] >= last[segment.station]
+            )
             or (lacks_another and (segment.station, segment.header["seq"]) == (station, number))
         ]
 
@@ -85,10 +87,14 @@ class History:
         if self.acknowledged_at(harm.client, harm.place) is None:
             return False
         sessions = (values for rows in self.events.values() for _, event, values in rows if event == SESSION)
-        if self.fault.kind == "skip" and any(each[:3] == [*harm.client, harm.place[0]] and each[6] for each in sessions):
+        if self.fault.kind == "skip" and any(
+            each[:3] == [*harm.client, harm.place[0]] and each[6] for each in sessions
+        ):
             return False  # the application was notified of a gap in that very session
         journals = (each for each in self.segments if each.header.get("incarnation") == harm.client[1])
-        places = (list(zip(given["e"], given["c"], strict=True)) for each in journals if (given := each.events.get(GIVEN)))
+        places = (
+            list(zip(given["e"], given["c"], strict=True)) for each in journals if (given := each.events.get(GIVEN))
+        )
         return self.fault.kind in IN_LOGS or any(min(each) < harm.place <= max(each) for each in places)
 
 

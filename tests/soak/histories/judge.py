@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
 from roamcast.analytics.model.days import DAY, day_of, span
-from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import MARGIN
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.carried import Carried
@@ -151,7 +150,9 @@ class Judge:
     def _rows_differ(self) -> Iterator[str]:
         nightly, whole = self._rows(self.nights), self._rows([self.whole])
         in_doubt = self._in_doubt([self.whole])
-        yield from _some("rows that only the nights have", (row for row in nightly - whole if row[0][0] not in in_doubt))
+        yield from _some(
+            "rows that only the nights have", (row for row in nightly - whole if row[0][0] not in in_doubt)
+        )
         in_doubt = self._in_doubt(self.nights)
         lacking = (row for row in whole - nightly if row[0][0] not in in_doubt and row not in self._reported_late)
         yield from _some("rows that only one run has", lacking)

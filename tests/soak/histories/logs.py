@@ -82,7 +82,9 @@ def station_segments(run: Days, calendar: Calendar, logs: dict[int, list[audit_e
         previous, half = b"", DAY // 2
         for seq, part in enumerate(range(rows[0][0] // half, end // half + 1), 1):
             events = [row for row in rows if row[0] // half == part]
-            hosts = {values[list(EVENTS[event]).index("host")]: 0 for _, event, values in events if "host" in EVENTS[event]}
+            hosts = {
+                values[list(EVENTS[event]).index("host")]: 0 for _, event, values in events if "host" in EVENTS[event]
+            }
             events[:0] = [(events[0][0], HOST, (host, named[host])) for host in hosts if host in named]
             header = {"slot": slot, "id": f"s{slot}", "seq": seq, "prev": previous, "opened": part * half}
             segment = audit_events.segment(events, header)
