@@ -82,11 +82,21 @@ WHERE turn = 2
 --
 -- A notice has discarded the entries in (`kept`, `given_up`]. It does not excuse those that the client had passed
 -- before: if bob's session 2 skips m and he expires a week later, m is still lost.
-WITH sources AS (
-    SELECT b.client, b.slot, b.epoch, b.final_base AS passed, b.final_base AS claimed, if(b.gap, b.base, 0) AS given_up,
+--
+-- A new device's first session is logged only once the device confirms it. If the host has expired in between, that
+-- base includes the expiry's, and the next session brings the notice.
+WITH expired_while_joining AS (
+    SELECT s.session, {{ each('max(' ~ item('m.base', '#') ~ ') AS base#') }}
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('members') }} m ON m.host = s.host AND m.what = {{ EXPIRED }}
+    WHERE s.previous_epoch = 0 AND {{ each(item('s.base', '#') ~ ' >= ' ~ item('m.base', '#'), ' AND ') }}
+    GROUP BY s.session),
+sources AS (
+    SELECT b.client, b.slot, b.epoch, b.final_base AS passed, b.final_base AS claimed,
+        if(b.gap, b.base, coalesce({{ pick('x.base', 'b.slot') }}, 0)) AS given_up,
         if(b.previous_epoch <> 0 AND p.epoch IS NULL, b.final_base, 0) AS unverified
     FROM {{ ref('bases') }} b
     LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = b.client AND p.epoch = b.previous_epoch
+    LEFT JOIN expired_while_joining x ON x.session = b.session
     WHERE b.seen
     UNION ALL
     SELECT l.client, b.slot, -1, 0, 0, b.base, 0
@@ -150,7 +160,8 @@ WITH unacknowledged AS (
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
-        bool_or(x.n > p.kept AND x.n <= p.given_up) AS is_given_up, bool_or(x.n <= p.unverified) AS is_unverified
+        bool_or((u.by_journal OR x.n > p.kept) AND x.n <= p.given_up) AS is_given_up,
+        bool_or(x.n <= p.unverified) AS is_unverified
     FROM unacknowledged u
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
     JOIN {{ ref('known_entries') }} x ON x.message = u.message

@@ -133,7 +133,7 @@ class _Log:
         first = self._first_segment(findings)
         is_new = not listed and self.slot not in self.options.before.ended and declared >= self.begin
         is_of_day = is_new or declared >= self.options.since
-        ends_early = all(file.closed < declared for file in self.files)
+        ends_early = bool(self.options.until) and all(file.closed < declared for file in self.files)
         affects_day = is_of_day and (bool(findings) or ends_early)
         return Doubt(
             station=self.slot,

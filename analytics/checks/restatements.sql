@@ -103,7 +103,7 @@ differences AS (
         ON k.client = h.client AND k.topic = x.topic AND coalesce(k.next_number > h.number, true)
         AND coalesce(h.epoch < k.ended_before, true)
     {% endif %}
-    WHERE x.ended = 0 AND h.what = {{ ENROLLED }} AND h.epoch >= coalesce(oldest.epoch, 0)
+    WHERE x.ended = 0 AND h.client IS NOT NULL AND h.what = {{ ENROLLED }} AND h.epoch >= coalesce(oldest.epoch, 0)
     {% endif %}
     UNION ALL
     SELECT h.station, h.wall, NULL, NULL, NULL,

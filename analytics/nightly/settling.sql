@@ -143,7 +143,7 @@ linked AS (
         min(if(seen AND covers_unsettled, session, NULL)) OVER later AS next_unsettled
     FROM marked
     WINDOW later AS (PARTITION BY client ORDER BY session DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
-SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall
+SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall, seen
 FROM (
     SELECT *, min(if(covers_unsettled AND seen AND wall >= {{ until - patience }} AND NOT is_needed, session, NULL))
         OVER (PARTITION BY client) AS first_suspect
@@ -188,7 +188,8 @@ ORDER BY d.station, d.slot, d.n
 
 -- query carried_ack
 -- One row for each carried session that has an acknowledgement, with the highest one, as an `ack` event. Later sessions
--- whose start is in no log have a row too.
+-- whose start is in no log have a row too. If only a send shows that the host has seen a session, that session gets an
+-- acknowledgement of its opening, because the send will be settled.
 SELECT max_by(a.station, a.cursor) AS station, max_by(a.wall, a.cursor) AS wall, a.client, a.epoch,
     max(a.cursor) AS cursor
 FROM {{ ref('acks') }} a
@@ -197,7 +198,10 @@ LEFT JOIN (SELECT client, max(epoch) AS epoch FROM {{ ref('kept_sessions') }} GR
     ON latest.client = a.client
 WHERE k.client IS NOT NULL OR a.epoch > coalesce(latest.epoch, 0)
 GROUP BY a.client, a.epoch
-ORDER BY a.client, a.epoch
+UNION ALL
+SELECT station, wall, client, epoch, opening
+FROM {{ ref('kept_sessions') }} ANTI JOIN {{ ref('acks') }} USING (client, epoch) WHERE seen
+ORDER BY client, epoch, station
 
 -- query carried_member
 -- One row for each `member` event. All enrolments, expiries and departures are carried.

@@ -15,5 +15,5 @@ WHERE x.wall >= {{ since }}
 {% endif %}
 
 -- query gaps_after_loss if lost and any('gap_notices')
--- One row, with the number of gap notices that only the loss of a station explains.
+-- One row in all, with the number of gap notices that only the loss of a station explains.
 SELECT count(*) AS count FROM {{ ref('gap_notices') }} WHERE reason = 'a station was lost' AND wall >= {{ since }}

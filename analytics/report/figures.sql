@@ -7,7 +7,7 @@ FROM {{ ref('counted_messages') }}
 GROUP BY ALL
 
 -- query expired_count if any('deadlines')
--- One row, with the number of messages that hosts skipped as expired.
+-- One row in all, with the number of messages that hosts skipped as expired.
 SELECT count(*) AS count FROM {{ ref('counted_claims') }} WHERE is_expired
 
 -- query move_counts
@@ -26,12 +26,12 @@ GROUP BY GROUPING SETS ((is_handoff, client), (is_handoff, former, station), (is
 -- query gap_counts
 -- One row for each client, each station, and each histogram bucket of each hour, with the number of handoff gaps and
 -- the longest.
-WITH handoff_gaps AS (
+WITH between_stations AS (
     SELECT client, station, CAST(floor(ended / {{ HOUR }}) AS BIGINT) % 24 AS hour, greatest(ended - began, 0) AS gap,
         {{ histogram_bucket('greatest(ended - began, 0)') }} AS bucket
     FROM {{ ref('handoff_gaps') }} WHERE former <> station)
 SELECT client, station, hour, bucket, count(*) AS count, max(gap) AS longest
-FROM handoff_gaps
+FROM between_stations
 GROUP BY GROUPING SETS ((client), (station), (hour, bucket))
 
 -- query live_counts if any('live_events') or any('handed_events') or any('untold_events')

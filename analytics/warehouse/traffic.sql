@@ -27,7 +27,7 @@ LEFT JOIN {{ ref('labels') }} topic_label ON topic_label.id = coalesce({{ wildca
 LEFT JOIN {{ ref('labels') }} host_label ON host_label.id = x.addressee % {{ FAMILIES_FROM }}
 
 -- query warehouse_sizes
--- One row, with the number of rows that it has for each table.
+-- One row in all, with the number of rows in each table of the warehouse.
 SELECT (SELECT count(*) FROM {{ ref('counted_messages') }}) AS messages,
     (SELECT count(*) FROM {{ ref('counted_claims') }}) AS deliveries
 

@@ -124,7 +124,7 @@ def with_fault(honest: History) -> History | None:
     counts = honest.fault.opportunities
     kinds = [kind for kind in IN_LOGS + IN_FRAMES * has_journals(honest.seed) if counts[kind]]
     rng.shuffle(kinds)
-    for kind in [kind for kind in kinds for _ in range(min(TRIES, counts[kind]))]:
+    for kind in [each for each in kinds for _ in range(min(TRIES, counts[each]))]:
         try:
             history = generate(honest.seed, kind, rng.randint(1, counts[kind]))
         except InvariantError:

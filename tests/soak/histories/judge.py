@@ -7,17 +7,22 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
+from roamcast.analytics.engines.interface import Engine
+from roamcast.analytics.ingest import keys
+from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model.days import DAY, day_of, span
-from roamcast.analytics.model.options import MARGIN
+from roamcast.analytics.model.options import MARGIN, Sizes
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
 from roamcast.middleware.model.delivery_log import ENDED, EXPIRED, EXPIRY, MEMBER, ORDER
 from roamcast.middleware.model.rows import PRESENCE_KINDS, STATION_KINDS, Kind, wildcard_of
-from tests.soak.histories.history import History
+from tests.soak.histories.history import History, generate, with_fault
 from tests.soak.histories.simulation import Client, Entry, Receipt
+from tests.soak.histories.uploads import upload
 from tests.unit.analytics.auditing import source
 
 Message = Entry
@@ -54,6 +59,11 @@ class Result:
         stored = Carried.parsed(night.state.files().__getitem__)
         return cls(night.state.day, report.verdict, findings, deliveries, times, stored)
 
+    def essence(self) -> tuple[Any, ...]:
+        """Return what must not depend on the engine."""
+        findings = [(row["severity"], row["kind"], row["host"], row["slot"], row["n"]) for row in self.findings]
+        return self.verdict, findings, sorted(self.deliveries), self.state.events
+
     def of_severity(self, severity: str) -> list[dict[str, Any]]:
         return [row for row in self.findings if row["severity"] == severity]
 
@@ -89,6 +99,12 @@ class Judge:
     def _state_before(self, day: str) -> Carried:
         return next((night.state for night in reversed(self.nights) if night.day < day), Carried())
 
+    def summary(self) -> str:
+        history = self.history
+        lack = f" without {len(history.missing)} segments" if history.missing else ""
+        subject = f"with a {history.fault.kind}" if history.harm else f"seed {history.seed}{lack}"
+        return f"{subject}: {' '.join(night.verdict for night in self.nights)}, {self.whole.verdict} in one run"
+
     def failures(self) -> list[str]:
         """Describe all that is wrong."""
         checks = (self._false_alarms, self._missed_fault, self._findings_differ, self._rows_differ, self._wrong_rows)
@@ -103,6 +119,8 @@ class Judge:
         if self.history.harm is None:
             for result in (*self.nights, self.whole):
                 yield from _some(f"false alarms of {result.day}", map(_text, result.of_severity("violation")))
+        repairs = (row for night in self.nights for row in night.findings if row["kind"] == "state_repaired")
+        yield from _some("the state has lost something", map(_text, repairs))
 
     def _missed_fault(self) -> Iterator[str]:
         history, harm = self.history, self.history.harm
@@ -199,6 +217,41 @@ class Judge:
             for each in history.run.applications.receipts
             if each.is_acknowledged and history.acknowledged_at(each.client, each.place) and not was_in_flight(each)
         ]
+
+
+@dataclass
+class Outcome:
+    """The judgement of one seed."""
+
+    summary: str
+    failures: list[str]
+
+
+def judge_locally(seed: int) -> Outcome:
+    """Audit a seed's history without a fault and with one."""
+    honest = Judge(generate(seed))
+    failures = honest.failures()
+    if (history := with_fault(honest.history)) is None:
+        return Outcome(honest.summary(), failures)
+    faulty = Judge(history, honest=honest)
+    return Outcome(
+        f"{honest.summary()}; {faulty.summary()}", failures + [f"with the fault, {text}" for text in faulty.failures()]
+    )
+
+
+def judge_on(engine: Engine, seed: int, logs: Path) -> Outcome:
+    """Audit the signed files of a seed's history with a fault, and also compare the results with the local engine's."""
+    honest = generate(seed)
+    history = with_fault(honest) or honest
+    upload(history, logs)
+    trusted, doubts = keys.load(LogFolder(engine, str(logs)), None)
+    judge = Judge(
+        history, lambda _, **more: source(logs, engine=engine, keys=trusted, doubts=doubts, sizes=Sizes(), **more)
+    )
+    local = Judge(history)
+    pairs = zip([*judge.nights, judge.whole], [*local.nights, local.whole], strict=True)
+    differing = [f"the engines differ on {one.day}" for one, other in pairs if one.essence() != other.essence()]
+    return Outcome(judge.summary(), judge.failures() + differing)
 
 
 def _input_of(day: str, history: History) -> list[tuple[Any, ...]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -32,8 +33,8 @@ def store(segments: list[Segment], directory: Path) -> list[Path]:
     return paths
 
 
-def encoded(segment: Segment, header: SegmentHeader) -> bytes:
-    """The bytes of one closed segment."""
+def encoded(segment: Segment, header: SegmentHeader, sign: Callable[[bytes], bytes] | None = None) -> bytes:
+    """The bytes of one segment, with a trailer unless it is open."""
     encoder = SegmentEncoder(header)
     data = encoder.head()
     encoder.accept(data)
@@ -49,7 +50,7 @@ def encoded(segment: Segment, header: SegmentHeader) -> bytes:
         made = encoder.data(block)
         encoder.accept(made)
         data += made
-    return data + encoder.trailer(segment.closed)
+    return data if segment.status == "open" else data + encoder.trailer(segment.closed, sign)
 
 
 def _rows(event: str, columns: dict[str, Any]) -> list[tuple[Any, ...]]:

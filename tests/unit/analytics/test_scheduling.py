@@ -62,7 +62,9 @@ def test_explain_shows_each_step_after_its_inputs(tmp_path: Path, capsys: pytest
     script = capsys.readouterr().err
     steps = re.findall(r"(?m)^-- (\w+ \w+): (?:(\d+) rows?, )?\d+\.\d\d s\n((?:.+\n)*)", script)
     titles = [title for title, _, _ in steps]
-    assert titles.index("input events") < titles.index("table order_words") < titles.index("query warehouse_messages")
+    assert (
+        titles.index("input events") < titles.index("table position_bitmaps") < titles.index("query warehouse_messages")
+    )
     _, rows, sql = steps[titles.index("table order_extents")]
     assert rows == "2" and "FROM order_words" in sql and sql.endswith(";\n")
     assert "{{" not in script and "${" not in script

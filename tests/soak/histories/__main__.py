@@ -1,0 +1,42 @@
+"""Audit generated histories: ``python -m tests.soak.histories SEED [--count N] [--spark]``."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from collections.abc import Iterable
+from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+
+from roamcast.analytics.engines.spark.engine import SparkEngine
+from tests.soak.histories.judge import Outcome, judge_locally, judge_on
+
+
+def _show(outcomes: Iterable[Outcome]) -> int:
+    failed = 0
+    for outcome in outcomes:
+        print(outcome.summary, *(f"  FAILED: {text}" for text in outcome.failures), sep="\n", flush=True)
+        failed += bool(outcome.failures)
+    print(f"{failed} failed")
+    return int(bool(failed))
+
+
+def main() -> int:
+    """Return 0 if the audit is right about every history, and 1 otherwise."""
+    parser = argparse.ArgumentParser(prog="python -m tests.soak.histories", description="Audit generated histories.")
+    parser.add_argument("seed", type=int, help="the first seed")
+    parser.add_argument("--count", type=int, default=1, help="number of seeds (default: 1)")
+    parser.add_argument("--jobs", type=int, help="number of processes for the local engine (default: all cores)")
+    parser.add_argument("--spark", action="store_true", help="audit signed files on Spark, and compare the engines")
+    arguments = parser.parse_args()
+    seeds = range(arguments.seed, arguments.seed + arguments.count)
+    if not arguments.spark:
+        with ProcessPoolExecutor(arguments.jobs) as pool:
+            return _show(pool.map(judge_locally, seeds))
+    with tempfile.TemporaryDirectory() as folder, SparkEngine.started(f"{folder}/spark", events=0) as engine:
+        return _show(judge_on(engine, seed, Path(folder, str(seed))) for seed in seeds)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
