@@ -5,12 +5,21 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
+import traceback
 from collections.abc import Iterable
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from tests.soak.histories.judge import Outcome, judge_locally, judge_on
+
+
+def _judged(seed: int) -> Outcome:
+    """Let the search go on after a seed in which a core or the audit has raised an error."""
+    try:
+        return judge_locally(seed)
+    except Exception:
+        return Outcome(f"seed {seed}", [traceback.format_exc(limit=-3)])
 
 
 def _show(outcomes: Iterable[Outcome]) -> int:
@@ -33,7 +42,7 @@ def main() -> int:
     seeds = range(arguments.seed, arguments.seed + arguments.count)
     if not arguments.spark:
         with ProcessPoolExecutor(arguments.jobs) as pool:
-            return _show(pool.map(judge_locally, seeds))
+            return _show(pool.map(_judged, seeds))
     with tempfile.TemporaryDirectory() as folder, SparkEngine.started(f"{folder}/spark", events=0) as engine:
         return _show(judge_on(engine, seed, Path(folder, str(seed))) for seed in seeds)
 

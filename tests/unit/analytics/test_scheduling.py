@@ -66,7 +66,7 @@ def test_explain_shows_each_step_after_its_inputs(tmp_path: Path, capsys: pytest
         titles.index("input events") < titles.index("table position_bitmaps") < titles.index("query warehouse_messages")
     )
     _, rows, sql = steps[titles.index("table order_extents")]
-    assert rows == "2" and "FROM order_words" in sql and sql.endswith(";\n")
+    assert rows == "2" and "FROM position_bitmaps" in sql and sql.endswith(";\n")
     assert "{{" not in script and "${" not in script
 
     stored = {title.split()[1] for title in titles if title.startswith("table ")}
