@@ -74,15 +74,3 @@ ANTI JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = s.client
 {% endif %}
 GROUP BY s.station
 HAVING max(s.reported) > coalesce(max(x.highest), 0)
-
--- check log_ends_early if lost and not until
--- says the log of station {station} ends before it was lost, and some hosts have had sessions that are in no log
--- Finds a lost station whose last segment is missing, in a run over all logs. A night finds that by its midnight.
--- Example: bob moves to station 2, which is destroyed with its open segment. He then reports that session to station 1.
-SELECT DISTINCT 'undecided' AS severity, c.slot AS station
-FROM {{ ref('closed_events') }} c
-CROSS JOIN (
-    SELECT s.session FROM {{ ref('logged_sessions') }} s
-    ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch
-    WHERE s.previous_epoch <> 0 LIMIT 1) unknown_session
-WHERE c.heir = 0 AND c.wall > {{ lookup('c.slot', reach, 0) }}

@@ -57,6 +57,7 @@ class Restated(Phase):
 def adopt(workspace: Workspace, restated: Restated) -> None:
     """Add what the repairs show and the logs lack to the events. No table may have been derived from those yet."""
     workspace.enter(restated)
+    workspace.discard("restated_hosts", "restatements")
     workspace.extend({f"{event}_events": f"adopted_{event}" for event in ADOPTED_EVENTS})
 
 

@@ -152,6 +152,8 @@ class World:
             rows = [(wall, event, tuple(values)) for wall, event, values in log]
             made[slot] = audit_events.segments(rows, size, slot=slot, id=f"station{slot}")
         for slot, line in made.items():
+            if any(row[1] == "closed" and row[2][:2] == [slot, 0] for row in self.logs[3 - slot]):
+                line[-1].closed = self.now  # the log of a lost station is complete too
             other = made[3 - slot]
             line[-1].header["peers"] = {3 - slot: (len(other), other[-1].end)}  # type: ignore[index]
         for host in journals:

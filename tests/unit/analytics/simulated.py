@@ -30,6 +30,8 @@ def logs(simulation: Simulation, size: int = 100, first: Sequence[audit_events.R
     for slot, node in simulation.stations.items():
         rows = [*first, *((wall, event.event, event.values) for wall, event in node.log)]
         made += audit_events.segments(rows, size, slot=slot, id=f"s{slot}")
+        if slot in simulation.group.lost:  # its log is complete too
+            made[-1].closed = max(wall for other in simulation.stations.values() for wall, _ in other.log)
     return made
 
 

@@ -1,0 +1,12 @@
+"""A generated history as signed files on Spark."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.soak.histories.judge import judge_on
+
+
+@pytest.mark.long
+def test_spark_agrees_with_the_truth_and_with_the_local_engine(spark, tmp_path) -> None:
+    assert judge_on(spark, 10, tmp_path).failures == []

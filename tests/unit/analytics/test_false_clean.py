@@ -1,0 +1,204 @@
+"""Histories in which a loss must not be called clean, and in which the nights must keep what a later one needs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from roamcast.analytics.model.days import DAY, day_of
+from roamcast.analytics.model.verdict import CLEAN
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
+from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED, LEFT
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity, story
+from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.test_restatements import Days, received, violations
+from tests.unit.analytics.topic_world import OTHER
+
+
+def expire(world: Days, host: int = A) -> None:
+    """The host's station decides its expiry, and publishes that in an entry."""
+    station = world.at[host]
+    world.log(station, "member", host, INCARNATION[host], EXPIRED, list(world.vector[station]))
+    world._make(station, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.spread()
+
+
+def come_back(world: Days, host: int = A) -> None:
+    """The host is notified of a gap, and has no subscriptions."""
+    world.base[host] = list(world.vector[world.at[host]])
+    world.subs[host].clear()
+    world.ended(host, (0, 0), world.e[host] + 1, BEFORE, BEFORE, topic=0)
+    world.attach(host, world.at[host], gap=True)
+
+
+def ann_returns() -> Days:
+    """Ann expires on the first day. She returns and subscribes again on the second, and stays in that session."""
+    world = Days((A, B))
+    world.traffic(B)
+    expire(world)
+    world.next_day()
+    come_back(world)
+    world.subscribe(A)
+    world.next_day()
+    world.traffic(A, B)
+    world.next_day()
+    return world
+
+
+def findings(night: Night) -> list[tuple[Any, ...]]:
+    return [(row["kind"], row["host"]) for row in of_severity(night.report, "violation", "undecided")]
+
+
+def night_after(world: Days, states: list[Carried]) -> Night:
+    def state_before(day: str) -> Carried:
+        return next((state for state in reversed(states) if state.day < day), Carried())
+
+    day = day_of(NOON + len(states) * DAY)
+    return run_night(world.days(len(states) + 1), day, states[-1], state_before=state_before)
+
+
+def without(state: Carried, *events: str, host: int = A) -> Carried:
+    """Return the state without some kinds of a host's events."""
+    kept = {
+        station: {name: [row for row in rows if name not in events or row[1][0] != host] for name, rows in of.items()}
+        for station, of in state.events.items()
+    }
+    return replace(state, events=kept)
+
+
+@pytest.fixture(scope="module")
+def states() -> list[Carried]:
+    """The states of the first three days of `ann_returns`."""
+    _, _, third, _ = nights = ann_returns().nights()
+    assert [findings(night) for night in nights] == [[]] * 4
+    assert ("ann", "TOPIC") in received(third)
+    return [night.state for night in nights[:3]]
+
+
+def loses_a_topic_message(world: Days) -> Days:
+    world.say(B, Kind.TOPIC)
+    world.spread()
+    world.skip(A, 1)
+    return world
+
+
+def test_a_subscription_that_follows_a_gap_is_checked_in_later_nights(states: list[Carried]) -> None:
+    assert findings(night_after(loses_a_topic_message(ann_returns()), states)) == [("missing", "ann")]
+
+
+@pytest.mark.parametrize("damage", ["dropped", "ignored by 0.4.0"])
+def test_a_restatement_repairs_a_forgotten_subscription(states: list[Carried], damage: str) -> None:
+    last = without(states[-1], "subscribed") if damage == "dropped" else replace(states[-1], ignored_later_subs=True)
+    world = loses_a_topic_message(ann_returns())
+    night = night_after(world, [*states[:-1], last])
+    assert violations(night) == [("missing", "ann")]
+    [repair] = (row for row in of_severity(night.report, "undecided") if row["kind"] == "state_repaired")
+    assert repair["host"] == "ann" and repair["witness"].endswith("--date 2027-01-16..2027-01-18")
+    world.next_day()
+    world.traffic(A, B)
+    after = night_after(world, [*states[:-1], last, night.state])
+    assert (after.report.verdict, ("ann", "TOPIC") in received(after)) == (CLEAN, True)
+
+
+def test_a_restatement_repairs_a_forgotten_host(states: list[Carried]) -> None:
+    last = without(states[-1], "subscribed", "session", "ack", "member", "ended")
+    night = night_after(loses_a_topic_message(ann_returns()), [*states[:-1], replace(last, acknowledged={})])
+    assert violations(night) == [("missing", "ann")]
+    assert ("state_repaired", "ann") in findings(night)
+
+
+def test_a_subscription_that_only_one_station_restates_is_not_clean_on_any_night() -> None:
+    world = Days((A, B))
+    for _ in range(2):
+        world.next_day((2,))
+        world.subs[A][OTHER] = (1, 1)
+        world.now -= DAY
+        world.next_day((1,))
+        del world.subs[A][OTHER]
+    _, *nights = world.nights()
+    assert [violations(night) for night in nights] == [[("restatement_differs", "ann")]] * 2
+    assert "has a subscription of host ann" in of_severity(nights[1].report, "violation")[0]["witness"]
+
+
+def test_a_host_that_only_a_restatement_has_is_not_clean() -> None:
+    world = Days((A, B))
+    world.base[C] = [0, 0, 0]
+    world.next_day((1,))
+    [row] = of_severity(audit(world.days(2)), "violation")
+    assert row["witness"] == "the restatement of station 1 has host cid, whose enrolment no log shows"
+
+
+def test_a_subscription_that_the_application_makes_before_it_returns_is_checked() -> None:
+    world = Days((A, B))
+    expire(world)
+    place = world.e[A], world.acked[A]
+    come_back(world)
+    slot, n = world.say(A, Kind.SUB)
+    world.rows[slot, n][7:9] = place
+    world.change(1, "order", {"slot": slot, "n": n}, taken_e=place[0], taken_c=place[1])
+    world.ack(A)
+    report = audit(loses_a_topic_message(world).segments())
+    assert [(row["kind"], row["host"]) for row in of_severity(report, "violation")] == [("missing", "ann")]
+
+
+def test_a_later_expiry_excuses_no_loss() -> None:
+    world = loses_a_topic_message(Days((A, B)))
+    world.traffic(B)
+    expire(world)
+    come_back(world)
+    assert [row["kind"] for row in of_severity(audit(world.segments()), "violation")] == ["missing"]
+
+
+def test_an_expiry_explains_only_one_gap(states: list[Carried]) -> None:
+    world = ann_returns()
+    world.traffic(B)
+    come_back(world)
+    assert findings(night_after(world, states)) == [("gap_unexplained", "ann")]
+
+
+@pytest.mark.parametrize("kind", [Kind.MAIL, Kind.REFUSED])
+def test_a_message_is_carried_until_a_station_has_its_acknowledgement(kind: Kind) -> None:
+    """The journal has the direct message already, and never has a refusal."""
+    world = Days((A, B))
+    world.number[B] += 1
+    world._make(2, kind, B, INCARNATION[B], world.number[B], (1, -1), A)
+    world.spread()
+    world.ack(A)
+    ack = world.logs[1].pop()
+    world.next_day(())
+    world.log(1, "ack", *ack[2])
+    journal = [segment for segment in world.segments(size=100, journals=(A,)) if not segment.is_station]
+    first = run_night(world.days(2) + journal, day_of(NOON), Carried())
+    second = run_night(world.days(2) + journal, day_of(NOON + DAY), first.state)
+    assert (findings(first), findings(second), received(second)) == ([], [], [("ann", kind.name)])
+
+
+def test_a_session_that_only_a_send_has_confirmed_keeps_its_backlog() -> None:
+    world = Days((A, B))
+    world.logs[1] = [row for row in world.logs[1] if row[1] != "ack"]
+    world.acked[A] = -1
+    for _ in range(2):
+        world.next_day(())
+    world.skip(A, 1)
+    assert violations(world.nights()[-1]) == [("missing", "ann")]
+
+
+def test_a_journal_stays_with_its_host_when_the_name_is_used_again() -> None:
+    world, successor = story(), 2 << 32 | 9
+    world.log(2, "member", B, 0, LEFT, [])
+    world.log(2, "host", successor, NAMES[B])
+    world.log(2, "member", successor, 0, 0, list(world.vector[2]))
+    assert of_severity(audit(world.segments(journals=(B,))), "violation", "undecided") == []
+
+
+def test_one_run_is_undecided_if_a_lost_station_has_taken_its_last_segment_with_it() -> None:
+    world = story()
+    world.log(1, "closed", 2, 0, world.vector[1][2])
+    segments = world.segments()
+    assert audit(segments).verdict == CLEAN
+    segments[-1].closed = world.logs[2][-1][0]
+    assert {row["host"] for row in of_severity(audit(segments), "undecided")} == {"ann", "bob"}
