@@ -84,11 +84,17 @@ WHERE turn = 2
 -- before: if bob's session 2 skips m and he expires a week later, m is still lost.
 --
 -- A new device's first session is logged only once the device confirms it. If the host has expired in between, that
--- base includes the expiry's, and the next session brings the notice.
+-- base includes the expiry's. The session then delivers nothing, and the next one must bring the notice.
 WITH expired_while_joining AS (
     SELECT s.session, {{ each('max(' ~ item('m.base', '#') ~ ') AS base#') }}
-    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('members') }} m ON m.host = s.host AND m.what = {{ EXPIRED }}
-    WHERE s.previous_epoch = 0 AND {{ each(item('s.base', '#') ~ ' >= ' ~ item('m.base', '#'), ' AND ') }}
+    FROM {{ ref('client_starts') }} l
+    JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session AND s.reported <= 0
+    JOIN {{ ref('members') }} m ON m.host = s.host AND m.what = {{ EXPIRED }}
+    ANTI JOIN {{ ref('client_starts') }} older ON older.client = m.client AND older.turn < l.turn - 1
+    ANTI JOIN {{ ref('logged_sessions') }} later
+        ON later.client = s.client AND later.previous_epoch = s.epoch AND NOT later.gap
+    WHERE (l.join_rank <> 0 OR s.opening = {{ JOINED_AT }})
+        AND {{ each(item('s.base', '#') ~ ' >= ' ~ item('m.base', '#'), ' AND ') }}
     GROUP BY s.session),
 sources AS (
     SELECT b.client, b.slot, b.epoch, b.final_base AS passed, b.final_base AS claimed,
@@ -160,12 +166,21 @@ WITH unacknowledged AS (
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
-        bool_or((u.by_journal OR x.n > p.kept) AND x.n <= p.given_up) AS is_given_up,
+        bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }}) AND x.n <= p.given_up)
+            AS is_given_up,
         bool_or(x.n <= p.unverified) AS is_unverified
     FROM unacknowledged u
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
     LEFT JOIN {{ ref('host_progress') }} p ON p.client = u.client AND p.slot = x.slot
+    {% if any('spools') %}
+    -- A base covers its session's spool, but the host has not passed what still waited there when the gap came.
+    LEFT JOIN (
+        SELECT DISTINCT w.client, w.message
+        FROM {{ ref('spools') }} w
+        JOIN {{ ref('logged_sessions') }} g ON g.client = w.client AND g.previous_epoch = w.epoch
+        WHERE g.gap AND w.position > g.cursor) q ON q.client = u.client AND q.message = u.message
+    {% endif %}
     GROUP BY u.client, u.message, u.by_journal, l.is_active
     HAVING bool_and(x.n > {{ pick('l.start', 'x.slot') }}))
 SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
@@ -316,8 +331,12 @@ after_expiry AS (
     SELECT DISTINCT s.session
     FROM {{ ref('logged_sessions') }} s
     JOIN {{ ref('members') }} m ON m.host = s.host AND m.what <> {{ ENROLLED }}
-    ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch AND p.reported > 0
+    ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch < s.epoch AND p.reported > 0
         AND p.wall > m.wall AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
+    {% if any('carried_marks') %}
+    ANTI JOIN {{ ref('carried_marks') }} k ON k.client = s.client AND k.epoch < s.epoch AND k.slot = m.station
+        AND k.n > {{ item('m.base', 'm.station') }}
+    {% endif %}
     WHERE s.gap),
 notices AS (
     SELECT s.session, s.client, s.station, s.epoch AS place, s.wall,

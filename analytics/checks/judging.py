@@ -77,7 +77,8 @@ def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Opt
     before = completeness.with_ends(options.before, roster.closures, options.since)
     gaps = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options)
     repairs = gaps.repairs
-    if not repairs and workspace.any("missing_from_state"):
+    workspace.enter(Restated(roster.restatements, repairs))
+    if workspace.any("missing_from_state") and not repairs:
         of_day = (each for each in reversed(roster.restatements) if each.wall >= options.since)
         repairs = list({each.station: each for each in of_day}.values())
     if not repairs:
@@ -86,7 +87,7 @@ def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Opt
     intact = {each.station for each in roster.restatements} - {gap.station for gap in unrepaired}
     if any(gap.is_final for gap in unrepaired):  # the sessions of that time are no longer known
         intact = set()
-    adopt(workspace, Restated(roster.restatements, repairs, intact))
+    adopt(workspace, Restated(roster.restatements, repairs, intact, repairs_only_state=not gaps.repairs))
     return enlist(workspace, loaded, options, repairs)
 
 

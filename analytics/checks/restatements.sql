@@ -91,13 +91,13 @@ differences AS (
     {% if any('changes') %}
     ANTI JOIN (
         SELECT c.client, c.topic, c.number, c.next_number,
-            {{ 'e.epoch + if(e.cursor = ' ~ BEFORE ~ ', 0, 1)' if any('subscription_ends') else NEVER }} AS ended_before
+            {{ 'e.final_epoch + if(e.final_cursor = ' ~ BEFORE ~ ', 0, 1)' if any('subscription_ends') else NEVER }}
+                AS ended_before
         FROM (
             SELECT *, lead(number) OVER (PARTITION BY client, topic ORDER BY turn) AS next_number
             FROM {{ ref('changes') }}) c
         {% if any('subscription_ends') %}
         LEFT JOIN {{ ref('subscription_ends') }} e ON e.client = c.client AND e.topic = c.topic AND e.change = c.change
-            AND NOT c.is_contested
         {% endif %}
         WHERE c.is_sub) k
         ON k.client = h.client AND k.topic = x.topic AND coalesce(k.next_number > h.number, true)
@@ -109,6 +109,7 @@ differences AS (
     SELECT h.station, h.wall, NULL, NULL, NULL,
         concat('has host ', coalesce(n.name, concat('#', h.host)), ', whose enrolment no log shows')
     FROM hosts h ANTI JOIN histories k ON k.host = h.host
+    ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host
     LEFT JOIN {{ ref('host_events') }} n ON n.host = h.host AND n.file = h.file
     WHERE h.what = {{ ENROLLED }})
 SELECT d.station, d.client, d.message, min(d.wall) AS wall,

@@ -67,7 +67,8 @@ WITH unreceived AS (
         AND m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND NOT m.is_contested
     SEMI JOIN {{ ref('subscription_ranges') }} v ON v.session = p.session AND v.depth = 0 AND v.topic = m.via
         AND {{ pick('m.position', 'v.station') }} BETWEEN v.low + 1 AND v.required
-    ANTI JOIN {{ ref('deliveries') }} d ON d.client = p.client AND d.message = p.message AND d.acked
+    ANTI JOIN (SELECT * FROM {{ ref('deliveries') }} SEMI JOIN {{ ref('absences') }} USING (client)) d
+        ON d.client = p.client AND d.message = p.message AND d.acked
     {% endif %}),
 assigned AS (
     SELECT u.client, u.message, u.is_notified, a.host, a.began, a.station, a.cause, a.ended_at, m.first_wall,

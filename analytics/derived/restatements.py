@@ -48,6 +48,8 @@ class Restated(Phase):
     """The first ones after gaps."""
     intact: Collection[int] = ()
     """The stations of which the run has every session since before those gaps."""
+    repairs_only_state: bool = False
+    """Whether the repairs follow no gap, and only supply what the carried state lacks."""
 
     def variables(self) -> dict[str, Any]:
         """Return the fields, and as `restated_ends` the stations that have ended according to the repairs."""

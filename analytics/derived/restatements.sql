@@ -23,7 +23,7 @@ SELECT x.*, r.first_event, r.backdated, r.is_repair, {{ each('r.delivered#') }}
 FROM {{ ref('restated_host_events') }} x JOIN {{ ref('restatements') }} r
     ON r.station = x.station AND shiftleft(x.seg, 31) + x.off BETWEEN r.first_event AND r.last_event
 
--- table missing_from_state if floor and restatements and not repairs
+-- table missing_from_state if floor and restatements and (ignored_later_subs or not repairs)
 -- One row for each host (`topic` 0) and each subscription that all stations restate today, but that the previous
 -- night's state lacks although no gap in a log explains that. (`slot`, `n`) is the SUB, which an earlier night has
 -- settled. A station that does not know the host's carried session yet may still have a subscription that has ended.
@@ -33,36 +33,39 @@ FROM {{ ref('restated_host_events') }} x JOIN {{ ref('restatements') }} r
 WITH carried AS (
     SELECT host, incarnation, min(epoch) AS epoch FROM {{ ref('session_events') }} WHERE seg = 0
     GROUP BY host, incarnation),
+earliest AS (
+    SELECT station, min(first_event) AS first_event FROM {{ ref('restatements') }} WHERE wall >= {{ since }}
+    GROUP BY station),
 today AS (
     SELECT *, count(*) OVER (PARTITION BY host) AS stations
-    FROM (
-        SELECT *, min(first_event) OVER (PARTITION BY station) AS earliest
-        FROM {{ ref('restated_hosts') }} WHERE wall >= {{ since }})
-    WHERE first_event = earliest),
+    FROM {{ ref('restated_hosts') }} SEMI JOIN earliest USING (station, first_event)),
 known_hosts AS (SELECT host FROM {{ ref('member_events') }} UNION SELECT host FROM {{ ref('session_events') }})
 SELECT host, max(incarnation) AS incarnation, 0 AS topic, 0 AS slot, 0 AS n
 FROM today ANTI JOIN known_hosts USING (host)
+WHERE {{ not repairs }}
 GROUP BY host
-HAVING bool_and(what = {{ ENROLLED }}) AND count(*) = (SELECT count(DISTINCT station) FROM today)
+HAVING bool_and(what = {{ ENROLLED }}) AND count(*) = (SELECT count(*) FROM earliest)
 {% if any('restated_sub_events') %}
 UNION ALL
 SELECT h.host, h.incarnation, x.topic, x.slot, x.n
 FROM today h
 JOIN {{ ref('restated_sub_events') }} x ON x.station = h.station AND x.host = h.host AND x.position = h.position
 LEFT JOIN carried k ON k.host = h.host AND k.incarnation = h.incarnation
-ANTI JOIN (
-    SELECT c.host, c.incarnation, c.slot, c.n
+-- Subscriptions are matched by topic, because a SUB that was resent has several ids.
+LEFT JOIN (
+    SELECT c.host, c.incarnation, c.topic, bool_and(g.host IS NOT NULL) AS was_ignored
     FROM {{ ref('named_changes') }} c
-    {% if ignored_later_subs %}
-    ANTI JOIN (
+    LEFT JOIN (
         SELECT s.host, s.incarnation, s.base FROM {{ ref('session_events') }} s
         LEFT JOIN {{ ref('ended_events') }} e
             ON e.host = s.host AND e.incarnation = s.incarnation AND e.epoch = s.epoch AND e.slot = 0
-        WHERE s.seg = 0 AND ({{ 'false' if lost else 's.gap <> 0' }} OR e.host IS NOT NULL)) g
+        WHERE {{ ignored_later_subs }} AND s.seg = 0 AND ((s.gap <> 0 AND {{ not lost }}) OR e.host IS NOT NULL)) g
         ON g.host = c.host AND g.incarnation = c.incarnation AND c.number = 0 AND c.n > {{ item('g.base', 'c.slot') }}
-    {% endif %}) known
-    ON known.host = x.host AND known.incarnation = x.incarnation AND known.slot = x.slot AND known.n = x.n
+    WHERE c.is_sub AND c.n < {{ lookup('c.slot', floor, 0) }}
+    GROUP BY c.host, c.incarnation, c.topic) known
+    ON known.host = x.host AND known.incarnation = x.incarnation AND known.topic = x.topic
 WHERE x.ended = 0 AND h.what = {{ ENROLLED }} AND x.n < {{ lookup('x.slot', floor, 0) }}
+    AND coalesce(known.was_ignored, {{ not repairs }})
 GROUP BY h.host, h.incarnation, x.topic, x.slot, x.n
 HAVING count(DISTINCT h.station) = max(h.stations) AND max(h.epoch) >= coalesce(max(k.epoch), 0)
 {% endif %}
@@ -73,7 +76,7 @@ HAVING count(DISTINCT h.station) = max(h.stations) AND max(h.epoch) >= coalesce(
 -- of `missing_from_state` have rows.
 SELECT *, row_number() OVER (PARTITION BY host ORDER BY position DESC, station, first_event) AS turn
 FROM {{ ref('restated_hosts') }}
-{% if any('missing_from_state') %}SEMI JOIN {{ ref('missing_from_state') }} USING (host){% endif %}
+{% if repairs_only_state %}SEMI JOIN {{ ref('missing_from_state') }} USING (host){% endif %}
 WHERE is_repair
 
 -- table unlogged_sessions

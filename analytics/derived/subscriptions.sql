@@ -175,13 +175,16 @@ JOIN (SELECT DISTINCT client, turns FROM {{ ref('busy_sessions') }}) t ON t.clie
 WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)
 
 -- view subscription_resets
--- One row for each session at whose start the station had ended all of the host's subscriptions. Either the session
--- notified the host of a gap, or an `ended` event with the id (0, 0) precedes it.
+-- One row for each session at whose start the station had ended all of the host's subscriptions: an `ended` event with
+-- the id (0, 0) precedes it.
 --
--- After the loss of a station, the notice of a gap may merely report that loss, so only the `ended` events count. The
--- same holds just before midnight, when the loss may not be logged yet.
+-- A station that writes no restatements may be too old to log that event, so the notice of a gap counts for it too.
+-- After the loss of a station, such a notice may merely report that loss, and does not count. The same holds just
+-- before midnight, when the loss may not be logged yet.
 SELECT session, client, epoch, station, wall
-FROM {{ ref('logged_sessions') }} WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
+FROM {{ ref('logged_sessions') }}
+WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
+    AND NOT {{ among('station', restatements | map(attribute='station') | unique | list) }}
 {% if any('logged_ends') %}
 UNION
 SELECT s.session, s.client, s.epoch, s.station, s.wall

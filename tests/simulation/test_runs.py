@@ -12,8 +12,9 @@ import pytest
 
 from roamcast.middleware.simulator.campaign import campaign
 from roamcast.middleware.simulator.cli import main
-from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
-from roamcast.middleware.simulator.scenarios.stations.run import run
+from roamcast.middleware.simulator.scenarios.runner import play
+from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS, draw
+from roamcast.middleware.simulator.scenarios.stations.run import Simulation, run
 from roamcast.middleware.station.core import StationCore
 from tests.mutation.harness import mutated, use_mutants
 from tests.mutation.patches import MUTANTS
@@ -44,6 +45,19 @@ def test_guarantees_hold(scenario: str) -> None:
         result = run(scenario, seed)
         assert (result.rule, result.witness) == ("", []), f"{scenario} seed {seed}"
         assert result.counts["messages"] > 0
+
+
+@pytest.mark.parametrize("scenario", ["topics", "group"])
+def test_guarantees_hold_while_hosts_are_revoked_erased_and_forgotten(scenario: str) -> None:
+    overrides = {"hosts": 6, "revocations_count": 4, "erase": 0.5, "forget": 1.0}
+    for seed in range(1, 1 + sample_size(full=1, long=10)):
+        simulation = Simulation(seed, draw(scenario, seed, overrides))
+        result = play(scenario, seed, simulation)
+        assert (result.rule, result.witness) == ("", []), f"{scenario} seed {seed}"
+        if seed == 1:
+            stores = [simulation.stations[slot].disk.state for slot in simulation.group.slots]
+            assert simulation.group.forgotten
+            assert not [host for host in simulation.group.forgotten for store in stores if host in store.host_states]
 
 
 @pytest.mark.long

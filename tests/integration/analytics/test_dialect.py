@@ -113,6 +113,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     segments = eventful(restated=True)
     state = run_night(segments, DAYS[0], Carried(), margin=DAY // 6).state
     assert state.floor
+    state.ignored_later_subs = True
     state.doubts = (
         Doubt(station=1, cause="segment_missing", witness="", since=DAYS[0], last_unknown=1).final(state.cut),
     )

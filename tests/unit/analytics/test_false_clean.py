@@ -202,3 +202,42 @@ def test_one_run_is_undecided_if_a_lost_station_has_taken_its_last_segment_with_
     assert audit(segments).verdict == CLEAN
     segments[-1].closed = world.logs[2][-1][0]
     assert {row["host"] for row in of_severity(audit(segments), "undecided")} == {"ann", "bob"}
+
+
+def test_a_brief_session_does_not_renew_an_old_expiry() -> None:
+    world = Days((A, B))
+    expire(world)
+    come_back(world)
+    world.traffic(A, B)
+    world.attach(A, 1)
+    world.traffic(B)
+    come_back(world)
+    assert [row["kind"] for row in of_severity(audit(world.segments()), "violation")] == ["gap_unexplained"]
+
+
+def test_a_first_session_that_begins_at_an_expiry_needs_a_notice() -> None:
+    world = Days((A, B))
+    world.enrol(C)
+    world.spread()
+    world.send(B, to=C)
+    world.spread()
+    world.base[C] = list(world.vector[1])
+    world.log(1, "member", C, 0, EXPIRED, world.base[C])
+    for _ in range(2):
+        world.attach(C, 1)
+    assert [(row["kind"], row["host"]) for row in of_severity(audit(world.segments()), "violation")] == [
+        ("missing", "cid")
+    ]
+
+
+def test_what_waits_in_a_spool_at_an_expiry_is_discarded_and_not_lost() -> None:
+    world = Days((A, B))
+    message = world.send(B, to=A)
+    world.spread()
+    world.attach(A, 2)
+    world.change(2, "session", {"host": A, "e": 2}, at=-2, spool=list(message), base=list(world.vector[2]))
+    world.change(2, "ack", {"host": A, "e": 2}, c=-2)
+    world.acked[A] = -2
+    expire(world)
+    come_back(world)
+    assert audit(world.segments()).findings.column("kind").to_pylist() == ["discarded", "discontinuity"]

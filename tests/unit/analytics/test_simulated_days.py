@@ -2,18 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 
 import pytest
 
+from roamcast.analytics.model.days import day_of
+from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.ids import split_id
+from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
+from tests.soak.histories.history import generate
 from tests.tiers import sample_size
 from tests.unit.analytics.audit_world import of_severity
-from tests.unit.analytics.simulated_days import DAYS, day_number, logs, nights
+from tests.unit.analytics.auditing import run_night
 
 Delivery = tuple[tuple[int, int], int, int]
 """((host, incarnation), slot, n)"""
+
+
+def nights(segments: Sequence[Segment], days: Sequence[str]) -> Iterator[Night]:
+    """Audit some days in order, without the segments of earlier ones."""
+    segments = [segment for segment in segments if day_of(segment.header["opened"]) >= days[0]]
+    state = Carried()
+    for day in days:
+        night = run_night(segments, day, state)
+        state = night.state
+        yield night
 
 
 def audited(run: Iterable[Night]) -> tuple[set[Delivery], dict[int, int]]:
@@ -33,13 +47,13 @@ def audited(run: Iterable[Night]) -> tuple[set[Delivery], dict[int, int]]:
 
 @pytest.mark.long
 @pytest.mark.seeded
-@pytest.mark.parametrize("scenario", ["topics", "failover", "group"])
-@pytest.mark.parametrize("seed", range(1, sample_size(full=1, long=2, soak=6) + 1))
-def test_the_audit_can_start_on_any_day_and_lack_a_segment(scenario: str, seed: int) -> None:
-    segments = logs(scenario, seed)
-    whole, _ = audited(nights(segments))
-    with_hole = [segment for segment in segments if (segment.station, day_number(segment)) != (1 + seed % 2, 1)]
-    for run in (nights(with_hole), *(nights(segments, first) for first in range(1, DAYS))):
+@pytest.mark.parametrize("seed", range(1, sample_size(full=1, long=6, soak=18) + 1))
+def test_the_audit_can_start_on_any_day_and_lack_a_segment(seed: int) -> None:
+    history = generate(seed)
+    segments, days = history.written, history.calendar.days
+    whole, _ = audited(nights(segments, days))
+    with_hole = [each for each in segments if (each.station, day_of(each.header["opened"])) != (1 + seed % 2, days[1])]
+    for run in (nights(with_hole, days), *(nights(segments, days[first:]) for first in range(1, len(days)))):
         found, horizon = audited(run)
         assert found <= whole
         assert not [(client, slot, n) for client, slot, n in whole - found if n > horizon.get(slot, 0)]
