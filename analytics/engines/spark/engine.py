@@ -179,7 +179,10 @@ class SparkEngine:
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""
         with failing("Spark failed"):
-            self._register(name, self._session.sql(sql), None)
+            frame = self._session.sql(sql)
+            # A column that passes through a WITH clause keeps its identity, and Spark may then fail to resolve a join
+            # with another reader of the same table. Renaming gives the columns new identities.
+            self._register(name, frame.toDF(*frame.columns) if "WITH " in sql else frame, None)
 
     def generate(self, name: str, count: int, task: IndexTask, schema: pa.Schema, sizes: Sequence[int] = ()) -> None:
         """See `Engine`."""
