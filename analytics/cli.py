@@ -6,6 +6,7 @@ Only the standard library is imported at the top, so `--help` and usage errors w
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import re
 import signal
@@ -175,7 +176,7 @@ def _audit(options: argparse.Namespace) -> int:
     from roamcast.analytics.progress import Progress
     from roamcast.analytics.report import retention
     from roamcast.analytics.report.plain import UNPUBLISHED, headline, text
-    from roamcast.analytics.report.publish import HTML
+    from roamcast.analytics.report.publish import HTML, JSON
     from roamcast.analytics.storage.outputs import open_output
 
     request = Request(
@@ -198,6 +199,9 @@ def _audit(options: argparse.Namespace) -> int:
         def on_reopened(day: str, verdict: str) -> None:
             progress.close()
             _print(f"{day} again: {verdict}")
+            if verdict == VIOLATED:
+                with output.open(f"{day}/{JSON}") as file:
+                    _print(f"  {json.loads(file.read())['sentence']}")
 
         def on_kept(reason: str) -> None:
             progress.close()

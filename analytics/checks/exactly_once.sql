@@ -75,16 +75,17 @@ FROM (
 WHERE turn = 2
 
 -- table host_progress
--- One row for each client and origin, and a further one for each session that notified the client of a gap. The
--- columns are entry numbers of that origin. `passed` is the highest entry that the client is past, by a base or by an
--- acknowledged delivery. `claimed` is the same without the journal's evidence. `unverified` is the highest entry that
--- is covered by the base of a session whose predecessor is in no log.
+-- One row for each client, origin (`slot`) and value of `given_up`. That value is the base of a session that notified
+-- the client of a gap, or 0 for all its other sessions. The other columns are entry numbers of that origin too.
+-- `passed` is the highest entry that the client is past, by a base or by an acknowledged delivery. `claimed` is the
+-- same without the journal's evidence. `unverified` is the highest entry that is covered by the base of a session whose
+-- predecessor is in no log.
 --
--- A notice has discarded the entries in (`kept`, `given_up`]. It does not excuse those that the client had passed
--- before: if bob's session 2 skips m and he expires a week later, m is still lost.
+-- `kept` is the highest entry that the client had passed before the notice, so the notice excuses only the entries in
+-- (`kept`, `given_up`]. For example, if bob's session 2 skips m and he expires a week later, m is still lost.
 --
--- A new device's first session is logged only once the device confirms it. If the host has expired in between, that
--- base includes the expiry's. The session then delivers nothing, and the next one must bring the notice.
+-- A new device's first session is logged only once the device confirms it. If the host has expired in between, the
+-- session's base already covers what the expiry discarded. It delivers nothing, and the next one must bring the notice.
 WITH expired_while_joining AS (
     SELECT s.session, {{ each('max(' ~ item('m.base', '#') ~ ') AS base#') }}
     FROM {{ ref('client_starts') }} l
@@ -135,9 +136,9 @@ FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.cli
 WHERE l.client <> l.ancestor AND d.acked
 
 -- table undelivered if any('mismatched_messages', 'is_owed AND (acks = 0 OR claimed = 0)')
--- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks the
--- messages that the stations do not claim, and that its journal has or need not have, such as a refusal. A vector
--- covers a resent message if it covers any of its entries.
+-- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks a
+-- message that the stations' logs do not show as delivered, although the client's journal has it or never records its
+-- kind, as with a refusal. A vector covers a resent message if it covers any of its entries.
 --
 -- `fate` is one of:
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed if it moved around
@@ -214,11 +215,11 @@ SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE fate = 'pending'
 
 -- table passed_undelivered if any('undelivered', "fate IN ('missing', 'unverified')")
 -- One row for each client and each message that it went past without acknowledging it, with the first session whose
--- base covers the message, if there is one. `place` is that session's epoch.
+-- base covers the message, if there is one. Here `place` is only that session's epoch, without a position.
 --
--- `fate` is 'unverified' if missing evidence may hide the delivery, and otherwise 'missing'. If known gaps account for
--- all of the client's unknown sessions, a message that these gaps cannot have held is missing. A message that an
--- earlier day's gap explains has no row.
+-- `fate` is 'unverified' if missing evidence may hide the delivery, and otherwise 'missing'. For example, a segment of
+-- 09:00 is missing, and with it the only session of bob that no log has. A message of 15:00 that he passes is then
+-- 'missing', because that segment cannot have held it. A message that an earlier day's missing logs explain has no row.
 WITH passed AS (
 {% if any('doubts') %}
     SELECT u.client, u.message, u.by_journal, u.wall,
@@ -317,10 +318,14 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- The valid reasons are an expiry, a new incarnation and the loss of a station. `given_up` counts the messages that
 -- were discarded during that absence, or is null if an earlier version has not counted them.
 --
--- An expiry no longer explains a gap once the host has acknowledged a session that began after it.
--- An expiry names an earlier incarnation if it happened while this one's JOIN entry was in transit. A loss is logged
--- after its notices, so just before midnight the next night decides. A loss no longer explains a gap once the host has
--- had a session without one, more than the grace period after the loss.
+-- - An expiry explains one absence. If bob expires on Monday and acknowledges a new session on Tuesday, it does not
+--   explain a notice on Friday.
+-- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device. It explains
+--   the notice to the new one.
+-- - A station logs the loss of a peer after the notices that the loss causes. If a notice comes just before midnight,
+--   the next night therefore decides.
+-- - A loss no longer explains a notice once the host has had a session without one, more than the grace period after
+--   the loss.
 WITH inherited AS (
     SELECT DISTINCT l.client
     FROM {{ ref('client_starts') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
@@ -385,7 +390,8 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
 -- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
--- is undecided: a group reports a loss only once all its stations are upgraded, and no log shows when that was.
+-- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
+-- they may come at any later time.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT '{{ 'undecided' if lost else 'violation' }}' AS severity, client, station, place, wall
 FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ edge }}

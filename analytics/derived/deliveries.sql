@@ -11,8 +11,8 @@
 -- table ranges
 -- One row for each session and each audience that it belongs to; for a topic, one for each subscription that the
 -- session had. The session delivered that audience's entries at the positions `low` to `high`, except those that its
--- base covers. `lowest`, `highest` and `bits` come from `stride_grids`, and let `claims` find the acknowledgement of a
--- delivery.
+-- base covers. `lowest`, `highest` and `bits` let `claims` find the acknowledgement of a delivery, as strides.sql
+-- explains.
 WITH session_bases AS (SELECT session, client, station, slot, base AS had FROM {{ ref('bases') }}),
 started AS (
     SELECT s.*, greatest(f.position, 1) AS low
@@ -121,10 +121,10 @@ ANTI JOIN {{ ref('subscription_ends') }} x ON x.client = p.client AND x.epoch = 
 WHERE NOT p.repeats_settled
 
 -- table claims
--- One row for each delivery of an entry in a session, according to the stations' logs. No other table has a row per
--- delivery. `id` is the entry, and `message` is null if no log has it. `place` sorts a client's deliveries and sends.
--- A row that is not `acked` is known only because the client sent a message after receiving it. One that is `acked` but
--- not `reported` is known from a later session's resume token, and the application may not have acknowledged it yet.
+-- One row for each delivery of an entry in a session, according to the stations' logs. It is the only stored table of
+-- that size. `id` is the entry, and `message` is null if no log has it. `place` sorts a client's deliveries and sends.
+-- `reported` is true if an acknowledgement covers the delivery. `acked` is also true if only a later session's resume
+-- token does, which shows that the agent had it. Otherwise it is known only from a message that the client sent later.
 -- `wall` is the time of the first acknowledgement that covers the delivery, or 0. `next_sent` is the number of the next
 -- message that the client sent, or null.
 WITH claimed AS (

@@ -224,17 +224,20 @@ class Workspace:
         return stored
 
     def _built(self, step: Step) -> str:
+        applies = self.applies(step)
+
         def store(stored: str, sql: str) -> None:
             if step.kind == "view":
                 self.engine.view(stored, sql)
                 return
-            self.say(stage_of(step))
+            if applies:
+                self.say(stage_of(step))
             if step.kind == "groups":
                 self.engine.map_groups(stored, sql, *self.group_tasks[step.name])
             else:
                 self.engine.keep(stored, sql)
 
-        sql = self.render(step) if self.applies(step) else f"SELECT * FROM ({self.render(step)}) WHERE false"
+        sql = self.render(step) if applies else f"SELECT * FROM ({self.render(step)}) WHERE false"
         return self._stored(step.name, f"{step.kind} {step.name}", sql, store)
 
     def _iterated(self, step: Step) -> str:

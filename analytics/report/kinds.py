@@ -8,8 +8,9 @@ HOST, SENT, SESSION, ORDER, MAIL, LIVE, NOWHERE = "host", "sent", "session", "or
 """The meanings of a finding's `place`: where its host received a message; where it sent one; a session's number; a
 position in the order of `station`; a position in its inbox; HOST or ORDER for a live message; none."""
 
-_REPORT = "Keep the logs of these stations and report the fault. The rows below are the proof."
-_LIVE = "Check the stations' clocks. Keep their logs and report the fault; the rows below are the proof."
+_REPORT = "Keep the logs, and report the fault to Roamcast's developers with the log rows that the report cites."
+_RESEND = "Ask the sender to send the message again. " + _REPORT
+_LIVE = "Check the stations' clocks. " + _REPORT
 _HOST = "Check whether two devices use that host's identity, or whether its state was restored from a copy."
 _LOGS = "The logs contradict each other. Run `mss-station logs verify DIR` at these stations to find a changed one."
 FETCH = "Run `mss-station logs upload DIR {destination}` at {stations}, and audit the day again."
@@ -25,7 +26,7 @@ _KEY_FILE = (
 )
 _JOURNAL = "Copy the journal's folder from the host again, or remove it from the logs."
 _INBOX = "If it is undecided, it has waited for a day: check the addressee's inbox and the link."
-_PATH = "Check --logs, and that the stations upload there."
+_PATH = "Check --logs, and that the stations upload there. A new station's first segment takes 15 minutes to arrive."
 _AWAY = "If the logs of earlier days were removed, restore them and audit this day again. Otherwise nothing to do."
 _LATE = "Keep the logs if they turn up. These days stay undecided."
 _NOTE = "Nothing to do."
@@ -42,7 +43,7 @@ class Kind:
 
 
 KINDS: dict[str, Kind] = {
-    "missing": Kind("Lost", "A host went past one of its messages without receiving it.", _REPORT, SESSION),
+    "missing": Kind("Lost", "A host went past one of its messages without receiving it.", _RESEND, SESSION),
     "duplicate": Kind("Doubled", "A host received the same message more than once.", _REPORT, HOST),
     "causal": Kind(
         "Out of causal order",

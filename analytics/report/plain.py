@@ -68,6 +68,7 @@ def _findings(summary: Mapping[str, Any]) -> list[str]:
                     else [f"  {each['witness']}"]
                 )
             made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
+            made += [f"  What to do: {group['remedy']}"] if group["severity"] == VIOLATION else []
     return made
 
 

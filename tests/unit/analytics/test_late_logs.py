@@ -39,6 +39,12 @@ def test_the_night_that_reopens_the_day_is_violated(home: Path, capsys: pytest.C
     assert [(row["day"], row["kind"]) for row in rows(home, "findings")] == [(DAYS[0], "missing")]
 
 
+def test_the_terminal_says_who_missed_what_on_the_reopened_day(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert audit(home, DAYS[1]) == 1
+    sentence = report(home, DAYS[0])["sentence"]
+    assert " missed the " in sentence and f"{DAYS[0]} again: violated\n  {sentence}\n" in capsys.readouterr().out
+
+
 def test_the_next_night_tells_what_a_failed_one_has_found(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write = Partitions.write_daily
 

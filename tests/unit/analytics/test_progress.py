@@ -32,7 +32,7 @@ def test_the_lines_name_stages_and_no_steps() -> None:
     audit(story().segments(), say=lines.append)
     assert {"working out who received what", "looking for lost and doubled messages"} <= set(lines)
     assert not {line.split(maxsplit=1)[1] for line in lines} & {step.name for step in all_steps()}
-    assert "_" not in "".join(lines)
+    assert "_" not in "".join(lines) and "journals" not in "".join(lines)
 
 
 def test_a_file_gets_a_line_only_after_the_interval(monkeypatch: pytest.MonkeyPatch) -> None:
