@@ -81,7 +81,8 @@ WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.
 -- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_passings'))
 -- One row for each client and each message that no log shows as delivered, but that the client may have received in a
 -- gap (`doubt`). Mostly, the log of the station that had to deliver it lacks its position, or a session covers it whose
--- predecessor is in a gap. The row `affects_day` if the delivery may have happened during the day.
+-- predecessor is in a gap. The sessions of the client's earlier devices count too. The row `affects_day` if the
+-- delivery may have happened during the day.
 --
 -- A gap does not excuse a message that the host's own report rules out (`is_denied`). A topic message stays in doubt
 -- even then, because the gap may also hide a change of the subscription.
@@ -100,8 +101,10 @@ due AS (
     SELECT c.*, b.session, b.station, r.wall AS left_at,
         coalesce(c.fate <> 'pending' AND c.sent_at > r.idle_from AND c.n > {{ item('r.token', 'c.slot') }}, false)
             AS is_denied,
-        max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, c.slot, c.n) AS last_seen
-    FROM placed c JOIN {{ ref('bases') }} b ON b.client = c.client AND b.slot = c.slot AND b.final_base < c.n
+        max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, b.client, c.slot, c.n) AS last_seen
+    FROM placed c
+    JOIN {{ ref('lineage') }} l ON l.client = c.client
+    JOIN {{ ref('bases') }} b ON b.client = l.ancestor AND b.slot = c.slot AND b.final_base < c.n
     LEFT JOIN {{ ref('last_reports') }} r ON r.session = b.session),
 explained AS (
     SELECT d.client, d.message, g.doubt, g.affects_day OR t.session IS NOT NULL

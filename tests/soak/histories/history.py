@@ -82,6 +82,12 @@ class History:
         """Return the time at which a station first logs that the client has come so far in that session."""
         return min((wall for wall, at in self._acknowledgements[client, place[0]] if at >= place[1]), default=None)
 
+    def lacks_ack_at(self, wall: int) -> bool:
+        """Return whether a missing segment has an acknowledgement or a session of that time."""
+        return any(
+            wall in each.events.get(name, {}).get("wall", ()) for each in self.missing for name in (ACK, SESSION)
+        )
+
     def shows(self, harm: Harm) -> bool:
         """Return whether the host has acknowledged past the harm, and whether a journal covers a fault in a frame."""
         if self.acknowledged_at(harm.client, harm.place) is None:

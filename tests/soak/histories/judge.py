@@ -18,8 +18,10 @@ from roamcast.analytics.model.options import MARGIN, Sizes
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
-from roamcast.middleware.model.delivery_log import ENDED, EXPIRED, EXPIRY, MEMBER, ORDER
+from roamcast.middleware.model.delivery_log import ENDED, EXPIRED, EXPIRY, MEMBER, ORDER, SESSION
+from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import PRESENCE_KINDS, STATION_KINDS, Kind, wildcard_of
+from roamcast.middleware.model.rows import entry as component
 from tests.soak.histories.history import History, generate, with_fault
 from tests.soak.histories.simulation import Client, Entry, Receipt
 from tests.soak.histories.uploads import upload
@@ -135,8 +137,19 @@ class Judge:
                 yield f"{history.fault.kind} is not reported by {name}: {harm} is due on {due}, {verdicts}"
 
     def _affected(self, results: Iterable[Result]) -> set[tuple[int, Message]]:
-        """Return the host and the message of each violation."""
-        rows = (row for result in results for row in result.of_severity("violation"))
+        """Return the host and the message of each violation.
+
+        If a session repeats messages that earlier nights have settled, `base_too_low` names only the last of them.
+        """
+        rows = [row for result in results for row in result.of_severity("violation")]
+        rows += [
+            repeat
+            for row in rows
+            for repeat in self.whole.of_severity("violation")
+            if (row["kind"], repeat["kind"]) == ("base_too_low", "duplicate")
+            and (row["number"], row["slot"]) == (repeat["number"], repeat["slot"])
+            and repeat["n"] < row["n"]
+        ]
         return {(row["number"], self._message((row["slot"], row["n"]))) for row in rows}
 
     def _findings_differ(self) -> Iterator[str]:
@@ -185,9 +198,27 @@ class Judge:
             seen = self._rows_for_applications(results)
             in_doubt = self._in_doubt(results)
             surplus = (row for row in seen - received if not (self.history.missing and row[0][0] in in_doubt))
-            yield from _some(f"rows of {name} that no application acknowledged", surplus)
-            lacking = (each for each in self._provable if each not in rows and each[0][0] not in in_doubt)
+            yield from _some(f"rows of {name} that no application acknowledged", set(surplus) - self._inherited)
+            undecided = {result.day for result in results if result.verdict != CLEAN}
+            lacking = (
+                each
+                for each, day in self._provable
+                if each not in rows and each[0][0] not in in_doubt and day not in undecided
+            )
             yield from _some(f"deliveries without a row in {name}", lacking)
+
+    @cached_property
+    def _inherited(self) -> set[Delivery]:
+        """For each new device, the messages that the old one acknowledged and that its first session's base lacks."""
+        sessions = (values for rows in self.history.events.values() for _, event, values in rows if event == SESSION)
+        return {
+            ((host, incarnation), self._message(each.entry))
+            for host, incarnation, _, opening, _, _, _, base, *_ in sessions
+            if opening == JOINED_AT
+            for each in self.history.run.applications.receipts
+            if each.is_acknowledged and each.client[0] == host and each.client[1] != incarnation
+            if each.entry[1] > component(base, each.entry[0])
+        }
 
     def _rows_for_applications(self, results: Iterable[Result]) -> Counter[Delivery]:
         """Return the rows without those that an agent may keep from its application."""
@@ -199,8 +230,11 @@ class Judge:
         )
 
     @cached_property
-    def _provable(self) -> list[Delivery]:
-        """The deliveries of which a station has learned, and that were not in flight when their subscription ended."""
+    def _provable(self) -> list[tuple[Delivery, str | None]]:
+        """The deliveries of which a station has learned, and that were not in flight when their subscription ended.
+
+        If the first acknowledgement is in a missing segment, the delivery comes with that day.
+        """
         history = self.history
         ends = [values for rows in history.events.values() for _, event, values in rows if event == ENDED]
 
@@ -213,9 +247,10 @@ class Judge:
             )
 
         return [
-            (each.client, self._message(each.entry))
+            ((each.client, self._message(each.entry)), day_of(wall) if history.lacks_ack_at(wall) else None)
             for each in history.run.applications.receipts
-            if each.is_acknowledged and history.acknowledged_at(each.client, each.place) and not was_in_flight(each)
+            if each.is_acknowledged and not was_in_flight(each)
+            if (wall := history.acknowledged_at(each.client, each.place))
         ]
 
 

@@ -21,6 +21,7 @@ FOUND_FAULTS = {
     92: "a journal that is ahead at midnight",
     105: "an expired host in a repair",
     116: "a session that only a send has confirmed",
+    1080: "a delivery to an earlier device, whose position is in a missing segment",
 }
 """Seeds in which the audit was wrong once."""
 
