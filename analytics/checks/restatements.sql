@@ -17,6 +17,7 @@ hosts AS (
     LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
 -- A host that only lost stations have seen may have vanished with them. One whose revocation is logged may have been
 -- forgotten (`forget-after`); no message is owed to it. A new host's ENROL entry may still wait for its second copy.
+-- If a host's enrolment is in a gap, its first incarnation may be too. Such a host is `below_window`.
 histories AS (
     SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
         bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
@@ -42,7 +43,8 @@ differences AS (
                 <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
             AND k.is_replicated AND coalesce(k.what, 0) <> {{ LEFT }}
             AND (k.has_survived OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
-        (h.client IS NULL AND h.incarnation <> 0) OR h.what > coalesce(k.what, 0))
+        (h.client IS NULL AND h.incarnation <> 0 {{ 'AND k.what IS NOT NULL' if any('doubts') }})
+            OR h.what > coalesce(k.what, 0))
     UNION ALL
     SELECT x.station, x.wall, c.client, NULL, s.wall, concat('has % at position ', x.cursor, ' of session ', x.epoch,
         if(x.epoch > s.epoch, ', which no log shows', concat(', which it has acknowledged up to ', s.reported)))

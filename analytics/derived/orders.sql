@@ -194,8 +194,28 @@ WINDOW whole AS (PARTITION BY station)
 -- view unordered
 -- One row for each unsettled entry and each running station that has yet to order it. If a gap in the station's log may
 -- hide the entry, there is a row only if the restatement after the gap shows that the station had not ordered it.
+--
+-- A station that is down or cut off may have ordered no unsettled entry of some origin. A station that has joined may
+-- have omitted them instead, which its next restatement shows. If the origin has ended, only a restatement counts, so
+-- that a station which writes none cannot keep the entries unsettled for ever.
+WITH reports AS (
+    SELECT k.station, {{ each('if(' ~ among('#', cuts) ~ ', NULL, 0) AS delivered#') }}
+    FROM {{ all_slots('k', 'station') }}
+    LEFT JOIN (SELECT DISTINCT station FROM {{ ref('station_progress') }}) p ON p.station = k.station
+    WHERE p.station IS NOT NULL OR {{ among('k.station', floor) }}
+    {% if restatements %}
+    UNION ALL
+    SELECT station, {{ each('delivered#') }} FROM {{ ref('restatements') }}
+    {% endif %}),
+progress AS (
+    SELECT station, slot, highest FROM {{ ref('station_progress') }}
+    UNION ALL
+    SELECT r.station, k.slot, max({{ pick('r.delivered', 'k.slot') }})
+    FROM reports r CROSS JOIN {{ all_slots('k') }}
+    ANTI JOIN {{ ref('station_progress') }} p ON p.station = r.station AND p.slot = k.slot
+    GROUP BY r.station, k.slot)
 SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled
-FROM {{ ref('entries') }} x JOIN {{ ref('station_progress') }} p ON p.slot = x.slot AND x.n > p.highest
+FROM {{ ref('entries') }} x JOIN progress p ON p.slot = x.slot AND x.n > p.highest
 WHERE x.is_within_cut AND NOT {{ among('p.station', cuts) }} AND (NOT {{ in_gap('p.station', 'x.sent_at') }}
     {% for r in repairs if r.station not in gaps_of_day and r.wall + margin >= gap_ends.get(r.station, NEVER) %}
     OR (p.station = {{ r.station }} AND x.n > {{ lookup('x.slot', r.ordered, 0) }})

@@ -72,8 +72,25 @@ GROUP BY client, {{ slot_of('id') }}
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has so far.
+--
+-- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
+-- UNSUB precedes m at his station and follows it at another. If he moves there first, he must receive m.
 WITH awaited AS (
     SELECT client, message FROM {{ ref('undelivered') }} WHERE fate = 'pending'
+    {% if any('changes') %}
+    UNION
+    SELECT u.client, m.message
+    FROM {{ ref('undelivered') }} u
+    JOIN {{ ref('messages') }} c ON c.message = u.message AND c.scope = {{ TO_SENDER }}
+    JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m
+        ON m.via = c.addressee AND m.scope = {{ TO_TOPIC }} AND m.is_within_cut
+    SEMI JOIN {{ ref('passings') }} p ON p.client = u.client AND p.message = m.message
+    ANTI JOIN {{ ref('subscribed_messages') }} s ON s.client = u.client AND s.message = m.message
+    ANTI JOIN {{ ref('host_progress') }} h
+        ON h.client = u.client AND h.slot = {{ slot_of('m.message') }} AND h.passed >= {{ n_of('m.message') }}
+    WHERE u.fate = 'pending' AND ({{ each('m.position# < c.position#', ' OR ') }})
+        AND ({{ each('m.position# > c.position#', ' OR ') }})
+    {% endif %}
     {% if gap_ends and any('passings') %}
     UNION
     SELECT p.client, p.message
@@ -130,11 +147,16 @@ ORDER BY f.id
 -- just before midnight keeps its predecessor too, because the next night judges that notice.
 --
 -- A base that is too high is the evidence for `base_unearned`. So if a session that could be dropped has a base that
--- covers more than that, it and all later sessions are kept for the time `patience`.
+-- covers more than that, it and all later sessions are kept for the time `patience`. The same holds for a session that
+-- has delivered an unsettled entry which the next base fails to cover, because the next night may find it repeated.
 WITH marked AS (
     SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(owed#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
         OR (gap AND wall >= {{ edge }}) AS covers_unsettled
     FROM {{ ref('logged_sessions') }}
+    LEFT JOIN (
+        SELECT DISTINCT client, epoch, true AS has_unsettled FROM {{ ref('claims') }}
+        WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), settled, 0) }}) unsettled
+        USING (client, epoch)
     LEFT JOIN (
         SELECT client, {{ each('min(if(' ~ slot_of('id') ~ ' = #, ' ~ n_of('id') ~ ', NULL)) AS owed#') }}
         FROM {{ ref('next_backlog') }} GROUP BY client) oldest USING (client)),
@@ -145,8 +167,9 @@ linked AS (
     WINDOW later AS (PARTITION BY client ORDER BY session DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
 SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall, seen
 FROM (
-    SELECT *, min(if(covers_unsettled AND seen AND wall >= {{ until - patience }} AND NOT is_needed, session, NULL))
-        OVER (PARTITION BY client) AS first_suspect
+    SELECT *,
+        min(if((has_unsettled OR (covers_unsettled AND seen AND wall >= {{ until - patience }})) AND NOT is_needed,
+            session, NULL)) OVER (PARTITION BY client) AS first_suspect
     FROM (SELECT *, next_seen IS NULL OR coalesce(next_seen = next_unsettled, false) AS is_needed FROM linked))
 WHERE is_needed OR session >= first_suspect
 

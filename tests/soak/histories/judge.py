@@ -132,9 +132,15 @@ class Judge:
         wanted = harm.client[0], self._message(harm.entry)
         for name, results in (("the nights", [each for each in self.nights if each.day <= due]), ("all", [self.whole])):
             is_undecided = bool(history.missing) and any(each.verdict != CLEAN for each in results[-2:])
+            is_undecided |= wanted[0] in self._in_doubt_after_loss(results[-2:])
             if wanted not in self._affected(results) and not is_undecided:
                 verdicts = [each.verdict for each in results]
                 yield f"{history.fault.kind} is not reported by {name}: {harm} is due on {due}, {verdicts}"
+
+    def _in_doubt_after_loss(self, results: Iterable[Result]) -> set[int]:
+        """Return the hosts that are undecided because nothing proves that a lost station's log is complete."""
+        rows = (row for result in results for row in result.of_severity("undecided") if row["kind"] == "evidence")
+        return {row["number"] for row in rows if self.history.run.group.lost}
 
     def _affected(self, results: Iterable[Result]) -> set[tuple[int, Message]]:
         """Return the host and the message of each violation.
@@ -156,7 +162,9 @@ class Judge:
         if not self.history.missing:
             nightly, whole = self._affected(self.nights), self._affected([self.whole])
             yield from _some("violations that only the nights find", nightly - whole)
-            yield from _some("violations that only one run finds", whole - nightly)
+            in_doubt = self._in_doubt_after_loss(self.nights)
+            unnoticed = (each for each in whole - nightly if each[0] not in in_doubt)
+            yield from _some("violations that only one run finds", unnoticed)
 
     # ---- deliveries ----
 
@@ -231,7 +239,7 @@ class Judge:
 
     @cached_property
     def _provable(self) -> list[tuple[Delivery, str | None]]:
-        """The deliveries of which a station has learned, and that were not in flight when their subscription ended.
+        """The deliveries of which a station has learned, and whose subscription was certain to be in force.
 
         If the first acknowledgement is in a missing segment, the delivery comes with that day.
         """
@@ -246,10 +254,24 @@ class Judge:
                 if end[6] < position <= end[7]
             )
 
+        subs, refusals = (
+            {self._message(entry) for entry, values in self._entries.items() if values[3] == kind}
+            for kind in (Kind.SUB, Kind.NOSUB)
+        )
+        contested = subs & refusals
+
+        def is_contested(receipt: Receipt) -> bool:
+            topic = self._entries[receipt.entry][10]
+            return self._message(receipt.entry) in contested or any(
+                tuple(end[:2]) == receipt.client and end[2] in (topic, wildcard_of(topic))
+                for end in ends
+                if self._message((end[3], end[4])) in contested and receipt.place <= (end[5], end[7])
+            )
+
         return [
             ((each.client, self._message(each.entry)), day_of(wall) if history.lacks_ack_at(wall) else None)
             for each in history.run.applications.receipts
-            if each.is_acknowledged and not was_in_flight(each)
+            if each.is_acknowledged and not was_in_flight(each) and not is_contested(each)
             if (wall := history.acknowledged_at(each.client, each.place))
         ]
 

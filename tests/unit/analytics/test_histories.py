@@ -22,6 +22,10 @@ FOUND_FAULTS = {
     105: "an expired host in a repair",
     116: "a session that only a send has confirmed",
     1080: "a delivery to an earlier device, whose position is in a missing segment",
+    1119: "a first device that only a missing segment has",
+    1122: "a topic message that precedes an UNSUB only at another station",
+    1173: "a station that has ordered no unsettled entry of an origin",
+    1175: "a repeat of the last message before midnight",
 }
 """Seeds in which the audit was wrong once."""
 

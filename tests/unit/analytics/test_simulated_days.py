@@ -11,6 +11,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
+from roamcast.middleware.model.delivery_log import ORDER
 from tests.soak.histories.history import generate
 from tests.tiers import sample_size
 from tests.unit.analytics.audit_world import of_severity
@@ -20,9 +21,13 @@ Delivery = tuple[tuple[int, int], int, int]
 """((host, incarnation), slot, n)"""
 
 
+def since(segments: Sequence[Segment], day: str) -> list[Segment]:
+    return [segment for segment in segments if day_of(segment.header["opened"]) >= day]
+
+
 def nights(segments: Sequence[Segment], days: Sequence[str]) -> Iterator[Night]:
     """Audit some days in order, without the segments of earlier ones."""
-    segments = [segment for segment in segments if day_of(segment.header["opened"]) >= days[0]]
+    segments = since(segments, days[0])
     state = Carried()
     for day in days:
         night = run_night(segments, day, state)
@@ -53,7 +58,11 @@ def test_the_audit_can_start_on_any_day_and_lack_a_segment(seed: int) -> None:
     segments, days = history.written, history.calendar.days
     whole, _ = audited(nights(segments, days))
     with_hole = [each for each in segments if (each.station, day_of(each.header["opened"])) != (1 + seed % 2, days[1])]
-    for run in (nights(with_hole, days), *(nights(segments, days[first:]) for first in range(1, len(days)))):
-        found, horizon = audited(run)
+    for logs, some_days in ((with_hole, days), *((segments, days[first:]) for first in range(1, len(days)))):
+        found, horizon = audited(nights(logs, some_days))
         assert found <= whole
-        assert not [(client, slot, n) for client, slot, n in whole - found if n > horizon.get(slot, 0)]
+        # No restatement covers the entries that were lost with their station. Only its own log has them.
+        orders = [each.events[ORDER] for each in since(logs, some_days[0]) if ORDER in each.events]
+        logged = {entry for each in orders for entry in zip(each["slot"], each["n"], strict=True)}
+        lacking = [(client, slot, n) for client, slot, n in whole - found if n > horizon.get(slot, 0)]
+        assert not [each for each in lacking if each[1:] in logged or each[1] not in history.run.group.lost]
