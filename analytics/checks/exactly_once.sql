@@ -339,8 +339,11 @@ after_expiry AS (
     ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch < s.epoch AND p.reported > 0
         AND p.wall > m.wall AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
     {% if any('carried_marks') %}
-    ANTI JOIN {{ ref('carried_marks') }} k ON k.client = s.client AND k.epoch < s.epoch AND k.slot = m.station
-        AND k.n > {{ item('m.base', 'm.station') }}
+    -- A mark stands in for a session that is no longer carried. It says nothing about a notice of an earlier day,
+    -- because the session before that notice may have been running when another station expired the host.
+    ANTI JOIN (SELECT * FROM {{ ref('carried_marks') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client, epoch)) k
+        ON k.client = s.client AND k.epoch < s.epoch AND k.slot = m.station
+        AND k.n > {{ item('m.base', 'm.station') }} AND s.wall >= {{ unjudged_from }}
     {% endif %}
     WHERE s.gap),
 notices AS (

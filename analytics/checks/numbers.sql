@@ -76,8 +76,9 @@ SELECT
         {% if any('doubts') %}
         WHEN c.settled_at <= (SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown > 0 AND first_segment <> 1)
             THEN 'undecided'
-        -- The audit began while a station lagged, so the restated number was not settled, only an older logged one.
-        WHEN c.settled_at BETWEEN 1 AND (SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown > 0)
+        -- While entries from before the audit's start are unsettled, `settled_numbers` takes the lowest restated number.
+        WHEN c.settled_at <= (
+            SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown >= {{ lookup('station', floor, 1) }})
             THEN 'undecided'
         {% endif %}
         {% if any('clients_of_lost') %}WHEN v.client IS NOT NULL THEN 'info'{% endif %}

@@ -26,6 +26,7 @@ FOUND_FAULTS = {
     1122: "a topic message that precedes an UNSUB only at another station",
     1173: "a station that has ordered no unsettled entry of an origin",
     1175: "a repeat of the last message before midnight",
+    1238: "a session that runs while another station expires its host",
 }
 """Seeds in which the audit was wrong once."""
 
