@@ -207,7 +207,8 @@ class Judge:
             in_doubt = self._in_doubt(results)
             surplus = (row for row in seen - received if not (self.history.missing and row[0][0] in in_doubt))
             yield from _some(f"rows of {name} that no application acknowledged", set(surplus) - self._inherited)
-            undecided = {result.day for result in results if result.verdict != CLEAN}
+            verdicts = {night.day: (night if results is self.nights else self.whole).verdict for night in self.nights}
+            undecided = {day for day, verdict in verdicts.items() if verdict != CLEAN}
             lacking = (
                 each
                 for each, day in self._provable
