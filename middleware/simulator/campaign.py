@@ -51,6 +51,7 @@ TABLE: dict[str, Scenario] = dict(
         _full_system("composite", "like group, with clusters and gateways"),
         _full_system("failover", "any of these with resume tokens, old agents, and one station taken out"),
         _full_system("ttl", "like failover, with messages that expire"),
+        _full_system("revocations", "like topics, with hosts that are revoked, erased and forgotten"),
         ("lan", Scenario("configuration replication alone", draw_keys, run_keys)),
         ("cmd", Scenario("causal unicast (station mail) alone", draw_unicast, run_unicast)),
         ("live", Scenario("delta-causal ordering alone", draw_live, run_live)),

@@ -31,6 +31,7 @@ BATCHES = {
     "composite": 15,
     "failover": 30,
     "ttl": 30,
+    "revocations": 30,
     "networks": 15,
     "lan": 200,
     "cmd": 1000,

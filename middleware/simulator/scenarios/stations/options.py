@@ -15,7 +15,7 @@ from roamcast.middleware.simulator.engine.links import LinkModel
 from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.scenarios.runner import Draw, require_one_of
 
-SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover", "ttl")
+SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover", "ttl", "revocations")
 FLAVOURS = ("mixed", "mixed", "mixed", "few", "few", "group")
 """The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
 FAILOVER_FLAVOURS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
@@ -281,6 +281,8 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     source = Draw(Options, seed, overrides)
     is_failover = scenario in ("failover", "ttl")
     lifetimes = _draw_lifetimes(source) if scenario == "ttl" else {"expiring": 0.0}
+    revocations = {"revocations_count": source.choice("revocations", 1, 2, 4)} if scenario == "revocations" else {}
+    scenario = "topics" if revocations else scenario
     scenario = source.choice("failover flavour", *FAILOVER_FLAVOURS) if is_failover else scenario
     flavour = source.choice("flavour", *FLAVOURS) if scenario in ("topics", "mixed-live") else scenario
     flavour = "group" if scenario == "composite" else flavour
@@ -290,6 +292,7 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
         | _draw_topics(scenario, source)
         | _draw_live(scenario, source)
         | _draw_clusters(scenario, source)
+        | revocations
     )
     return source.build(drawn | (_draw_failover(drawn, source) if is_failover else _NO_FAILOVER) | lifetimes)
 
