@@ -117,7 +117,7 @@ FROM (
     UNION ALL
     SELECT -1 - station, message, {{ NEVER }}, 0, message
     FROM {{ ref('unordered') }} SEMI JOIN {{ ref('unproved_stations') }} USING (station)
-    WHERE scope <> {{ TO_NOBODY }} AND NOT repeats_settled
+    WHERE is_certain AND scope <> {{ TO_NOBODY }} AND NOT repeats_settled
     UNION ALL
     SELECT client, message, place, turn, id
     FROM {{ ref('ordered_deliveries') }} SEMI JOIN {{ ref('unproved_clients') }} USING (client)

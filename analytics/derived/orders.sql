@@ -197,7 +197,8 @@ WINDOW whole AS (PARTITION BY station)
 --
 -- A station that is down or cut off may have ordered no unsettled entry of some origin. A station that has joined may
 -- have omitted them instead, which its next restatement shows. If the origin has ended, only a restatement counts, so
--- that a station which writes none cannot keep the entries unsettled for ever.
+-- that a station which writes none cannot keep the entries unsettled for ever. Such a row is not `is_certain`: it
+-- delays the settling, but accuses nobody.
 WITH reports AS (
     SELECT k.station, {{ each('if(' ~ among('#', cuts) ~ ', NULL, 0) AS delivered#') }}
     FROM {{ all_slots('k', 'station') }}
@@ -208,13 +209,13 @@ WITH reports AS (
     SELECT station, {{ each('delivered#') }} FROM {{ ref('restatements') }}
     {% endif %}),
 progress AS (
-    SELECT station, slot, highest FROM {{ ref('station_progress') }}
+    SELECT station, slot, highest, true AS is_certain FROM {{ ref('station_progress') }}
     UNION ALL
-    SELECT r.station, k.slot, max({{ pick('r.delivered', 'k.slot') }})
+    SELECT r.station, k.slot, max({{ pick('r.delivered', 'k.slot') }}), false
     FROM reports r CROSS JOIN {{ all_slots('k') }}
     ANTI JOIN {{ ref('station_progress') }} p ON p.station = r.station AND p.slot = k.slot
     GROUP BY r.station, k.slot)
-SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled
+SELECT p.station, x.id, x.message, x.scope, x.hlc, x.repeats_settled, p.is_certain
 FROM {{ ref('entries') }} x JOIN progress p ON p.slot = x.slot AND x.n > p.highest
 WHERE x.is_within_cut AND NOT {{ among('p.station', cuts) }} AND (NOT {{ in_gap('p.station', 'x.sent_at') }}
     {% for r in repairs if r.station not in gaps_of_day and r.wall + margin >= gap_ends.get(r.station, NEVER) %}

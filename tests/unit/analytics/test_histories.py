@@ -21,6 +21,7 @@ FOUND_FAULTS = {
     92: "a journal that is ahead at midnight",
     105: "an expired host in a repair",
     116: "a session that only a send has confirmed",
+    1005: "a station that joins and omits all entries of an origin",
     1080: "a delivery to an earlier device, whose position is in a missing segment",
     1119: "a first device that only a missing segment has",
     1122: "a topic message that precedes an UNSUB only at another station",
