@@ -29,7 +29,7 @@ class Counting(Phase):
 
 @dataclass(frozen=True)
 class NextNight(Phase):
-    """What the next night reads again."""
+    """The variables that say which deliveries the next night derives again."""
 
     is_settled: bool
     """Whether this night has settled its messages. Otherwise the next one derives all their deliveries again."""

@@ -13,7 +13,7 @@ CAUSES = {
     "left": "left the group",
     "replaced": "changed to a new device",
 }
-"""What a host did when its backlog ended, by the name of the cause. Logs show an erasure as a revocation."""
+"""The words for each cause of the end of a host's backlog. Logs show an erasure as a revocation."""
 
 COUNTS = pa.schema([(name, pa.int64()) for name in ("host", "began", "count")])
 
@@ -23,7 +23,7 @@ Absence = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Discards:
-    """What keeps a night from counting a discard again, and gives a later gap notice its number."""
+    """The counts of earlier nights, which prevent a second count and give a later gap notice its number."""
 
     counts: Mapping[Absence, int] = field(default_factory=dict)
     since: int = 0

@@ -29,7 +29,7 @@ class Figure:
     keys: tuple[tuple[str, str], ...] = ()
     """The legend, as (CSS class, text)."""
     nothing: str = "Nothing was delivered."
-    """What stands in place of an empty chart."""
+    """The text that replaces an empty chart."""
 
 
 def render(template: str, **values: Any) -> str:

@@ -58,7 +58,7 @@ class Spot:
 
 @dataclass(frozen=True, slots=True)
 class Sending:
-    """Who sent a message, and when."""
+    """The sender and the time of a message."""
 
     host: str
     """Empty if the station itself sent it."""

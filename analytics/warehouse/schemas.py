@@ -22,9 +22,18 @@ DELIVERIES = _schema(
 )  # fmt: skip
 
 DISCARDS = _schema(
-    message=_TEXT, kind=_TEXT, origin=_TEXT, sender=_TEXT, number=_INTEGER, topic=_TEXT, size=_INTEGER, recipient=_TEXT,
-    sent_at=_TIME, discarded_at=_TIME, cause=_TEXT,
-)  # fmt: skip
+    message=_TEXT,
+    kind=_TEXT,
+    origin=_TEXT,
+    sender=_TEXT,
+    number=_INTEGER,
+    topic=_TEXT,
+    size=_INTEGER,
+    recipient=_TEXT,
+    sent_at=_TIME,
+    discarded_at=_TIME,
+    cause=_TEXT,
+)
 
 FINDINGS = _schema(
     finding=_TEXT, kind=_TEXT, severity=_TEXT, host=_TEXT, station=_TEXT, message=_TEXT, other=_TEXT, occurred_at=_TIME,

@@ -32,7 +32,7 @@ OF_APPLICATIONS = {Kind.BROADCAST, Kind.MAIL, *TOPIC_KINDS}
 
 @dataclass(frozen=True)
 class Harm:
-    """What an application has suffered."""
+    """The effect of a fault on an application."""
 
     client: Client
     entry: Entry

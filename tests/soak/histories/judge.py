@@ -36,7 +36,7 @@ SENT_KINDS = set(Kind) - STATION_KINDS - {Kind.REFUSED}
 
 @dataclass
 class Result:
-    """What one run of the audit says."""
+    """The verdict, findings, deliveries and state of one run of the audit."""
 
     day: str
     verdict: str

@@ -79,8 +79,9 @@ def test_an_expiry_is_in_every_output_of_its_day(tmp_path: Path, capsys: pytest.
     assert audit(tmp_path, DAYS[1]) == 0
     assert [row["discarded"] for row in sorted(rows(tmp_path, "daily"), key=lambda row: row["day"])] == [3, 0]
     assert sorted((row["kind"], row["count"], row["day"]) for row in rows(tmp_path, "findings")) == [
-        ("discarded", 3, DAYS[0]), ("discontinuity", 3, DAYS[1]),
-    ]  # fmt: skip
+        ("discarded", 3, DAYS[0]),
+        ("discontinuity", 3, DAYS[1]),
+    ]
     assert sorted(
         (row["kind"], row["sender"], row["recipient"], row["cause"]) for row in rows(tmp_path, "discards")
     ) == [(kind, "cid", "bob", "expired") for kind in ("broadcast", "mail", "topic")]
@@ -158,8 +159,11 @@ def test_provisional_and_skipped_nights_report_a_discard_once() -> None:
     provisional = nights(without(world.days(4), (1, 2)), range(4))
     assert provisional[2].state.provisional
     assert [[each for each in told(night) if each[0].startswith("disc")] for night in provisional] == [
-        [], [DISCARDED], [], [NOTIFIED],
-    ]  # fmt: skip
+        [],
+        [DISCARDED],
+        [],
+        [NOTIFIED],
+    ]
     assert list(map(told, nights(world.days(4), (0, 2, 3)))) == [[], [DISCARDED], [NOTIFIED]]
 
 

@@ -60,8 +60,10 @@ def test_unknown_names_are_all_listed_or_skipped(operator, tmp_path, verb, outco
     assert f"{outcome} 2 hosts" in said and "skipped 2 unknown names" in said and "\x1b" not in said
     assert all(host[outcome] for host in operator.json("hosts list"))
     assert operator.json(f"hosts {verb} --skip-unknown --file", str(names)) == {
-        outcome: ["ann", "bob"], "single_copy": False, "skipped": ["nobody", "no\x1bone/"],
-    }  # fmt: skip
+        outcome: ["ann", "bob"],
+        "single_copy": False,
+        "skipped": ["nobody", "no\x1bone/"],
+    }
 
 
 def test_a_malformed_list_is_not_reported_as_an_enrolment(operator, tmp_path):
