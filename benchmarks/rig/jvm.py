@@ -42,6 +42,8 @@ class Build:
     dependencies: list[Path]
     test_classes: Path
     test_dependencies: list[Path]
+    shaded: list[Path]
+    """The libraries of which the JAR has its own copy. Only the agent's sources and unpackaged classes need them."""
 
     @property
     def runtime(self) -> list[Path]:
@@ -141,15 +143,17 @@ def build() -> Build:
     def make(folder: Path) -> None:
         shutil.rmtree(PROJECT / "target", ignore_errors=True)  # the compiler leaves the classes of deleted sources
         maven("package", "-DskipTests", BUILD_CLASS_PATH, f"-Dmdep.outputFile={folder / 'test'}")
-        maven(BUILD_CLASS_PATH, "-DincludeScope=runtime", f"-Dmdep.outputFile={folder / 'runtime'}")
-        [jar] = PROJECT.glob("target/*.jar")
+        as_installed = ["--file", "target/installed-pom.xml", "-DincludeScope=runtime"]
+        maven(BUILD_CLASS_PATH, *as_installed, f"-Dmdep.outputFile={folder / 'runtime'}")
+        [jar] = PROJECT.glob("target/roamcast-agent-*.jar")
         shutil.copy(jar, folder / "roamcast-agent.jar")
         shutil.copytree(PROJECT / "target/test-classes", folder / "test-classes")
 
     folder = made_from("agent", [PROJECT / "pom.xml", PROJECT / "src"], make)
     runtime, test = (_read_class_path(folder / scope) for scope in ("runtime", "test"))
-    only_test = [each for each in test if each not in runtime]
-    return Build(folder / "roamcast-agent.jar", runtime, folder / "test-classes", only_test)
+    shaded = [each for each in test if each.name.startswith("bcprov-")]
+    only_test = [each for each in test if each not in runtime + shaded]
+    return Build(folder / "roamcast-agent.jar", runtime, folder / "test-classes", only_test, shaded)
 
 
 def compile_kotlin(name: str, sources: Sequence[Path], class_path: Sequence[Path]) -> Path:

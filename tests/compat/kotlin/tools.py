@@ -17,7 +17,8 @@ def command(classes: Sequence[Path], program: str, *arguments: object) -> list[s
     sources = sorted(Path(__file__).parent.glob("*.java"))
     javac = ["javac", *(f"-J{option}" for option in jvm.SHORT_LIVED), "-cp", jvm.joined(libraries), *sources]
     programs = jvm.made_from("compat", [*sources, *LIBRARIES], lambda folder: jvm.run([*javac, "-d", folder]))
-    return jvm.java([programs, *classes, *libraries], program, *arguments)
+    shaded = [] if built().jar in classes else built().shaded  # a release is recorded before it is packaged
+    return jvm.java([programs, *classes, *libraries, *shaded], program, *arguments)
 
 
 def public_api(classes: Path) -> Surface:

@@ -4,7 +4,6 @@ import re
 import shlex
 import shutil
 import sys
-import zipfile
 
 import pytest
 
@@ -25,6 +24,8 @@ APP_RULES = f"""
 -dontwarn android.**  # the JDK stands in for the platform
 """
 NEWER_LIBRARIES = ("com.squareup.okhttp3:okhttp-jvm:5.5.1", "org.jetbrains.kotlinx:kotlinx-coroutines-core-jvm:1.11.0")
+OLD_BOUNCY_CASTLE = "org.bouncycastle:bcprov-jdk15on:1.56"
+"""This version has the agent's ciphers, but no X25519."""
 
 
 def assert_delivers(class_path, route, tmp_path):
@@ -41,11 +42,7 @@ def shrunk(tmp_path_factory):
     shutil.copytree(build.test_classes / "roamcast/conformance", folder / "app/roamcast/conformance")
     [json] = [jar for jar in build.test_dependencies if jar.name.startswith("json-")]
     archive = jvm.shrink("shrunk-adapter", [folder / "app", *build.runtime], APP_RULES, [json])
-    with zipfile.ZipFile(archive) as source, zipfile.ZipFile(folder / "app.jar", "w") as app:
-        for name in source.namelist():
-            if not name.endswith((".SF", ".RSA")):  # Android's packaging drops the libraries' signatures too
-                app.writestr(name, source.read(name))
-    return [folder / "app.jar", json], archive.with_name("mapping.txt").read_text()
+    return [archive, json], archive.with_name("mapping.txt").read_text()
 
 
 @pytest.mark.parametrize("route", ["direct", "relay"])
@@ -61,7 +58,7 @@ def test_r8_applies_the_rules_in_the_jar(shrunk):
 def test_the_agent_cannot_reach_the_parts_of_its_libraries_that_android_lacks(shrunk):
     app, json = shrunk[0]
     assert not [line for line in android_api.findings([app], [json]) if re.search("javax.naming|databind", line)]
-    assert "org.bouncycastle.jce.provider" not in shrunk[1] and "org.bouncycastle.x509" not in shrunk[1]
+    assert "bouncycastle.jce.provider" not in shrunk[1] and "bouncycastle.x509" not in shrunk[1]
 
 
 def test_a_debug_build_converts_the_agent_and_its_libraries_to_dex(tmp_path):
@@ -73,6 +70,10 @@ def test_a_debug_build_converts_the_agent_and_its_libraries_to_dex(tmp_path):
 def test_an_app_may_upgrade_okhttp_and_coroutines(tmp_path):
     rest = [each for each in built().tests if not each.name.startswith(("okhttp", "okio", "kotlinx-coroutines"))]
     assert_delivers([*rest, *jvm.resolve(*NEWER_LIBRARIES)], "relay", tmp_path)
+
+
+def test_an_app_may_have_an_old_bouncy_castle(tmp_path):
+    assert_delivers([*jvm.resolve(OLD_BOUNCY_CASTLE), *built().tests], "direct", tmp_path)
 
 
 def test_a_pinned_jackson_works_or_is_named(tmp_path):

@@ -91,7 +91,7 @@ def java_process(edits: Sequence[Edit] = (), variant: str = "") -> Iterator[Port
 
 def _edited_classes(edits: Sequence[Edit], name: str) -> list[Path]:
     original = jvm.PROJECT / "src/main/kotlin/roamcast"
-    libraries = [*built().dependencies, *built().test_dependencies]
+    libraries = [*built().dependencies, *built().shaded, *built().test_dependencies]
 
     def copy_and_edit(folder: Path) -> None:
         shutil.copytree(original, folder / "src")

@@ -78,6 +78,8 @@ internal fun openBox(key: ByteArray, nonce: ByteArray, box: ByteArray): ByteArra
 
 /** The state for one box. The first 32 bytes of the key stream are the authenticator's key. */
 private class BoxCipher(key: ByteArray, nonce: ByteArray) {
+    /** The build could not relocate the type of a getter in Kotlin's metadata, so this is a field. */
+    @JvmField
     val stream = XSalsa20Engine()
     private val authenticator = Poly1305()
 

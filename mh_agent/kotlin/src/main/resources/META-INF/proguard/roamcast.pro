@@ -2,6 +2,3 @@
 
 # An error's class stays readable in logs and crash reports.
 -keepnames class * extends roamcast.agent.RoamcastException
-
-# Bouncy Castle's LDAP classes refer to this package, which Android lacks. The agent does not use them.
--dontwarn javax.naming.**
