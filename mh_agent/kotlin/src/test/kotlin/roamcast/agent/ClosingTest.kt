@@ -8,6 +8,7 @@ import roamcast.wire.Ack
 import roamcast.wire.Ping
 import java.io.IOException
 import java.util.concurrent.CountDownLatch
+import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.test.Test
 import kotlin.test.assertContains
 import kotlin.test.assertEquals
@@ -15,6 +16,7 @@ import kotlin.test.assertFailsWith
 import kotlin.test.assertFalse
 import kotlin.test.assertIs
 import kotlin.test.assertNull
+import kotlin.test.assertSame
 import kotlin.test.assertTrue
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.minutes
@@ -180,6 +182,41 @@ class ClosingTest {
         val closing = begin { assertFailsWith<StateWriteException> { agent.close() } }
         store.release()
         awaitAll(sending, closing)
+    }
+
+    @Test
+    fun `a cancellation in the store or the clock reaches no caller as its own`() = agentTest {
+        val cancellation = CancellationException("the scope of the application's database has ended")
+        val unreadable = object : Store by store {
+            override fun load() = throw cancellation
+
+            override fun close() = throw cancellation
+        }
+        assertFailsWith<StateException> { openOn(unreadable, AgentRig.ADA, Options(), station::network) }
+
+        val isBroken = AtomicBoolean()
+        val clock = { if (isBroken.get() && Thread.currentThread() is CoreThread) throw cancellation else 0L }
+        val unclosable = object : Store by store {
+            override fun close() = throw cancellation
+        }
+        val agent = openOn(unclosable, AgentRig.ADA, Options(clock = clock, suspended = true), station::network)
+        store.hold()
+        val sending = begin { assertFailsWith<AgentClosedException> { agent.send("bob", "last words") } }
+        until { store.isWriting }
+        val calls = listOf<suspend () -> Unit>(
+            { agent.receive {} },
+            { agent.events().collect {} },
+            { agent.drain {} },
+            { agent.flush() },
+            { agent.leave() },
+            { agent.close() },
+            { agent.use {} },
+        ).map { call -> begin { assertFailsWith<AgentClosedException> { call() } } }
+        val quiet = listOf(begin { agent.suspend() }, begin { agent.receiptChanges.collect {} })
+        isBroken.set(true)
+        store.release()
+        (calls + sending + quiet).awaitAll()
+        assertSame(cancellation, agent.status.value.failure?.cause)
     }
 
     @Test
