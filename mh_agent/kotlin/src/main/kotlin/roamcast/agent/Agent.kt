@@ -33,7 +33,12 @@ public class Agent internal constructor(private val driver: Driver) {
     /** The connection and the queues. When a suspending call returns, the value includes its effect. */
     public val status: StateFlow<Status> = CoreStateFlow(driver.status)
 
-    /** Emits a receipt whenever its state or key changes. Each collector gets all changes, until the agent closes. */
+    /**
+     * Emits a receipt whenever its state or key changes, until the agent closes.
+     *
+     * A collector that falls more than 4,000 changes behind may skip to the latest states of the newest messages. It
+     * still gets the newest 1,000 failures, and never holds up the agent.
+     */
     public val receiptChanges: Flow<Receipt> = driver.receipts.changes
 
     // ---- sending ----

@@ -33,7 +33,7 @@ internal class Driver(
     network: Network,
 ) {
     private val queue = TaskQueue()
-    val receipts = Receipts(core.context.name)
+    val receipts = Receipts(core.context.name).apply { noteOutbox(core.host.outbox.size) }
     val effects = Effects(this, network(Executor(::post)))
     val status = MutableStateFlow(statusOf(this))
 

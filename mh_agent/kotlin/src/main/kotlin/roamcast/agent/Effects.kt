@@ -52,6 +52,7 @@ internal class Effects(private val driver: Driver, private val links: Links) {
     }
 
     fun updateReceipts(effects: List<Effect>) {
+        driver.receipts.noteOutbox(core.host.outbox.size)
         for (effect in effects) {
             if (effect is Effect.Receipt) driver.receipts.update(effect.outcome)
             if (effect is Effect.Renumbered) driver.receipts.renumber(effect.message, effect.became)

@@ -1,6 +1,5 @@
 package roamcast.agent
 
-import kotlinx.coroutines.channels.Channel
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.flow
@@ -26,6 +25,9 @@ internal class Tracker(val host: String, @Volatile var outcome: Outcome) {
 
     val isPending: Boolean get() = outcome.state == CoreState.PENDING
 
+    /** Whether the message is of a kind that `Agent.receipts` lists. */
+    val isPendingOrFailed: Boolean get() = outcome.message.number >= 0 && outcome.state != CoreState.STORED
+
     fun show(latest: Outcome, isFinal: Boolean) {
         outcome = latest
         state.value = publicState(latest.state)
@@ -39,7 +41,8 @@ internal class Receipts(private val host: String) {
     private val pending = HashMap<Numbered, Tracker>()
     private val settled = LinkedHashMap<Numbered, Tracker>()
     private val live = LinkedHashMap<Numbered, Tracker>()
-    private val listeners = CopyOnWriteArrayList<Channel<Receipt>>()
+    private val listeners = CopyOnWriteArrayList<UnreadReceipts>()
+    private var outboxPeak = 0
 
     @Volatile
     private var isClosed = false
@@ -52,11 +55,11 @@ internal class Receipts(private val host: String) {
         }
 
     val changes: Flow<Receipt> = flow {
-        val listener = Channel<Receipt>(Channel.UNLIMITED)
+        val listener = UnreadReceipts()
         listeners.add(listener)
         if (isClosed) listener.close()
         try {
-            while (true) emit(awaitCore { listener.receiveCatching() }.getOrNull() ?: break)
+            while (true) emit(Receipt(listener.next() ?: break))
         } finally {
             listeners.remove(listener)
         }
@@ -69,6 +72,11 @@ internal class Receipts(private val host: String) {
     /** Returns the trackers of the messages that wait for a station. */
     fun ofOutbox(core: Core): List<Tracker> =
         with(core.host) { outbox.pending.map { of(outcomes.find(outcomes.numbered(it))) } }
+
+    /** Makes room for the changes of this many messages in the collectors' queues. */
+    fun noteOutbox(size: Int) {
+        outboxPeak = maxOf(outboxPeak, size)
+    }
 
     fun update(outcome: Outcome) {
         val tracker = remove(outcome.message) ?: Tracker(host, outcome)
@@ -91,7 +99,7 @@ internal class Receipts(private val host: String) {
 
     private fun report(tracker: Tracker) {
         tracker.reported = tracker.outcome.state
-        listeners.forEach { it.trySend(Receipt(tracker)) }
+        listeners.forEach { it.add(tracker, outboxPeak) }
     }
 
     private fun remove(message: Numbered) = pending.remove(message) ?: settled.remove(message) ?: live.remove(message)
