@@ -50,7 +50,8 @@ def junit(*selection: str, **variables: str) -> str:
 
 def ktlint(*options: str) -> str:
     folders = ("benchmarks", "examples/android", "mh_agent/kotlin", "tests")
-    sources = [file for folder in folders for file in (jvm.ROOT / folder).rglob("*.kt")]
+    found = [file for folder in folders for end in ("kt", "kts") for file in (jvm.ROOT / folder).rglob(f"*.{end}")]
+    sources = [file for file in found if "build" not in file.relative_to(jvm.ROOT).parts]
     return jvm.run(["java", *jvm.SHORT_LIVED, "-jar", jvm.resolve(KTLINT)[0], "--relative", *options, *sources])
 
 

@@ -2,72 +2,22 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import re
 import signal
-import socket
 import subprocess
-from collections import defaultdict
 from contextlib import ExitStack, suppress
 
 import pytest
-from anyio.from_thread import start_blocking_portal
-from courier_app.jobs import JobBook
 
-from examples.courier.dispatcher import open_dispatcher
-from examples.courier.server import web_app, web_server
-from roamcast.mss_station.testing import LocalGroup
 from tests.integration.kotlin.android_example import classes, command
+from tests.integration.kotlin.office import Office
 from tests.support.waiting import until
 
 KILLED = 9
-NUMBERS = itertools.count()
 SIGNED_OUT = {"lock", "keystore", "roamcast.records.lock"}
 
 pytestmark = pytest.mark.long
-
-
-class Office:
-    """The dispatcher. `replies` has every reply that it was given, because its own table would hide a repetition."""
-
-    def __init__(self, stack: ExitStack) -> None:
-        self.group = group = stack.enter_context(LocalGroup())
-        portal = stack.enter_context(start_blocking_portal())
-        self.call = portal.call
-        opening = open_dispatcher(group.admin, group.directory / "courier")
-        self.dispatcher = stack.enter_context(portal.wrap_async_context_manager(opening))
-        self.replies = defaultdict(list)
-        enrol, answer = self.dispatcher.enrol, JobBook.answer
-
-        async def enrol_with_routes(code, public_key):
-            return group.route(await enrol(code, public_key))
-
-        def record(book, key, courier, state, *rest):
-            answer(book, key, courier, state, *rest)
-            self.replies[courier] += [f"{job.text} {state}" for job in book.all() if job.key == key]
-
-        patch = stack.enter_context(pytest.MonkeyPatch.context())
-        patch.setattr(self.dispatcher, "enrol", enrol_with_routes)
-        patch.setattr(JobBook, "answer", record)
-        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-        self.url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        server = web_server(web_app(self.dispatcher))
-        stack.callback(portal.start_task_soon(server.serve, [listener]).result)
-        stack.callback(setattr, server, "should_exit", True)
-
-    def invite(self) -> tuple[str, str]:
-        name = f"courier-{next(NUMBERS)}"
-        return name, self.call(self.dispatcher.invite, name)
-
-    def assign(self, name: str, *texts: str) -> None:
-        for text in texts:
-            self.call(self.dispatcher.assign, name, text)
-        until(lambda: all(state != "pending" for _, state in self.call(self.dispatcher.jobs)), "the offers are stored")
-
-    def gets(self, name: str, *replies: str) -> None:
-        until(lambda: replies[-1] in self.replies[name], replies[-1])
-        assert tuple(self.replies[name]) == replies
 
 
 class Killed(Exception):
@@ -79,14 +29,14 @@ class Phone:
 
     def __init__(self, office, folder, log) -> None:
         self.office, self.folder, self.log = office, folder, log
+        self.shade = folder.with_name("shade")
         self.process = None
 
     def start(self, *lines: str, fatal_step: int = 0) -> None:
         self.kill()
-        argv = command("roamcast.courier.console.ConsoleKt", self.folder, self.office.url)
-        if fatal_step:
-            self.folder.mkdir(exist_ok=True)
-            argv = command("FaultyConsoleKt", self.folder, self.office.url, fatal_step)
+        self.folder.mkdir(exist_ok=True)
+        self.shade.mkdir(exist_ok=True)
+        argv = command("ConsoleKt", self.folder, self.shade, self.office.url, fatal_step)
         with self.log.open("w") as output:
             self.process = subprocess.Popen(argv, bufsize=0, stdin=subprocess.PIPE, stdout=output)
         self.type(*lines)
@@ -135,6 +85,14 @@ class Phone:
     def files(self) -> set[str]:
         return {file.name for file in self.folder.rglob("*") if file.is_file()}
 
+    def alerts(self) -> list[str]:
+        """Return the text of each notification that has alerted the user."""
+        alerts = self.shade / "alerts"
+        return alerts.read_text().splitlines() if alerts.exists() else []
+
+    def showing(self) -> list[str]:
+        return sorted(file.read_text() for file in self.shade.glob("*.showing"))
+
     def saved(self) -> list[str]:
         return [order["text"] for order in json.loads((self.folder / "orders.json").read_bytes())]
 
@@ -172,7 +130,8 @@ def test_a_push_sends_the_offline_replies_of_a_killed_app_and_fetches_orders(off
     office.assign(name, "two")
     phone.start()
     assert phone.push()
-    assert phone.saved() == ["one", "two"]
+    assert phone.saved() == phone.alerts() == ["one", "two"]
+    assert phone.showing() == ["two"]
     phone.shows(": off, 0 unsent")
     phone.lists("one (delivered)", "two (new)")
     office.gets(name, "one accepted", "one delivered")
@@ -181,9 +140,10 @@ def test_a_push_sends_the_offline_replies_of_a_killed_app_and_fetches_orders(off
     assert phone.process.wait(60) == 0
 
 
-STEPS = 2 * len(["keystore", "keys", "credential", "order", "answer", "mark", "answer", "mark", "account", "orders"])
-"""The steps of FaultyConsole.kt, from sign-in to sign-out. One further case shows that there are no more."""
-BEFORE_THE_INPUT_IS_SAVED = (1, 2, 3, 4, 5, 9, 13, 17)
+WRITES = ["keystore", "keys", "credential", "order", "announced", *2 * ["answer", "mark"], "account", "orders"]
+STEPS = 2 * len(WRITES) + len(["notification"])
+"""The steps of Console.kt, from sign-in to sign-out. One further case shows that there are no more."""
+BEFORE_THE_INPUT_IS_SAVED = (1, 2, 3, 4, 5, 12, 16, 20)
 
 
 @pytest.mark.parametrize("step", range(1, STEPS + 2))
@@ -216,11 +176,43 @@ def test_each_effect_happens_once_after_a_kill(office, phone, step):
     reach("one (accepted)", "accepted 1")
     reach("one (delivered)", "delivered 1")
     assert phone.push()
-    assert phone.saved() == ["one"]
+    assert phone.saved() == phone.alerts() == ["one"]
+    assert phone.showing() == []
     reach("No account is open", "sign-out")
     assert office.call(office.dispatcher._agent.catch_up, 60)
     office.gets(name, "one accepted", "one delivered")
     assert len(kills) == (step <= STEPS)
+
+
+ORDER_STEPS = {"before-saving": 1, "saved": 2, "shown": 3, "before-recording": 4, "recorded": 5}
+"""The steps of a phone that is signed in and gets an order."""
+
+
+@pytest.mark.full("saved")
+@pytest.mark.parametrize("step", ORDER_STEPS)
+def test_a_push_that_is_killed_announces_its_order_once(office, phone, name, step):
+    phone.kill()
+    office.assign(name, "one")
+    phone.start("push", fatal_step=ORDER_STEPS[step])
+    assert phone.process.wait(60) == KILLED
+    if step != "before-saving":
+        office.group.cut(name)  # the announcement must not depend on a repetition of the message
+        phone.start("show")
+        until(phone.alerts, "the order is announced")
+        office.group.restore(name)
+    phone.start()
+    assert phone.push()
+    assert phone.alerts() == phone.showing() == ["one"]
+
+
+def test_a_notification_that_is_dismissed_after_a_kill_does_not_come_back(office, phone, name):
+    phone.kill()
+    office.assign(name, "one")
+    phone.start("push", fatal_step=ORDER_STEPS["shown"])
+    assert phone.process.wait(60) == KILLED
+    phone.start("dismiss")
+    assert phone.push()
+    assert (phone.alerts(), phone.showing()) == (["one"], [])
 
 
 @pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
@@ -296,7 +288,7 @@ def test_a_stopped_job_detaches_and_loses_nothing(office, phone, name):
     phone.type("stop-job")
     phone.shows(": off")
     assert phone.push()
-    assert phone.saved() == texts
+    assert phone.saved() == phone.alerts() == texts
 
 
 @pytest.mark.parametrize("trigger", ["network", "push"])

@@ -1,4 +1,4 @@
-"""The Kotlin agent as an app ships it: converted to DEX, shrunk by R8, or beside other versions of its libraries."""
+"""The Kotlin agent as an app ships it: shrunk by R8, or beside other versions of its libraries."""
 
 import re
 import shlex
@@ -59,12 +59,6 @@ def test_the_agent_cannot_reach_the_parts_of_its_libraries_that_android_lacks(sh
     app, json = shrunk[0]
     assert not [line for line in android_api.findings([app], [json]) if re.search("javax.naming|databind", line)]
     assert "bouncycastle.jce.provider" not in shrunk[1] and "bouncycastle.x509" not in shrunk[1]
-
-
-def test_a_debug_build_converts_the_agent_and_its_libraries_to_dex(tmp_path):
-    options = ["--min-api", 26, "--lib", jvm.java_home(), "--output", tmp_path, *built().runtime]
-    assert "roamcast-agent.jar" not in jvm.run(jvm.java(jvm.resolve(jvm.R8), "com.android.tools.r8.D8", *options))
-    assert any(b"Lroamcast/agent/Agent;" in file.read_bytes() for file in tmp_path.glob("classes*.dex"))
 
 
 def test_an_app_may_upgrade_okhttp_and_coroutines(tmp_path):

@@ -5,6 +5,7 @@ import android.content.Context
 import android.net.ConnectivityManager
 import android.net.Network
 import android.os.SystemClock
+import android.util.Log
 import kotlinx.coroutines.MainScope
 import roamcast.courier.logic.Account
 import roamcast.courier.logic.Courier
@@ -22,11 +23,19 @@ class CourierApp : Application() {
     /** This is lazy because Android creates an Application in each of an app's processes. */
     val courier: Courier by lazy {
         val storage = Storage(noBackupFilesDir)
-        val courier = Courier(storage, Account(storage, AndroidKeystore, BACKEND), SystemClock::elapsedRealtimeNanos)
+        val account = Account(storage, AndroidKeystore, BACKEND)
+        Courier(storage, account, AndroidNotifier(this), SystemClock::elapsedRealtimeNanos).also(::followNetwork)
+    }
+
+    private fun followNetwork(courier: Courier) {
         val callback = object : ConnectivityManager.NetworkCallback() {
             override fun onAvailable(network: Network) = courier.networkChanged()
         }
-        getSystemService(ConnectivityManager::class.java).registerDefaultNetworkCallback(callback)
-        courier
+        try {
+            getSystemService(ConnectivityManager::class.java).registerDefaultNetworkCallback(callback)
+        } catch (error: SecurityException) {
+            // Some phones with Android 11 throw this although the app has the permission.
+            Log.w("Courier", "The agent will notice a change of network only by its timeouts.", error)
+        }
     }
 }

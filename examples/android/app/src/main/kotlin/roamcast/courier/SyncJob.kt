@@ -6,6 +6,7 @@ import android.app.job.JobScheduler
 import android.app.job.JobService
 import android.content.ComponentName
 import android.content.Context
+import android.os.Build
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.launch
@@ -22,11 +23,15 @@ fun onPush(context: Context) {
 
 /** This replaces a running job, which may already have passed the new work. */
 fun scheduleSync(context: Context) {
-    val job = JobInfo.Builder(JOB_ID, ComponentName(context, SyncJob::class.java))
+    val scheduler = context.getSystemService(JobScheduler::class.java)
+    fun job() = JobInfo.Builder(JOB_ID, ComponentName(context, SyncJob::class.java))
         .setRequiredNetworkType(JobInfo.NETWORK_TYPE_ANY)
         .setPersisted(true)
-        .build()
-    context.getSystemService(JobScheduler::class.java).schedule(job)
+
+    // Android may defer an ordinary job for half an hour, and refuses an expedited one when the app's quota is used up.
+    val isExpedited = Build.VERSION.SDK_INT >= Build.VERSION_CODES.S &&
+        scheduler.schedule(job().setExpedited(true).build()) == JobScheduler.RESULT_SUCCESS
+    if (!isExpedited) scheduler.schedule(job().build())
 }
 
 /** Receives and sends in the background. Android repeats the job with backoff until it succeeds. */

@@ -9,8 +9,10 @@ import kotlinx.coroutines.SupervisorJob
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.coroutineScope
+import kotlinx.coroutines.delay
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableStateFlow
+import kotlinx.coroutines.flow.collectLatest
 import kotlinx.coroutines.flow.combine
 import kotlinx.coroutines.flow.update
 import kotlinx.coroutines.launch
@@ -27,8 +29,16 @@ import java.io.File
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.seconds
 
+/** The time for which the agent stays attached without a viewer, so that a rotation keeps the connection. */
+private val LINGER = 3.seconds
+
 /** The owner of the process's one agent. Any thread may call it. Failures appear in [screens] and are not thrown. */
-class Courier(private val storage: Storage, private val account: Account, private val clock: (() -> Long)? = null) {
+class Courier(
+    private val storage: Storage,
+    private val account: Account,
+    private val notifier: Notifier,
+    private val clock: (() -> Long)? = null,
+) {
     private val stateFolder = File(storage.folder, "agent")
     private val content = MutableStateFlow(Screen())
     private val problem = MutableStateFlow<String?>(null)
@@ -60,11 +70,13 @@ class Courier(private val storage: Storage, private val account: Account, privat
 
     suspend fun answer(order: MessageKey, state: String) = perform { open()?.answer(order, state) }
 
+    suspend fun markAnnounced(order: MessageKey) = perform { open()?.markAnnounced(order) }
+
     /** Keeps the agent attached until the caller is cancelled. Two activities can overlap, so callers are counted. */
     suspend fun stayConnected(): Nothing {
         viewers.update { it + 1 }
         try {
-            perform { open() }
+            perform { open()?.announceOrders() }
             awaitCancellation()
         } finally {
             viewers.update { it - 1 }
@@ -73,7 +85,7 @@ class Courier(private val storage: Storage, private val account: Account, privat
 
     /** Receives and sends what is waiting. Returns false if it should be tried again. */
     suspend fun sync(timeout: Duration): Boolean = try {
-        val isAllQueued = perform { open() }
+        val isAllQueued = perform { open()?.announceOrders() }
         shift?.agent?.catchUp(timeout) != false && isAllQueued // A full outbox must still be sent.
     } catch (error: RoamcastException) {
         error is AgentEndedException
@@ -95,6 +107,7 @@ class Courier(private val storage: Storage, private val account: Account, privat
         work?.cancelAndJoin()
         shift = null
         content.value = Screen()
+        notifier.cancelAll()
         Agent.erase(stateFolder)
         OrderBook.erase(storage)
     }
@@ -113,14 +126,23 @@ class Courier(private val storage: Storage, private val account: Account, privat
         val book = OrderBook(storage)
         val options = Options(secretKey = login.secretKey, clock = clock, suspended = true)
         val agent = Agent.open(login.credential, stateFolder, options)
-        shift = Shift(agent, book).also { work = scope.launch { serve(it) } }
+        shift = Shift(agent, book, notifier).also { work = scope.launch { serve(it) } }
     }
 
     private suspend fun serve(shift: Shift) = shift.agent.use { agent ->
         coroutineScope {
-            launch { viewers.collect { if (it > 0) agent.resume() else agent.suspend() } }
+            launch { followViewers(agent) }
             launch { shift.screens.collect(content) }
             shift.takeOrders()
+        }
+    }
+
+    private suspend fun followViewers(agent: Agent) = viewers.collectLatest { count ->
+        if (count > 0) {
+            agent.resume()
+        } else {
+            delay(LINGER)
+            agent.suspend()
         }
     }
 

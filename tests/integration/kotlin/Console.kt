@@ -1,5 +1,3 @@
-package roamcast.courier.console
-
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
@@ -8,33 +6,38 @@ import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.withContext
+import roamcast.agent.MessageKey
 import roamcast.courier.logic.Account
 import roamcast.courier.logic.Courier
 import roamcast.courier.logic.Keystore
+import roamcast.courier.logic.Notifier
+import roamcast.courier.logic.Order
 import roamcast.courier.logic.Screen
 import roamcast.courier.logic.Storage
 import java.io.File
+import java.util.concurrent.atomic.AtomicInteger
 import javax.crypto.KeyGenerator
 import javax.crypto.SecretKey
 import javax.crypto.spec.SecretKeySpec
-import kotlin.system.exitProcess
 import kotlin.time.Duration.Companion.seconds
 
 private const val HELP =
-    "Commands: show, hide, sign-in CODE, accepted N, declined N, delivered N, push, stop-job, network, sign-out"
+    "Commands: show, hide, sign-in CODE, accepted N, declined N, delivered N, push, stop-job, network, dismiss, sign-out"
 
-fun main(arguments: Array<String>) {
-    if (arguments.size != 2) {
-        System.err.println("Give two arguments: a folder for the phone's files, and the dispatcher's URL.")
-        exitProcess(2)
-    }
-    runConsole(Storage(File(arguments[0]).apply { mkdirs() }), arguments[1].trimEnd('/'))
-}
-
-/** Runs the app's logic until the input ends. As on a phone, the process then ends without closing anything. */
-fun runConsole(storage: Storage, backend: String) = runBlocking {
-    val courier = Courier(storage, Account(storage, FileKeystore(storage), backend))
-    val console = Console(courier, this)
+/**
+ * Runs the courier's logic in a process that tests can kill, until the input ends. It then closes nothing.
+ *
+ * The process dies by itself at a numbered step, unless that is 0. There is a step before and after each change of a
+ * file, and after each notification.
+ */
+fun main(arguments: Array<String>) = runBlocking {
+    val (folder, shadeFolder, backend, fatalStep) = arguments
+    val steps = AtomicInteger()
+    val step = { if (steps.incrementAndGet() == fatalStep.toInt()) Runtime.getRuntime().halt(9) }
+    val storage = SteppingStorage(File(folder), step)
+    val shade = Shade(File(shadeFolder), step)
+    val courier = Courier(storage, Account(storage, FileKeystore(storage), backend), shade)
+    val console = Console(courier, shade, this)
     println(HELP)
     launch { courier.screens.collect(::show) }
     while (true) console.obey(withContext(Dispatchers.IO) { readlnOrNull() }?.trim() ?: break)
@@ -46,8 +49,8 @@ private fun show(screen: Screen) {
     println((listOfNotNull("== ${screen.heading}", screen.warning) + rows).joinToString("\n", postfix = "\n"))
 }
 
-/** Plays the activity, the job and the network callback. */
-private class Console(private val courier: Courier, private val scope: CoroutineScope) {
+/** Plays the activity, the job, the network callback and the receiver of dismissals. */
+private class Console(private val courier: Courier, private val shade: Shade, private val scope: CoroutineScope) {
     private var activity: Job? = null
     private var job: Job? = null
 
@@ -61,6 +64,7 @@ private class Console(private val courier: Courier, private val scope: Coroutine
             "push" -> job = replace(job) { println("Job complete: ${courier.sync(60.seconds)}") }
             "stop-job" -> job?.cancel()
             "network" -> courier.networkChanged()
+            "dismiss" -> shade.showing.onEach(shade::cancel).forEach { courier.markAnnounced(it) }
             "sign-out" -> courier.signOut()
             else -> println(HELP)
         }
@@ -80,4 +84,41 @@ private class FileKeystore(private val storage: Storage) : Keystore {
 
     override fun create(): SecretKey =
         KeyGenerator.getInstance("AES").generateKey().also { storage.write("keystore", it.encoded) }
+}
+
+private class SteppingStorage(folder: File, private val step: () -> Unit) : Storage(folder) {
+    override fun write(name: String, content: ByteArray) {
+        step()
+        super.write(name, content)
+        step()
+    }
+
+    override fun delete(name: String) {
+        val exists = read(name) != null
+        if (exists) step()
+        super.delete(name)
+        if (exists) step()
+    }
+}
+
+/** Stands in for Android's notification shade. It has a file for each notification, and a line for each alert. */
+private class Shade(private val folder: File, private val step: () -> Unit) : Notifier {
+    val showing
+        get() = folder.listFiles()!!.filter { it.extension == "showing" }
+            .map { MessageKey.parse(it.nameWithoutExtension.replace(' ', '/')) }
+
+    override fun show(order: Order): Boolean {
+        if (!fileOf(order.key).exists()) File(folder, "alerts").appendText("${order.text}\n")
+        fileOf(order.key).writeText(order.text)
+        step()
+        return true
+    }
+
+    override fun cancel(order: MessageKey) {
+        fileOf(order).delete()
+    }
+
+    override fun cancelAll() = showing.forEach(::cancel)
+
+    private fun fileOf(order: MessageKey) = File(folder, "$order.showing".replace('/', ' '))
 }
