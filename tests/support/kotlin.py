@@ -9,7 +9,9 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Sequence
 from functools import cache
+from pathlib import Path
 
 from benchmarks.rig import jvm
 from tests.support.tools import lacking
@@ -37,9 +39,12 @@ def built() -> jvm.Build:
     return jvm.build()
 
 
-def junit(*selection: str, **variables: str) -> str:
-    """Run the Kotlin tests that options of JUnit's console select. At least one must run, and all must pass."""
-    class_path = [*built().tests, *jvm.resolve(JUNIT_CONSOLE)]
+def junit(*selection: str, tests: Sequence[Path] = (), **variables: str) -> str:
+    """Run the Kotlin tests that options of JUnit's console select. At least one must run, and all must pass.
+
+    `tests` replaces the usual class path.
+    """
+    class_path = [*(tests or built().tests), *jvm.resolve(JUNIT_CONSOLE)]
     options = ["execute", "--disable-banner", "--disable-ansi-colors", "--details=summary", *selection]
     output = jvm.run(
         jvm.java(class_path, "org.junit.platform.console.ConsoleLauncher", *options), jvm.PROJECT, **variables

@@ -15,6 +15,7 @@ import kotlin.time.Duration.Companion.seconds
  * @property route How to reach the stations.
  * @param relays URLs such as `wss://example.org/roamcast`. They replace those in the credential.
  * @property httpClient The client for relays, with the application's certificates and proxy. It is never shut down.
+ * Its interceptors run too, so a header that one adds, such as `Authorization`, goes to the relay.
  * @property pingIdle The time between pings on an idle connection, from a second to a day.
  * @property outboxEntries The messages that may wait for a station.
  * @property outboxBytes The bytes of bodies that may wait for a station.

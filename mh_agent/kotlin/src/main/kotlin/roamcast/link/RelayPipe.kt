@@ -1,5 +1,6 @@
 package roamcast.link
 
+import okhttp3.Dispatcher
 import okhttp3.OkHttpClient
 import okhttp3.Request
 import okhttp3.Response
@@ -8,6 +9,7 @@ import okhttp3.WebSocketListener
 import okio.ByteString
 import okio.ByteString.Companion.toByteString
 import java.net.ProtocolException
+import java.util.concurrent.ExecutorService
 import java.util.concurrent.Future
 
 /** A fragment fits in one message. The relay forwards only whole messages, and allows 16 KiB. */
@@ -40,15 +42,24 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
     private var isAborted = false
 
     @Volatile
-    override var isAnswered = false
-        private set
+    private var dial: RelayDial? = null
+
+    override val isAnswered get() = dial?.isAnswered == true
 
     override val queuedBytes: Long
         @Synchronized get() = backlogBytes + (socket?.queueSize() ?: 0)
 
     @Synchronized
     fun connect(client: OkHttpClient, request: Request) {
-        if (!isAborted) socket = client.newWebSocket(request, this)
+        if (isAborted) return
+        val dial = RelayDial(client).also { dial = it }
+        socket = client.newBuilder()
+            .dispatcher(Dispatcher(Threads()))
+            .dns(dial)
+            .socketFactory(dial)
+            .addInterceptor(dial::proceed)
+            .build()
+            .newWebSocket(request, this)
     }
 
     @Synchronized
@@ -73,6 +84,7 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
         backlog.clear()
         refill?.cancel(false)
         socket?.cancel()
+        dial?.close()
     }
 
     fun end(problem: String) {
@@ -93,7 +105,6 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
     }
 
     override fun onOpen(webSocket: WebSocket, response: Response) {
-        isAnswered = true
         // OkHttp would inflate messages even though the request has not offered that.
         if (response.header(EXTENSIONS) != null) throw ProtocolException("a proxy has turned on WebSocket compression")
         listener.opened()
@@ -109,8 +120,14 @@ internal class RelayPipe(private val relay: String, private val listener: PipeLi
     }
 
     override fun onFailure(webSocket: WebSocket, t: Throwable, response: Response?) {
-        if (response != null) isAnswered = true
         val status = response?.code?.takeIf { it != SWITCHING_PROTOCOLS } ?: return end(problemOf(t))
         end("the answer was HTTP $status instead of a WebSocket; check the URL, and any proxy or captive portal")
+    }
+
+    /** OkHttp's usual threads keep the JVM alive, and an exception that escapes on them ends an Android app. */
+    private inner class Threads : ExecutorService by LinkThreads.blocking {
+        override fun execute(call: Runnable) = LinkThreads.blocking.execute {
+            runCatching(call::run).onFailure { end(problemOf(it)) }
+        }
     }
 }

@@ -1,15 +1,11 @@
 package roamcast.link
 
 import okhttp3.ConnectionPool
-import okhttp3.Dispatcher
-import okhttp3.Dns
 import okhttp3.HttpUrl.Companion.toHttpUrl
 import okhttp3.Interceptor
 import okhttp3.OkHttpClient
 import okhttp3.Request
-import okhttp3.Response
 import roamcast.wire.Station
-import java.io.IOException
 import java.util.Base64
 import java.util.concurrent.TimeUnit
 
@@ -46,33 +42,20 @@ internal class RelayTransport(private val relay: String, appClient: OkHttpClient
     }
 }
 
-/** Keeps the app's trust, proxy, resolver and interceptors, but shares neither its threads nor its sockets. */
+/** Keeps the app's trust, proxy, resolver and interceptors. [RelayPipe] adds the threads and sockets of each dial. */
 private fun clientLike(app: OkHttpClient): OkHttpClient = app.newBuilder().apply {
-    // A WebSocket holds one of a dispatcher's places while it is open, and the usual threads keep the JVM alive.
-    dispatcher(Dispatcher(LinkThreads.blocking).apply { maxRequests = Int.MAX_VALUE })
     // The socket of a refused upgrade must not outlive a suspension or a change of network.
     connectionPool(ConnectionPool(0, 1, TimeUnit.SECONDS))
-    // The core's timers adapt to a slow link and spare the radio. The connect timeout leads to a name's next address.
+    // The core's timers adapt to a slow link and spare the radio. The connect timeout leads to the next proxy.
     callTimeout(0, TimeUnit.SECONDS)
     readTimeout(0, TimeUnit.SECONDS)
     writeTimeout(0, TimeUnit.SECONDS)
     pingInterval(0, TimeUnit.SECONDS)
     retryOnConnectionFailure(true)
-    dns(AlternatingDns(app.dns))
+    app.x509TrustManager?.let { sslSocketFactory(TlsOverWinner(app.sslSocketFactory), it) }
     followRedirects(false)
     cache(null)
-    interceptors().add(0, Interceptor(::failWithoutCrashing))
+    interceptors().add(0, Interceptor { failingAsIo { it.proceed(it.request()) } })
     // Encrypted bytes do not compress, and OkHttp sets no limit on the size of an inflated message.
     addInterceptor { it.proceed(it.request().newBuilder().removeHeader(EXTENSIONS).build()) }
 }.build()
-
-/** OkHttp rethrows an unchecked exception, such as a SecurityException, on its thread, which ends an Android app. */
-private fun failWithoutCrashing(chain: Interceptor.Chain): Response = try {
-    chain.proceed(chain.request())
-} catch (error: RuntimeException) {
-    throw IOException(error.message ?: error.toString(), error)
-}
-
-private class AlternatingDns(private val resolver: Dns) : Dns {
-    override fun lookup(hostname: String) = alternateFamilies(resolver.lookup(hostname))
-}

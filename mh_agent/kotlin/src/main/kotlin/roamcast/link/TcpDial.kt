@@ -8,22 +8,27 @@ import java.net.Socket
 import java.net.SocketException
 import java.util.concurrent.LinkedBlockingQueue
 import java.util.concurrent.TimeUnit
+import javax.net.SocketFactory
 
 /** The head start of an address over the next one, unless it fails sooner (RFC 8305). */
 private const val HEAD_START_MS = 250L
 
-/** Connects to whichever address of a name answers first. It has no timeout, because the core gives up slow dials. */
-internal class TcpDial {
+/** Connects to whichever address of a name answers first. [factory] may be the app's, so it may block or throw. */
+internal class TcpDial(private val factory: SocketFactory = SocketFactory.getDefault()) {
     private val sockets = ArrayList<Socket>()
     private val results = LinkedBlockingQueue<Result<Socket>>()
     private var isClosed = false
 
-    /** Blocks until one address is connected, or throws the error of the last to fail. */
-    fun connect(addresses: List<InetAddress>, port: Int): Socket {
+    /**
+     * Blocks until one address is connected, or throws the error of the last to fail.
+     *
+     * Each address has [timeoutMs]. By default it has no limit, because the core gives up slow dials.
+     */
+    fun connect(addresses: List<InetAddress>, port: Int, timeoutMs: Int = 0): Socket {
         val untried = ArrayDeque(alternateFamilies(addresses))
         var failures = 0
         while (true) {
-            untried.removeFirstOrNull()?.let { start(InetSocketAddress(it, port)) }
+            untried.removeFirstOrNull()?.let { start(InetSocketAddress(it, port), timeoutMs) }
             val result = if (untried.isEmpty()) results.take() else results.poll(HEAD_START_MS, TimeUnit.MILLISECONDS)
             if (result == null || (result.isFailure && ++failures < addresses.size)) continue
             return result.getOrThrow().also { close(except = it) }
@@ -34,21 +39,22 @@ internal class TcpDial {
     @Synchronized
     fun close(except: Socket? = null) {
         isClosed = true
-        for (socket in sockets) if (socket !== except) unlessBroken(socket::close)
+        for (socket in sockets) if (socket !== except) runCatching(socket::close)
     }
 
     @Synchronized
-    private fun start(address: InetSocketAddress) {
+    private fun start(address: InetSocketAddress, timeoutMs: Int) {
         if (isClosed) throw SocketException("the dial was given up")
-        val socket = Socket().also(sockets::add)
         LinkThreads.blocking.execute {
-            // The first use of a socket creates its descriptor, which a simultaneous close could miss.
-            val result = runCatching {
-                synchronized(this) { socket.tcpNoDelay = true }
-                socket.apply { connect(address) }
-            }
-            results.add(result)
+            results.add(runCatching { factory.createSocket().also(::adopt).apply { connect(address, timeoutMs) } })
         }
+    }
+
+    @Synchronized
+    private fun adopt(socket: Socket) {
+        if (isClosed) socket.close() else sockets.add(socket)
+        // The first use of a socket creates its descriptor, which a simultaneous close could miss.
+        socket.tcpNoDelay = true
     }
 }
 

@@ -19,6 +19,7 @@ import roamcast.wire.latin1
 import java.io.Closeable
 import java.net.InetAddress
 import java.net.ServerSocket
+import java.net.Socket
 import java.net.UnknownHostException
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.ConcurrentLinkedQueue
@@ -77,6 +78,23 @@ internal abstract class LinkContract(private val isRelay: Boolean) {
     protected fun listenOnIpv6(port: Int = 0): ServerSocket =
         runCatching { listen(InetAddress.getByName("::1"), port) }.onFailure { assumeTrue(false, "$it") }.getOrThrow()
 
+    /** Moves [server] to IPv6, and gives the name a first address whose full queue drops connection requests. */
+    protected fun silenceFirstAddress() {
+        val silent = listen(backlog = 1)
+        server = listenOnIpv6(silent.localPort)
+        do {
+            val isBacklogFull = runCatching { own(Socket()).connect(silent.localSocketAddress, 200) }.isFailure
+        } while (!isBacklogFull)
+        resolve = { listOf(LOOPBACK, server.inetAddress) }
+    }
+
+    /** Returns the exceptions that escape on any thread from now on. */
+    protected fun recordCrashes() = ConcurrentLinkedQueue<Throwable>().also { crashes ->
+        val usualHandler = Thread.getDefaultUncaughtExceptionHandler()
+        own(Closeable { Thread.setDefaultUncaughtExceptionHandler(usualHandler) })
+        Thread.setDefaultUncaughtExceptionHandler { _, error -> crashes.add(error) }
+    }
+
     protected fun <T> onCore(action: () -> T): T = core.submit(action).get()
 
     protected fun dial(number: Int = 1, to: Station = station) = onCore { links.connect(number, to, listener) }
@@ -96,12 +114,16 @@ internal abstract class LinkContract(private val isRelay: Boolean) {
         }
     }
 
-    private fun until(condition: () -> Boolean) {
+    protected fun until(condition: () -> Boolean) {
         while (!condition()) Thread.sleep(10)
     }
 
-    private fun linkThreads() = Thread.getAllStackTraces().filterValues { stack ->
-        stack.any { it.className.matches(Regex("roamcast.link.(Tcp(Pipe|Dial)|Connection).*|.*RealWebSocket.*")) }
+    protected fun linkThreads() = Thread.getAllStackTraces().filterValues { stack ->
+        stack.any {
+            it.className.matches(
+                Regex("roamcast.link.(Tcp(Pipe|Dial)|Relay(Pipe|Dial)|Connection).*|.*RealWebSocket.*"),
+            )
+        }
     }
 
     private fun isReaderHeldBack() = linkThreads().values.any { stack -> stack.any { "Semaphore" in it.className } }
@@ -220,10 +242,7 @@ internal abstract class LinkContract(private val isRelay: Boolean) {
 
     @Test
     fun `a missing permission and an unknown name crash no thread, and the next dial resolves again`() {
-        val crashes = ConcurrentLinkedQueue<Throwable>()
-        val usualHandler = Thread.getDefaultUncaughtExceptionHandler()
-        own(Closeable { Thread.setDefaultUncaughtExceptionHandler(usualHandler) })
-        Thread.setDefaultUncaughtExceptionHandler { _, error -> crashes.add(error) }
+        val crashes = recordCrashes()
         resolve = { throw SecurityException("Permission denied") }
         dial(1)
         assertContains(problem(), "INTERNET permission")
@@ -241,6 +260,12 @@ internal abstract class LinkContract(private val isRelay: Boolean) {
         server = listenOnIpv6(refusing.localPort)
         refusing.close()
         resolve = { listOf(LOOPBACK, server.inetAddress) }
+        establish()
+    }
+
+    @Test
+    fun `a silent address does not hold up the next one`() {
+        silenceFirstAddress()
         establish()
     }
 

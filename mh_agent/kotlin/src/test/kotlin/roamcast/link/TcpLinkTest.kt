@@ -1,7 +1,6 @@
 package roamcast.link
 
 import java.net.InetAddress
-import java.net.Socket
 import kotlin.test.Test
 import kotlin.test.assertContains
 import kotlin.test.assertEquals
@@ -16,17 +15,6 @@ internal class TcpLinkTest : LinkContract(isRelay = false) {
         host = "127.0.0.1"
         server = listenOnIpv6(server.localPort)
         transport = TcpTransport(mapOf(station.endpoint to "tcp://[::1]:${server.localPort}"))
-        establish()
-    }
-
-    @Test
-    fun `a silent address does not hold up the next one`() {
-        val silent = listen(backlog = 1)
-        server = listenOnIpv6(silent.localPort)
-        do {
-            val isBacklogFull = runCatching { own(Socket()).connect(silent.localSocketAddress, 200) }.isFailure
-        } while (!isBacklogFull)
-        resolve = { listOf(LOOPBACK, server.inetAddress) }
         establish()
     }
 
