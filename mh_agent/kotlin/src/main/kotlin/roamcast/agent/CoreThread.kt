@@ -12,7 +12,8 @@ import kotlin.coroutines.intrinsics.intercepted
 import kotlin.coroutines.intrinsics.suspendCoroutineUninterceptedOrReturn
 import kotlin.coroutines.resume
 
-internal class CoreThread(host: String, work: Runnable) : Thread(work, "roamcast-core-$host") {
+/** Nothing escapes from [work], because its last steps call the dispatchers of the app, which may throw. */
+internal class CoreThread(host: String, work: Runnable) : Thread({ runCatching(work::run) }, "roamcast-core-$host") {
     init {
         isDaemon = true
     }

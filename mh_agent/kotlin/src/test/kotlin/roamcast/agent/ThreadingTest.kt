@@ -7,6 +7,7 @@ import kotlinx.coroutines.awaitAll
 import kotlinx.coroutines.flow.first
 import java.util.concurrent.CopyOnWriteArrayList
 import java.util.concurrent.Executor
+import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.coroutines.Continuation
 import kotlin.coroutines.CoroutineContext
 import kotlin.coroutines.EmptyCoroutineContext
@@ -16,6 +17,7 @@ import kotlin.test.assertContains
 import kotlin.test.assertEquals
 import kotlin.test.assertFailsWith
 import kotlin.test.assertFalse
+import kotlin.test.assertIs
 import kotlin.test.assertSame
 import kotlin.test.assertTrue
 
@@ -79,6 +81,43 @@ class ThreadingTest {
         until { !thread.isAlive }
         assertSame(store.failure, agent.status.value.failure?.cause)
         assertEquals(emptyList(), uncaught)
+        assertFalse(store.isOpen)
+    }
+
+    /** Opens an agent, and returns it with a function that awaits the end of its thread and checks for a crash. */
+    private suspend fun AgentRig.watched(store: Store, clock: () -> Long): Pair<Agent, suspend () -> Unit> {
+        val name = "watched${System.nanoTime()}"
+        val credential = Credential.parse(AgentRig.credentialOf(name))
+        val agent = Agent.open(credential, store, Options(suspended = true, clock = clock))
+        val thread = Thread.getAllStackTraces().keys.single { it.name == "roamcast-core-$name" }
+        val uncaught = CopyOnWriteArrayList<Throwable>()
+        thread.setUncaughtExceptionHandler { _, error -> uncaught.add(error) }
+        return agent to {
+            until { !thread.isAlive }
+            assertEquals(emptyList(), uncaught)
+        }
+    }
+
+    @Test
+    fun `a clock that throws stops the agent without a crash, also if the store's close throws`() = agentTest {
+        val isBroken = AtomicBoolean()
+        val unclosable = object : Store by store {
+            override fun close() = TODO("close")
+        }
+        val (agent, assertNoCrash) = watched(unclosable) { if (isBroken.get()) TODO("clock") else System.nanoTime() }
+        isBroken.set(true)
+        assertContains(assertFailsWith<AgentClosedException> { agent.send("bob", "hello") }.message, "clock")
+        assertNoCrash()
+        assertIs<NotImplementedError>(agent.status.value.failure?.cause)
+    }
+
+    @Test
+    fun `a collector's dispatcher that throws does not crash the closing agent`() = agentTest {
+        val (agent, assertNoCrash) = watched(store, System::nanoTime)
+        val dispatcher = Executor { if (Thread.currentThread() is CoreThread) TODO("dispatch") else it.run() }
+        startIn(dispatcher.asCoroutineDispatcher()) { agent.reaches(LinkState.CLOSED) }
+        begin { agent.close() }
+        assertNoCrash()
         assertFalse(store.isOpen)
     }
 
