@@ -70,7 +70,12 @@ class Phone:
         """Run the background job, and return whether it is complete."""
         before = len(self.output())
         self.type("push")
-        return until(lambda: re.search(r"Job complete: (\w+)\n", self.output()[before:]), "the job ends")[1] == "true"
+
+        def outcome():
+            self.screen()  # raises Killed
+            return re.search(r"Job complete: (\w+)\n", self.output()[before:])
+
+        return until(outcome, "the job ends")[1] == "true"
 
     def sign_in(self) -> str:
         name, code = self.office.invite()
@@ -156,6 +161,8 @@ def test_each_effect_happens_once_after_a_kill(office, phone, step):
         try:
             phone.type(*lines)
             phone.shows(goal)
+            if goal == "one (new)":
+                assert phone.push()  # the order is on the screen before it is announced
             if goal == "No account is open":
                 until(lambda: phone.screen() and phone.files() == SIGNED_OUT, "all is erased")
                 phone.type("help")

@@ -155,6 +155,7 @@ class AppTest {
         val name = phone.signIn()
         Office.assign(name, "first secret")
         phone.shows("first secret (new)")
+        phone.until("the notification") { phone.showing == listOf("first secret") }
         phone.accept()
         Office.assign(name, "second secret")
         phone.until("the notification") { phone.showing == listOf("second secret") }

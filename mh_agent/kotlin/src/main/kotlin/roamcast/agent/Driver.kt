@@ -164,7 +164,7 @@ internal class Driver(
         // Each step must run whatever the earlier ones do, and no step can lose anything that was saved.
         runCatching { effects.close() }
         runCatching { store.close() }
-        status.value = status.value.closedBy(failure)
+        runCatching { status.value = status.value.closedBy(failure) }
         runCatching { receipts.close() }
         (calls + (tasks + queue.close()).filterIsInstance<Call<*>>()).forEach { runCatching(it::refuse) }
         released.complete()

@@ -116,7 +116,7 @@ class ThreadingTest {
         val (agent, assertNoCrash) = watched(store, System::nanoTime)
         val dispatcher = Executor { if (Thread.currentThread() is CoreThread) TODO("dispatch") else it.run() }
         startIn(dispatcher.asCoroutineDispatcher()) { agent.reaches(LinkState.CLOSED) }
-        begin { agent.close() }
+        agent.close()
         assertNoCrash()
         assertFalse(store.isOpen)
     }
