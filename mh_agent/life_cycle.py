@@ -97,13 +97,15 @@ class LifeCycle:
 
     def _begin_step(self, drain: Draining, suspends: bool) -> None:
         attaches = self._is_drained and self._driver.core.phase is Phase.OFF and drain.seconds_left > 0
-        if drain.end is None:
+        if is_first := drain.end is None:
             drain.end = time.monotonic() + drain.timeout
             drain.is_flushed = self._sender.flush_condition()
             attaches = suspends
         if attaches:
             drain.suspends_after = self._calls
             self._driver.tick(AgentCore.resume)
+        if is_first:
+            self._driver.tick(AgentCore.hurry)
         self._turns.enter(drain)
 
     def _has_caught_up(self, drain: Draining, core: AgentCore) -> bool:

@@ -144,7 +144,8 @@ class Link:
                 if effect.connection not in self._connections:
                     key = effect.key.decode(errors="replace")
                     self._connections[effect.connection] = self.dialer.connect(effect.station, effect.endpoint, key)
-                self._select(self._connections[effect.connection])
+                if not effect.is_spare:
+                    self._select(self._connections[effect.connection])
             elif isinstance(effect, Disconnect):
                 self._close_except(effect.keep, POLITE_MS if effect.polite else 0)
                 self._select(None)

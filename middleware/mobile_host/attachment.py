@@ -89,8 +89,9 @@ class Attachment:
         self._stale_answers = 0
         """The STALE answers to the current attempt."""
         self._attempt_by = NEVER
+        self._timeout_started = 0
         self._resume_at = NEVER
-        self._back_off_until = 0
+        self.back_off_until = 0
         """The end of the back-off after another process has replaced this one's session."""
 
     @property
@@ -102,6 +103,37 @@ class Attachment:
     def connecting(self) -> bool:
         """Whether an attempt or a handshake is under way."""
         return self.phase is Phase.ATTACHING or (self.phase is Phase.PAUSED and bool(self._handshakes.unused))
+
+    @property
+    def is_established(self) -> bool:
+        """Whether there is a current connection, and its handshake is complete."""
+        return self._current is not None and self._current.established
+
+    @property
+    def heard_at(self) -> int:
+        """The time of the last frame, or of the last HELLO if that is later."""
+        return max(self._session.liveness.received_at, self._timeout_started)
+
+    @property
+    def newest_dial(self) -> int:
+        """The start of the newest unused connection; -NEVER if there is none."""
+        return max((handshake.started for handshake in self._handshakes.unused.values()), default=-NEVER)
+
+    def dial_spare(self, station: Station) -> None:
+        """Open a connection beside the current one, unless this tick has dialled the station already."""
+        assert self._current is not None
+        if any(one.station == station and one.started == self.now for one in self._handshakes.unused.values()):
+            return
+        if self.is_established:  # otherwise each attempt does this
+            self._handshakes.expire(self.now)
+        spare = self._handshakes.open(station, self.now)
+        name, slot, endpoint, key = station
+        keep = (self._current.connection, *self._handshakes.unused)
+        self._effects.emit(Connect(slot, endpoint, key, spare.connection, keep, name, is_spare=True))
+
+    def is_overtaken_by(self, handshake: Handshake) -> bool:
+        """Return whether the current connection has been silent for the whole of this handshake."""
+        return handshake.started > self.heard_at
 
     def connection_changed(self, event: ConnectionEvent) -> Handshake | None:
         """Process the driver's report. Return a connection to `attempt` in place of the current one, if any."""
@@ -144,6 +176,7 @@ class Attachment:
 
     def restart_timeout(self) -> None:
         """Give the station the full time to answer HELLO, from now."""
+        self._timeout_started = self.now
         self._attempt_by = self.now + self._settings.attach_timeout + self._session.liveness.delay.allowance
 
     def welcomed(self, stations: Sequence[Station]) -> None:
@@ -160,10 +193,19 @@ class Attachment:
         self.roaming.attached(self.station)
         self.problem = None
         self._late_failures.clear()
-        self._close_unused()
+        self.close_unused()
         idle_ping = self._session.liveness.idle_ping
         if idle_ping.attached(self.station, self._current.started):
             self._effects.report("idle-ping-shortened", seconds=idle_ping.interval / SECOND)
+
+    def close_unused(self) -> None:
+        """Close the unused connections, except those to the station that the application asked for."""
+        before = len(self._handshakes.unused)
+        self._handshakes.keep_only(None if self.preferred == self.station else self.preferred)
+        if not self._handshakes.unused:
+            self.preferred = None
+        if len(self._handshakes.unused) < before and self._current is not None and self._current.established:
+            self._emit_connect(self._current)
 
     def abandon_handshakes(self) -> None:
         """Give up all unused connections; the next Connect or Disconnect closes them."""
@@ -173,9 +215,9 @@ class Attachment:
 
     def start_round(self, *first: int, avoid: int | None = None) -> None:
         """Start a round of attempts; see `Roaming.begin_round`. Pause instead while backing off after REPLACED."""
-        if self.now < self._back_off_until:
+        if self.now < self.back_off_until:
             self.problem = "another process has attached with this host's identity"
-            self._pause_for(self._back_off_until - self.now, self.problem)
+            self._pause_for(self.back_off_until - self.now, self.problem)
             return
         self.roaming.begin_round(*first, avoid=avoid)
         self._next_attempt()
@@ -213,7 +255,7 @@ class Attachment:
 
     def back_off_after_replacement(self) -> None:
         """Pause, because another process has attached with this identity. The two would otherwise alternate rapidly."""
-        self._back_off_until = self.now + self.roaming.pause_after_replacement()
+        self.back_off_until = self.now + self.roaming.pause_after_replacement()
         self.abandon_handshakes()
         self.start_round(self.last)
 
@@ -284,26 +326,18 @@ class Attachment:
             self._begin_using(handshake)
             self._emit_connect(handshake)
             self.restart_timeout()
-        elif current is None or not current.established:
+        elif current is None or not current.established or self.is_overtaken_by(handshake):
             return handshake
         elif handshake.slot == self.preferred and current.slot != self.preferred:
             return handshake  # the application asked for this station
         elif self.phase is Phase.OPEN:
-            self._close_unused()
+            self.close_unused()
         return None
 
     def _begin_using(self, handshake: Handshake) -> None:
         self._handshakes.drop_station(handshake.station)
         self._late_failures.pop(handshake.station, None)
         self._session.liveness.delay.add_round_trip((handshake.duration or 0) // ROUND_TRIPS)
-
-    def _close_unused(self) -> None:
-        before = len(self._handshakes.unused)
-        self._handshakes.keep_only(None if self.preferred == self.station else self.preferred)
-        if not self._handshakes.unused:
-            self.preferred = None
-        if len(self._handshakes.unused) < before and self._current is not None and self._current.established:
-            self._emit_connect(self._current)
 
     def _emit_connect(self, handshake: Handshake) -> None:
         name, slot, endpoint, key = handshake.station

@@ -37,8 +37,10 @@ from roamcast.middleware.mobile_host.attachment import Attachment, Phase
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
+from roamcast.middleware.mobile_host.hurry import Hurry
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
+from roamcast.middleware.mobile_host.liveness import NEVER
 from roamcast.middleware.mobile_host.optional_facts import Excluded
 from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.redelivery import Redelivery
@@ -130,6 +132,7 @@ class AgentCore:
         self._attachment = Attachment(
             name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
         )
+        self._hurry = Hurry(self._attachment, self._session)
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
             self._identity.new_incarnation(lost=False)
@@ -160,13 +163,16 @@ class AgentCore:
                 self._connection_over(reason)
         else:
             self._attachment.run_timers()
+        self._hurry.run_timers()
 
     def next_deadline(self) -> int | None:
         """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
         if self._attachment.phase is Phase.OPEN:
-            return self._session.liveness.next_deadline()
+            return min(self._session.liveness.next_deadline(), self._hurry.next_deadline())
         deadline, expiry = self._attachment.next_deadline(), self._session.outbox.next_expiry
-        return deadline if deadline is None or expiry is None else min(deadline, expiry)
+        if deadline is None:
+            return None
+        return min(deadline, NEVER if expiry is None else expiry, self._hurry.next_deadline())
 
     def next_wakeup(self) -> int | None:
         """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
@@ -206,6 +212,11 @@ class AgentCore:
             self._attachment.abandon_handshakes()
             self._attachment.roaming.forget_failures()
             self._attachment.start_round(self._attachment.last)
+
+    def hurry(self) -> None:
+        """Test the link, and replace it within seconds if it is dead, because a drain has begun. See `hurry.py`."""
+        if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
+            self._hurry.begin()
 
     def move(self, station: int | str) -> None:
         """Attach at the station with this slot or id, trying it first. Raises LocalProtocolError if it is unknown."""
@@ -414,7 +425,10 @@ class AgentCore:
     def connection_changed(self, event: ConnectionEvent) -> None:
         """Process the driver's report on a handshake. A connection is reported as established before its frames."""
         if (better := self._attachment.connection_changed(event)) is not None:
-            self._close("moved")
+            is_dead = self._session.is_open and self._attachment.is_overtaken_by(better)
+            if is_dead:
+                self._record_loss()
+            self._close("no answer" if is_dead else "moved")
             self._attachment.attempt(better)
 
     def link_lost(self, reason: str) -> None:
@@ -532,13 +546,17 @@ class AgentCore:
 
     def _stop(self, phase: Phase, reason: str, polite: bool = False) -> None:
         self._close(reason)
+        self._hurry.stop()
         self._attachment.phase = phase
         self._attachment.abandon_handshakes()
         self._attachment.disconnect(polite)
 
-    def _connection_over(self, reason: str) -> None:
+    def _record_loss(self) -> None:
         liveness = self._session.liveness
         liveness.idle_ping.connection_lost(self._attachment.station, self._now, liveness.idle_time(self._now))
+
+    def _connection_over(self, reason: str) -> None:
+        self._record_loss()
         if self._session.inbox.resume.is_valid and not reason.startswith("bad frame"):
             self._close(reason)
             self._attachment.fail_over(self._now - self._session.opened_at, is_stuck=reason == "no progress")

@@ -40,6 +40,8 @@ class Connect:
     keep: tuple[int, ...] = field(default=(), compare=False)
     station: str = field(default="", compare=False)
     """The station's id, by which a relay finds it."""
+    is_spare: bool = field(default=False, compare=False)
+    """Whether to open the connection without making it the current one. Only `AgentCore.hurry` causes this."""
 
 
 @dataclass(slots=True)

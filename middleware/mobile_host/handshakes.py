@@ -61,6 +61,10 @@ class Handshakes:
             reuse_age_max = patience if handshake.is_accepted else redial
             if handshake.station == station and now - handshake.started < reuse_age_max:
                 return handshake
+        return self.open(station, now)
+
+    def open(self, station: Station, now: int) -> Handshake:
+        """Return a new connection to `station`."""
         self._opened += 1
         handshake = self.unused[self._opened] = Handshake(self._opened, station, now)
         return handshake

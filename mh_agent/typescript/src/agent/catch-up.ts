@@ -40,6 +40,7 @@ export class CatchUp {
     timeout: number,
     private readonly isPassive: boolean,
   ) {
+    driver.run((core) => core.hurry());
     this.isFlushed = flushCondition(driver);
     this.limit = new TimeLimit(driver, timeout);
     this.prober = new Timer(driver.timers);

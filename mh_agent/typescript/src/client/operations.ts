@@ -50,7 +50,11 @@ export class Operations {
       case "send":
         return this.send(call, request);
       case "sync":
-        return this.attached(() => this.completed(agent.catchUp({ timeout: request.timeout, signal })));
+        // A catch-up ends a pause by itself, and keeps the handshakes that a slow link needs.
+        return this.attached(
+          () => this.completed(agent.catchUp({ timeout: request.timeout, signal })),
+          () => agent.resume(),
+        );
       case "flush":
         return this.attached(() => this.completed(agent.flush({ signal })));
       case "receipt":
@@ -108,10 +112,10 @@ export class Operations {
     this.attached(() => within(this.timers, LINGER, flush)).catch(() => {}); // the agent has stopped
   }
 
-  private async attached<T>(work: () => Promise<T>): Promise<T> {
+  private async attached<T>(work: () => Promise<T>, attach = () => this.attach()): Promise<T> {
     this.holds++;
     try {
-      if (!this.isClosing) this.attach();
+      if (!this.isClosing) attach();
       return await work();
     } finally {
       if (!--this.holds && this.isBackground && !this.isClosing) await this.agent.suspend();

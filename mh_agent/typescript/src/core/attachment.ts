@@ -39,13 +39,15 @@ export class Attachment {
   options: LinkOptions | null = null;
   /** The station that the application asked for. Its handshake continues during a session elsewhere. */
   preferred: number | null = null;
+  /** The end of the pause after another process has attached with this identity. */
+  holdUntil = 0;
   readonly roaming: Roaming;
   private readonly handshakes: Handshakes;
   private current: Handshake | null = null;
   private staleAnswers = 0;
   /** The end of the attempt or the pause. */
   private dueAt = NEVER;
-  private holdUntil = 0;
+  private timeoutStarted = 0;
 
   constructor(
     private readonly host: Host,
@@ -72,6 +74,41 @@ export class Attachment {
 
   // ---- connections ----
 
+  /** Whether there is a current connection, and its handshake is complete. */
+  get isEstablished(): boolean {
+    return this.current !== null && this.current.duration !== null;
+  }
+
+  /** The time of the last frame, or of the last HELLO if that is later. */
+  get heardAt(): number {
+    return Math.max(this.host.liveness.receivedAt, this.timeoutStarted);
+  }
+
+  /** The start of the newest unused connection; -NEVER if there is none. */
+  get newestDial(): number {
+    return Math.max(-NEVER, ...this.handshakes.unused.map((one) => one.started));
+  }
+
+  /** Open a connection beside the current one, unless the station has been dialled at this moment already. */
+  dialSpare(station: Station): void {
+    if (this.handshakes.unused.some((one) => isSameStation(one.station, station) && one.started === this.now)) return;
+    if (this.isEstablished) this.handshakes.expire(); // otherwise each attempt does this
+    this.handshakes.open(station);
+    this.select(this.current);
+  }
+
+  /** Return whether the current connection has been silent for the whole of this handshake. */
+  isOvertakenBy(handshake: Handshake): boolean {
+    return handshake.started > this.heardAt;
+  }
+
+  /** Close the unused connections, except those to the station that the application asked for. */
+  closeUnused(): void {
+    this.handshakes.keep(({ station: [, slot] }) => slot === this.preferred && slot !== this.station);
+    if (!this.handshakes.unused.length) this.preferred = null;
+    this.select(this.current);
+  }
+
   accepted(connection: number): void {
     const handshake = this.find(connection);
     if (handshake) handshake.isAccepted = true;
@@ -84,7 +121,7 @@ export class Attachment {
     if (!handshake) return null;
     this.handshakes.complete(handshake);
     if (handshake === current) this.use(handshake);
-    else if (!current || current.duration === null) return handshake;
+    else if (!current || current.duration === null || this.isOvertakenBy(handshake)) return handshake;
     else if (handshake.station[1] === preferred && current.station[1] !== preferred) return handshake;
     else if (this.phase === "open") this.closeUnused();
     return null;
@@ -139,7 +176,9 @@ export class Attachment {
 
   /** Give the station the full time to answer HELLO, from now. */
   restartTimeout(): void {
-    if (this.phase === "attaching") this.dueAt = this.now + ATTACH_TIMEOUT + this.host.liveness.delay.allowance;
+    if (this.phase !== "attaching") return;
+    this.timeoutStarted = this.now;
+    this.dueAt = this.now + ATTACH_TIMEOUT + this.host.liveness.delay.allowance;
   }
 
   /** Handle STALE: an earlier run or another process used the epoch `highest`. */
@@ -236,12 +275,6 @@ export class Attachment {
     this.select(handshake);
     this.host.liveness.delay.addRoundTrip((handshake.duration ?? 0) / ROUND_TRIPS);
     this.hello();
-  }
-
-  private closeUnused(): void {
-    this.handshakes.keep(({ station: [, slot] }) => slot === this.preferred && slot !== this.station);
-    if (!this.handshakes.unused.length) this.preferred = null;
-    this.select(this.current);
   }
 
   /** Set the current connection, and close those that are neither current nor unused. */

@@ -10,6 +10,7 @@ import { type DownFrame, JOINED_AT, LIVE_BYTES_MAX, type Station, VERSION, type 
 import { Attachment } from "./attachment.js";
 import type { Clocks, Context, Effect, Numbered, Outcome } from "./context.js";
 import { Host } from "./host.js";
+import { Hurry } from "./hurry.js";
 import type { Delivery } from "./inbox.js";
 import { checkSize, type Outgoing } from "./outbox.js";
 import { Redelivery } from "./redelivery.js";
@@ -50,6 +51,7 @@ export class Core {
   /** An end after which no run of this incarnation with the same key can attach. */
   private exclusion: (End & { key: string }) | null;
   private readonly redelivery: Redelivery;
+  private readonly hurrying: Hurry;
   private isLeaving = false;
   /** Whether the incarnation was replaced and has not had a session yet. */
   private isRenewed = false;
@@ -62,6 +64,7 @@ export class Core {
   ) {
     this.host = new Host(context);
     this.attachment = new Attachment(this.host, enrolment.stations, enrolment.last);
+    this.hurrying = new Hurry(this.host, this.attachment);
     this.redelivery = new Redelivery(this.host, this.attachment.last);
     this.exclusion = context.state.cell("exclusion", () => this.exclusion) ?? null;
     if (this.exclusion?.key === enrolment.publicKey) this.exclude(this.exclusion.reason, this.exclusion.text);
@@ -85,21 +88,23 @@ export class Core {
   /** The time at which to call `runTimers`, or at which the status changes by itself. */
   get nextDeadline(): number {
     const { session, host } = this;
-    if (!session) return Math.min(this.attachment.nextDeadline, host.outbox.nextExpiry);
+    const hurryAt = this.hurrying.nextDeadline;
+    if (!session) return Math.min(this.attachment.nextDeadline, host.outbox.nextExpiry, hurryAt);
     const { stalledAt } = host.liveness;
-    return Math.min(session.nextDeadline, stalledAt > this.context.now ? stalledAt : NEVER);
+    return Math.min(session.nextDeadline, stalledAt > this.context.now ? stalledAt : NEVER, hurryAt);
   }
 
   runTimers(): void {
     const { liveness } = this.host;
     this.host.expireUnsent();
-    if (!this.session) {
+    if (this.session) {
+      const reason = liveness.checkTimeouts();
+      if (reason) this.connectionOver(reason);
+      else if (this.context.now >= liveness.nextPing) this.session.ping();
+    } else {
       this.attachment.runTimers();
-      return;
     }
-    const reason = liveness.checkTimeouts();
-    if (reason) this.connectionOver(reason);
-    else if (this.context.now >= liveness.nextPing) this.session.ping();
+    this.hurrying.runTimers(this.session);
   }
 
   flush(): { changes: Changes; effects: Effect[] } {
@@ -128,6 +133,11 @@ export class Core {
     attachment.abandonHandshakes();
     attachment.roaming.forgetFailures();
     attachment.startRound();
+  }
+
+  /** Test the link, and replace it within seconds if it is dead, because a drain has begun. */
+  hurry(): void {
+    if (this.attachment.phase !== "off" && !this.end) this.hurrying.begin();
   }
 
   move(id: string): void {
@@ -208,6 +218,7 @@ export class Core {
   established(connection: number): void {
     const better = this.attachment.established(connection);
     if (!better) return;
+    if (this.session && this.attachment.isOvertakenBy(better)) this.recordLoss();
     this.closeSession();
     this.attachment.attempt(better);
   }
@@ -311,10 +322,14 @@ export class Core {
     return this.context.now - session.openedAt;
   }
 
-  private connectionOver(reason: string): void {
-    const { liveness, inbox } = this.host;
+  private recordLoss(): void {
+    const { liveness } = this.host;
     liveness.pings.idle.connectionLost(this.attachment.station, this.context.now, liveness.idleTime);
-    if (!inbox.token.isValid || reason.startsWith("bad frame")) this.sessionOver(reason);
+  }
+
+  private connectionOver(reason: string): void {
+    this.recordLoss();
+    if (!this.host.inbox.token.isValid || reason.startsWith("bad frame")) this.sessionOver(reason);
     else this.attachment.failOver(this.closeSession() ?? 0, reason === "no progress");
   }
 
@@ -360,6 +375,7 @@ export class Core {
 
   private stop(phase: "off" | "ended", isPolite = false): void {
     this.closeSession();
+    this.hurrying.stop();
     this.attachment.abandonHandshakes();
     this.attachment.stop(phase, isPolite);
   }

@@ -44,7 +44,11 @@ export class Handshakes {
     const recent = this.unused.find(
       (one) => isSameStation(one.station, station) && now - one.started < (one.isAccepted ? patience : redial),
     );
-    if (recent) return recent;
+    return recent ?? this.open(station);
+  }
+
+  open(station: Station): Handshake {
+    const { now } = this.context;
     const handshake = { connection: ++this.opened, station, started: now, duration: null, isAccepted: false };
     this.unused.push(handshake);
     this.context.emit({ type: "connect", connection: handshake.connection, station });
@@ -55,9 +59,14 @@ export class Handshakes {
     handshake.duration = this.lastDuration = this.context.now - handshake.started;
   }
 
+  /** Give up the connections that are too old. */
+  expire(): void {
+    this.keep((one) => this.context.now - one.started < HANDSHAKE_TIMEOUT);
+  }
+
   /** Give up the connections that are too old, and return an established one, if any. */
   ready(): Handshake | undefined {
-    this.keep((one) => this.context.now - one.started < HANDSHAKE_TIMEOUT);
+    this.expire();
     return this.unused.find((one) => one.duration !== null);
   }
 

@@ -20,9 +20,8 @@ internal class LinkDemand(private val driver: Driver) {
 
     fun beginDrain() {
         drains++
-        // A push shows that the network works, and the pause between attempts could outlast the drain.
-        if (core.attachment.phase == Phase.PAUSED) core.networkChanged()
         update()
+        core.hurry()
     }
 
     fun endDrain() {

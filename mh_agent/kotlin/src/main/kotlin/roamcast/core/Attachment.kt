@@ -66,7 +66,11 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
 
     /** The end of the attempt or the pause. */
     private var dueAt = NEVER
-    private var holdUntil = 0L
+    private var timeoutStarted = 0L
+
+    /** The end of the pause after another process has attached with this identity. */
+    var holdUntil = 0L
+        private set
 
     init {
         context.state.cell("attachment", save = { mapOf("epoch" to epoch, "last" to last) }) {
@@ -92,6 +96,33 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
 
     // ---- connections ----
 
+    /** Whether there is a current connection, and its handshake is complete. */
+    val isEstablished: Boolean get() = current?.isEstablished == true
+
+    /** The time of the last frame, or of the last HELLO if that is later. */
+    val heardAt: Long get() = maxOf(host.liveness.receivedAt, timeoutStarted)
+
+    /** The start of the newest unused connection; -NEVER if there is none. */
+    val newestDial: Long get() = handshakes.unused.maxOfOrNull { it.started } ?: -NEVER
+
+    /** Opens a connection beside the current one, unless the station has been dialled at this moment already. */
+    fun dialSpare(station: Station) {
+        if (handshakes.unused.any { it.station == station && it.started == context.now }) return
+        if (isEstablished) handshakes.expire() // otherwise each attempt does this
+        handshakes.open(station)
+        select(current)
+    }
+
+    /** Returns whether the current connection has been silent for the whole of this handshake. */
+    fun isOvertakenBy(handshake: Handshake): Boolean = handshake.started > heardAt
+
+    /** Closes the unused connections, except those to the station that the application asked for. */
+    fun closeUnused() {
+        handshakes.keep { it.station.slot == preferred && it.station.slot != station }
+        if (handshakes.unused.isEmpty()) preferred = null
+        select(current)
+    }
+
     fun accepted(connection: Int) {
         handshakes.find(connection)?.isAccepted = true
     }
@@ -103,7 +134,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         handshakes.complete(handshake)
         when {
             handshake === current -> use(handshake)
-            current == null || !current.isEstablished -> return handshake
+            current == null || !current.isEstablished || isOvertakenBy(handshake) -> return handshake
             handshake.station.slot == preferred && current.station.slot != preferred -> return handshake
             phase == Phase.OPEN -> closeUnused()
         }
@@ -160,7 +191,9 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
 
     /** Gives the station the full time to answer HELLO, from now. */
     fun restartTimeout() {
-        if (phase == Phase.ATTACHING) dueAt = roundUp(context.now + ATTACH_TIMEOUT + host.liveness.delay.allowance)
+        if (phase != Phase.ATTACHING) return
+        timeoutStarted = context.now
+        dueAt = roundUp(context.now + ATTACH_TIMEOUT + host.liveness.delay.allowance)
     }
 
     /** Handles STALE: an earlier run or another process used the epoch [highest]. */
@@ -257,12 +290,6 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         select(handshake)
         host.liveness.delay.addRoundTrip((handshake.duration ?: 0).toDouble() / ROUND_TRIPS)
         hello()
-    }
-
-    private fun closeUnused() {
-        handshakes.keep { it.station.slot == preferred && it.station.slot != station }
-        if (handshakes.unused.isEmpty()) preferred = null
-        select(current)
     }
 
     /** Sets the current connection, and closes those that are neither current nor unused. */

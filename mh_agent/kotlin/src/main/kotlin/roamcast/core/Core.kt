@@ -67,6 +67,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         private set
     private var exclusion: Exclusion? = null
     private val redelivery = Redelivery(host, attachment.last)
+    private val hurry = Hurry(host, attachment)
     private var isLeaving = false
 
     /** Whether the incarnation was replaced and has not had a session yet. */
@@ -100,13 +101,18 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
     /** The time at which to call [runTimers], or at which the status changes by itself. */
     val nextDeadline: Long
         get() {
-            val session = session ?: return minOf(attachment.nextDeadline, host.outbox.nextExpiry)
+            val session = session ?: return minOf(attachment.nextDeadline, host.outbox.nextExpiry, hurry.nextDeadline)
             val stalledAt = host.liveness.stalledAt
-            return minOf(session.nextDeadline, if (stalledAt > context.now) stalledAt else NEVER)
+            return minOf(session.nextDeadline, if (stalledAt > context.now) stalledAt else NEVER, hurry.nextDeadline)
         }
 
     fun runTimers() {
         host.expireUnsent()
+        runLinkTimers()
+        hurry.runTimers(session)
+    }
+
+    private fun runLinkTimers() {
         val session = session ?: return attachment.runTimers()
         val reason = host.liveness.checkTimeouts()
         when {
@@ -140,6 +146,11 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         attachment.abandonHandshakes()
         attachment.roaming.forgetFailures()
         attachment.startRound()
+    }
+
+    /** Tests the link, and replaces it within seconds if it is dead, because a drain has begun. */
+    fun hurry() {
+        if (attachment.phase != Phase.OFF && end == null) hurry.begin()
     }
 
     fun move(id: String) {
@@ -210,6 +221,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     fun established(connection: Int) {
         val better = attachment.established(connection) ?: return
+        if (session != null && attachment.isOvertakenBy(better)) recordLoss()
         closeSession()
         attachment.attempt(better)
     }
@@ -311,8 +323,11 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         return context.now - closed.openedAt
     }
 
-    private fun connectionOver(reason: String) {
+    private fun recordLoss() =
         host.liveness.pings.idle.connectionLost(attachment.station, context.now, host.liveness.idleTime)
+
+    private fun connectionOver(reason: String) {
+        recordLoss()
         if (!host.inbox.token.isValid || reason.startsWith(BAD_FRAME)) {
             sessionOver(reason)
         } else {
@@ -367,6 +382,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     private fun stop(phase: Phase, isPolite: Boolean = false) {
         closeSession()
+        hurry.stop()
         attachment.abandonHandshakes()
         attachment.stop(phase, isPolite)
     }

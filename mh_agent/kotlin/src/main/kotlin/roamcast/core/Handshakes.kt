@@ -40,7 +40,10 @@ internal class Handshakes(private val context: Context) {
         val patience = HANDSHAKE_TIMEOUT / 2
         val redial = (2 * lastDuration).coerceIn(REDIAL, patience)
         val recent = unused.find { it.station == station && it.age < (if (it.isAccepted) patience else redial) }
-        if (recent != null) return recent
+        return recent ?: open(station)
+    }
+
+    fun open(station: Station): Handshake {
         val handshake = Handshake(++opened, station, context.now)
         unused += handshake
         context.emit(Effect.Connect(handshake.connection, station))
@@ -52,9 +55,12 @@ internal class Handshakes(private val context: Context) {
         handshake.duration = lastDuration
     }
 
+    /** Gives up the connections that are too old. */
+    fun expire() = keep { it.age < HANDSHAKE_TIMEOUT }
+
     /** Gives up the connections that are too old, and returns an established one, if any. */
     fun ready(): Handshake? {
-        keep { it.age < HANDSHAKE_TIMEOUT }
+        expire()
         return unused.find { it.isEstablished }
     }
 

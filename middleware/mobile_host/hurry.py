@@ -1,0 +1,103 @@
+"""Find a working connection quickly, because a drain has begun and a push allows only a few seconds.
+
+Silence cannot tell a dead link from a slow one, so nothing is given up on suspicion. The agent dials a *spare*
+connection beside the silent one. A handshake needs more round trips than an answer, so the spare takes over if it is
+established first. Handshakes that are already running continue, and the first one to complete is used.
+"""
+
+from __future__ import annotations
+
+from roamcast.middleware.mobile_host.attachment import Attachment, Phase
+from roamcast.middleware.mobile_host.liveness import NEVER
+from roamcast.middleware.mobile_host.session import Session
+from roamcast.middleware.model.settings import MS, SECOND
+
+PERIOD = 8 * SECOND
+"""The time after the start of a drain in which spares are dialled."""
+PING_DELAY = 250 * MS
+"""The time in which a drain usually sends a PING of its own, which makes another one needless."""
+SILENCE = 4 * SECOND
+"""The time for which an answer may be missing. A fragment takes 3.3 s on the slowest supported link."""
+SILENCE_AFTER_WAIT = 6 * SECOND
+"""A station that cannot answer repeats WAIT every 5 s."""
+DIAL_INTERVAL = 3 * SECOND
+"""The time from a spare, or from any handshake that is still running, to the next spare."""
+
+
+class Hurry:
+    """The timers that all drains of an agent share. Times are monotonic microseconds."""
+
+    def __init__(self, attachment: Attachment, session: Session) -> None:
+        self._attachment = attachment
+        self._session = session
+        self._since = self._until = self._dialled_at = -NEVER
+        self._ping_at = NEVER
+        self._turn = 0
+        """The index of the next spare's station."""
+        self._has_spares = False
+
+    def begin(self) -> None:
+        """Start the period, or prolong the one that is running."""
+        now = self._session.now
+        if now > self._until:
+            self._since = now
+        self._until = now + PERIOD
+        self._ping_at = min(self._ping_at, now + PING_DELAY)
+        self._dialled_at = self._last_dial
+
+    def stop(self) -> None:
+        """End the period, because the agent has closed all connections."""
+        self._until, self._ping_at, self._has_spares = -NEVER, NEVER, False
+
+    def next_deadline(self) -> int:
+        """Return when to call `run_timers`; NEVER if no timer is running."""
+        return self._session.now if self._is_answered else min(self._ping_at, self._dial_at)
+
+    def run_timers(self) -> None:
+        """Close needless spares, test the session, and dial a spare if that is due."""
+        session = self._session
+        if self._is_answered:
+            self._has_spares = False
+            if session.is_open:
+                self._attachment.close_unused()
+        if session.now >= self._ping_at:
+            is_silent = session.liveness.received_at <= self._ping_at - PING_DELAY
+            self._ping_at = NEVER
+            if session.is_open and is_silent and not session.liveness.awaits_pong:
+                session.ping()
+        if session.now >= self._dial_at:
+            self._dial()
+
+    @property
+    def _is_answered(self) -> bool:
+        return self._has_spares and self._attachment.heard_at >= self._dialled_at
+
+    @property
+    def _last_dial(self) -> int:
+        return max(self._dialled_at, self._attachment.newest_dial)
+
+    @property
+    def _dial_at(self) -> int:
+        attachment, session = self._attachment, self._session
+        liveness = session.liveness
+        if session.now > self._until or (session.is_open and not liveness.awaits_pong):
+            return NEVER
+        at = max(self._since, self._last_dial + DIAL_INTERVAL, attachment.back_off_until)
+        if attachment.is_established:
+            asked_at = max(self._since, liveness.asked_at) if session.is_open else self._since
+            silence = SILENCE_AFTER_WAIT if attachment.heard_at < liveness.wait_until else SILENCE
+            at = max(at, asked_at + SILENCE, attachment.heard_at + silence)
+        return at if at <= self._until else NEVER
+
+    def _dial(self) -> None:
+        """Dial the stations in turn, beginning with that of the last session."""
+        attachment = self._attachment
+        if self._dialled_at <= max(self._since, attachment.heard_at if attachment.is_established else -NEVER):
+            self._turn = 0
+        stations = sorted(attachment.roaming.stations, key=lambda station: station[1] != attachment.last)
+        if attachment.phase is Phase.PAUSED:
+            attachment.start_round(attachment.last)
+        attachment.dial_spare(stations[self._turn % len(stations)])
+        self._turn += 1
+        self._dialled_at = self._session.now
+        self._has_spares = attachment.is_established

@@ -1,0 +1,139 @@
+"""A drain dials a spare connection beside a silent one, and gives nothing up on suspicion."""
+
+import pytest
+
+from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent
+from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import Ping, Pong, Replaced, Wait
+from roamcast.middleware.model.settings import MS, SECOND
+from tests.unit.middleware.mobile_host.test_slow_links import dial, report, status
+
+
+def attach(rig, handshake=10 * MS):
+    report(rig, first := dial(rig, AgentCore.start), "established", after=handshake)
+    rig.receive(rig.welcome())
+    rig.tick(AgentCore.probe, after=5 * SECOND)
+    rig.receive(Pong(0), after=handshake)
+    rig.tick(after=40 * SECOND)
+    return first
+
+
+def push(rig):
+    rig.tick(AgentCore.hurry, AgentCore.probe)
+
+
+def spares(rig, seconds):
+    """Run the timers for this long, and return the spares with the seconds after which they were dialled."""
+    start, found = rig.now, []
+    end = start + round(seconds * SECOND)
+    while rig.now < end:
+        rig.tick(after=max(0, min(rig.core.next_deadline() or end, end) - rig.now))
+        found += [((rig.now - start) / SECOND, effect) for effect in rig.of(Connect) if effect.is_spare]
+    return found
+
+
+def test_a_spare_replaces_a_session_that_stays_silent(rig):
+    first = attach(rig)
+    push(rig)
+    ((after, spare),) = spares(rig, 4.1)
+    assert (after, spare.slot, status(rig, "state")) == (4, 1, "open") and first.connection in spare.keep
+    report(rig, spare, "established")
+    (selected,) = rig.of(Connect)
+    assert (selected.connection, selected.is_spare, selected.keep) == (spare.connection, False, ())
+    rig.receive(rig.welcome())
+    assert status(rig, "state") == "open" and status(rig, "ping_idle") < 240
+
+
+def test_an_answer_closes_the_spare(rig):
+    first = attach(rig)
+    push(rig)
+    ((_, spare),) = spares(rig, 4.1)
+    rig.receive(Pong(0))
+    assert [(effect.connection, effect.keep) for effect in rig.of(Connect)] == [(first.connection, ())]
+    report(rig, spare, "established")
+    assert (status(rig, "state"), rig.epoch) == ("open", 1) and not spares(rig, 10)
+
+
+def test_the_next_spare_goes_to_another_station_and_the_period_ends(rig):
+    attach(rig, handshake=1_900 * MS)
+    push(rig)
+    assert [(after, spare.slot) for after, spare in spares(rig, 30)] == [(4, 1), (7, 2)]
+
+
+def test_a_drain_that_only_waits_for_its_messages_tests_the_link_too(rig):
+    attach(rig)
+    rig.submit()
+    rig.tick(AgentCore.hurry)
+    rig.tick(after=250 * MS)
+    assert rig.sent(Ping) and [after for after, _ in spares(rig, 5)] == [4]
+
+
+def test_an_answered_drain_causes_no_further_ping(rig):
+    attach(rig)
+    push(rig)
+    rig.receive(Pong(0), after=MS)
+    rig.tick(after=SECOND)
+    assert not rig.sent() and not spares(rig, 10)
+
+
+@pytest.mark.parametrize(("frame", "seconds"), [(Fragment(0, 1 << 20, b"x"), 3.9), (Wait("busy", 0, 0), 5.5)])
+def test_a_station_that_is_heard_gets_no_spare(rig, frame, seconds):
+    attach(rig)
+    for _ in range(5):
+        push(rig)
+        rig.receive(frame)
+        assert not spares(rig, seconds)
+    assert (status(rig, "state"), rig.epoch) == ("open", 1)
+
+
+def test_a_wait_delays_the_spare_by_at_most_two_seconds(rig):
+    attach(rig)
+    rig.receive(Wait("busy", 0, 0))
+    push(rig)
+    assert [after for after, _ in spares(rig, 8)] == [6]
+
+
+def test_calls_in_a_loop_dial_every_three_seconds_and_keep_the_first_handshake(rig):
+    rig.credential = rig.credential[:1]
+    rig.crash()
+    (first,) = rig.of(Connect)
+    rig.tick(lambda core: core.connection_changed(ConnectionEvent(first.connection, "pending", is_accepted=True)))
+    found = []
+    for _ in range(150):
+        push(rig)
+        found += spares(rig, 0.1)
+    assert len(found) == 5 and all(first.connection in spare.keep for _, spare in found)
+    report(rig, first, "established")
+    assert rig.of(Connect)[-1].connection == first.connection
+
+
+def test_a_drain_ends_a_pause_but_not_again_at_once(rig):
+    def refuse_round():
+        while status(rig, "state") == "attaching":
+            report(rig, rig.of(Connect)[-1], "failed", "refused")
+
+    rig.tick(AgentCore.start)
+    refuse_round()
+    push(rig)
+    assert rig.connects == [1]
+    refuse_round()
+    push(rig)
+    assert not rig.connects
+
+
+def test_a_drain_respects_the_pause_after_a_replacement(rig):
+    attach(rig)
+    rig.receive(Replaced(rig.epoch))
+    push(rig)
+    assert not spares(rig, 10) and status(rig, "state") == "paused"
+
+
+def test_suspending_ends_the_period(rig):
+    attach(rig)
+    push(rig)
+    rig.tick(AgentCore.suspend)
+    assert not spares(rig, 1) and status(rig, "state") == "off"
+    report(rig, dial(rig, AgentCore.resume), "established")
+    rig.receive(Wait("busy", 0, 0))
+    assert not spares(rig, 10)
