@@ -20,6 +20,10 @@ SILENCE = 4 * SECOND
 """The time for which an answer may be missing. A fragment takes 3.3 s on the slowest supported link."""
 SILENCE_AFTER_WAIT = 6 * SECOND
 """A station that cannot answer repeats WAIT every 5 s."""
+TRANSFER_GAPS = 4
+"""Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart."""
+QUEUEING_MAX = 6 * SECOND
+"""The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link."""
 DIAL_INTERVAL = 3 * SECOND
 """The time from a spare, or from any handshake that is still running, to the next spare."""
 
@@ -85,9 +89,18 @@ class Hurry:
         at = max(self._since, self._last_dial + DIAL_INTERVAL, attachment.back_off_until)
         if attachment.is_established:
             asked_at = max(self._since, liveness.asked_at) if session.is_open else self._since
-            silence = SILENCE_AFTER_WAIT if attachment.heard_at < liveness.wait_until else SILENCE
-            at = max(at, asked_at + SILENCE, attachment.heard_at + silence)
+            at = max(at, asked_at + SILENCE, attachment.heard_at + self._silence)
         return at if at <= self._until else NEVER
+
+    @property
+    def _silence(self) -> int:
+        """The time after the last frame from which the current connection is in doubt."""
+        liveness, heard_at, is_open = self._session.liveness, self._attachment.heard_at, self._session.is_open
+        transfer = TRANSFER_GAPS * liveness.delay.gap if is_open and liveness.is_transferring else 0
+        if heard_at < liveness.wait_until:
+            return SILENCE_AFTER_WAIT + transfer
+        queueing = min(heard_at - liveness.asked_at, QUEUEING_MAX) if is_open else 0
+        return SILENCE + max(transfer, queueing)
 
     def _dial(self) -> None:
         """Dial the stations in turn, beginning with that of the last session."""

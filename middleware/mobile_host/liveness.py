@@ -322,6 +322,11 @@ class Liveness:
         """Whether a PING is unanswered."""
         return self._ping_since != NEVER
 
+    @property
+    def is_transferring(self) -> bool:
+        """Whether a fragment has passed since the last PONG."""
+        return self._transferring
+
     def ping_due(self, now: int) -> bool:
         """Return whether to send a PING."""
         return now >= self._next_ping

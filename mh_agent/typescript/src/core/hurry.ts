@@ -20,6 +20,10 @@ const PING_DELAY = 250 * MS;
 const SILENCE = 4 * SECOND;
 /** A station that cannot answer repeats WAIT every 5 s. */
 const SILENCE_AFTER_WAIT = 6 * SECOND;
+/** Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart. */
+const TRANSFER_GAPS = 4;
+/** The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link. */
+const QUEUEING_MAX = 6 * SECOND;
 /** The time from a spare, or from any handshake that is still running, to the next spare. */
 const DIAL_INTERVAL = 3 * SECOND;
 
@@ -90,10 +94,19 @@ export class Hurry {
     let at = Math.max(this.since, this.lastDial + DIAL_INTERVAL, attachment.holdUntil);
     if (attachment.isEstablished) {
       const askedAt = isOpen ? Math.max(this.since, liveness.askedAt) : this.since;
-      const silence = attachment.heardAt < liveness.waitUntil ? SILENCE_AFTER_WAIT : SILENCE;
-      at = Math.max(at, askedAt + SILENCE, attachment.heardAt + silence);
+      at = Math.max(at, askedAt + SILENCE, attachment.heardAt + this.silence);
     }
     return at <= this.until ? at : NEVER;
+  }
+
+  /** The time after the last frame from which the current connection is in doubt. */
+  private get silence(): number {
+    const { liveness } = this.host;
+    const { heardAt, phase } = this.attachment;
+    const transfer = phase === "open" && liveness.isTransferring ? Math.ceil(TRANSFER_GAPS * liveness.delay.gap) : 0;
+    if (heardAt < liveness.waitUntil) return SILENCE_AFTER_WAIT + transfer;
+    const queueing = phase === "open" ? Math.min(heardAt - liveness.askedAt, QUEUEING_MAX) : 0;
+    return SILENCE + Math.max(transfer, queueing);
   }
 
   /** Dial the stations in turn, beginning with that of the last session. */

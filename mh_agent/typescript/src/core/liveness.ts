@@ -168,6 +168,11 @@ export class Liveness {
     return answersPings && this.since.data <= this.since.leave ? "no progress" : "no answer";
   }
 
+  /** Whether a fragment has passed since the last PONG. */
+  get isTransferring(): boolean {
+    return this.backoff.isTransferring;
+  }
+
   get awaitsPong(): boolean {
     return this.since.ping !== NEVER;
   }

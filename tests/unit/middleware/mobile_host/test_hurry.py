@@ -5,7 +5,7 @@ import pytest
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.host_frames import Ping, Pong, Replaced, Wait
+from roamcast.middleware.model.host_frames import Ping, Pong, Replaced, Uack, Wait
 from roamcast.middleware.model.settings import MS, SECOND
 from tests.unit.middleware.mobile_host.test_slow_links import dial, report, status
 
@@ -85,6 +85,27 @@ def test_a_station_that_is_heard_gets_no_spare(rig, frame, seconds):
         rig.receive(frame)
         assert not spares(rig, seconds)
     assert (status(rig, "state"), rig.epoch) == ("open", 1)
+
+
+@pytest.mark.parametrize(("gap", "expected"), [(MS, 4.004), (SECOND, 8)])
+def test_a_transfer_may_stall_for_four_more_gaps(rig, gap, expected):
+    attach(rig)
+    push(rig)
+    rig.receive(Fragment(0, 1 << 20, b"x"))
+    rig.receive(Fragment(1, 1 << 20, b"x"), after=gap)
+    start, found = rig.now, []
+    while not found:
+        push(rig)
+        found = spares(rig, 1)
+    assert (rig.now - start) / SECOND - 1 + found[0][0] == pytest.approx(expected)
+
+
+def test_a_ping_that_is_queued_behind_other_frames_gets_more_time(rig):
+    attach(rig)
+    rig.submit()
+    push(rig)
+    rig.receive(Uack(rig.epoch, 1, 1, 1), after=2 * SECOND)
+    assert [after for after, _ in spares(rig, 8)] == [6]
 
 
 def test_a_wait_delays_the_spare_by_at_most_two_seconds(rig):

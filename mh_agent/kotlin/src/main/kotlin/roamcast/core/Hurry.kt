@@ -12,6 +12,12 @@ private const val SILENCE = 4 * SECOND
 /** A station that cannot answer repeats WAIT every 5 s. */
 private const val SILENCE_AFTER_WAIT = 6 * SECOND
 
+/** Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart. */
+private const val TRANSFER_GAPS = 4
+
+/** The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link. */
+private const val QUEUEING_MAX = 6 * SECOND
+
 /** The time from a spare, or from any handshake that is still running, to the next spare. */
 private const val DIAL_INTERVAL = 3 * SECOND
 
@@ -46,10 +52,20 @@ internal class Hurry(private val host: Host, private val attachment: Attachment)
             var at = maxOf(since, lastDial + DIAL_INTERVAL, attachment.holdUntil)
             if (attachment.isEstablished) {
                 val askedAt = if (isOpen) maxOf(since, liveness.askedAt) else since
-                val silence = if (attachment.heardAt < liveness.waitUntil) SILENCE_AFTER_WAIT else SILENCE
                 at = maxOf(at, askedAt + SILENCE, attachment.heardAt + silence)
             }
             return if (at <= until) at else NEVER
+        }
+
+    /** The time after the last frame from which the current connection is in doubt. */
+    private val silence: Long
+        get() {
+            val liveness = host.liveness
+            val isOpen = attachment.phase == Phase.OPEN
+            val transfer = if (isOpen && liveness.isTransferring) roundUp(TRANSFER_GAPS * liveness.delay.gap) else 0
+            if (attachment.heardAt < liveness.waitUntil) return SILENCE_AFTER_WAIT + transfer
+            val queueing = if (isOpen) minOf(attachment.heardAt - liveness.askedAt, QUEUEING_MAX) else 0
+            return SILENCE + maxOf(transfer, queueing)
         }
 
     /** Starts the period, or prolongs the one that is running. */
