@@ -21,7 +21,7 @@ from tests.typescript import built
 ADAPTERS = Path(__file__).with_name("adapters")
 FEATURES = {
     *("failover", "fragments", "headers", "keys", "live", "lock", "presence", "receipts", "suspend", "topics", "ttl"),
-    *("wildcards", "hold", "idempotency", "ping-idle"),
+    *("wildcards", "hold", "idempotency", "ping-idle", "drain"),
 }
 """All that a complete agent offers. `relay` and `lock-wait` describe an agent, and add nothing to it."""
 OWN_AGENTS = {

@@ -10,6 +10,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Protocol
 
+import pytest
+
+from tests.conformance.processes import Process
 from tests.support.waiting import TIMEOUT_S, until
 
 Json = dict[str, Any]
@@ -129,6 +132,12 @@ class Host:
 
     def kill(self) -> None:
         self._adapter.kill()
+
+    def freeze(self, seconds: float) -> None:
+        """Stop the adapter for this long. Skip the test if the adapter is not a process."""
+        if not isinstance(self._adapter, Process):
+            pytest.skip("only a process can be frozen")
+        self._adapter.freeze(seconds)
 
     # ---- outcomes ----
 

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -75,6 +76,14 @@ class Process:
         with suppress(BrokenPipeError):  # the wait for the answer reports it
             self._commands.write(line + "\n")
             self._commands.flush()
+
+    def freeze(self, seconds: float) -> None:
+        """Stop the process for this long, as a phone stops an app in the background."""
+        os.kill(self._child.pid, signal.SIGSTOP)
+        try:
+            time.sleep(seconds)
+        finally:
+            os.kill(self._child.pid, signal.SIGCONT)
 
     def kill(self) -> None:
         if self._lines.closed:

@@ -10,7 +10,8 @@ from pathlib import Path
 from roamcast import mh_agent
 
 FEATURES = """
-failover fragments headers hold idempotency keys live lock ping-idle presence receipts suspend topics ttl wildcards
+drain failover fragments headers hold idempotency keys live lock ping-idle presence receipts suspend topics ttl
+wildcards
 """
 KINDS = {"Discontinuity": "discontinuity", "StateLost": "state-lost"}
 CODES = {
@@ -52,6 +53,9 @@ class Adapter:
         for line in sys.stdin:
             command = json.loads(line)
             id, do = command.pop("id"), command.pop("do")
+            if do in ("drain", "catch_up"):
+                threading.Thread(target=self.fetch, args=[id, do, command["timeout"]], daemon=True).start()
+                continue
             if "body" in command:
                 command["body"] = base64.b64decode(command["body"])
             try:
@@ -72,6 +76,8 @@ class Adapter:
                 credential, secret = fields["credential"], fields.get("secret_key")
                 options = {"state": self.state, "via": self.via, "acknowledge": "manual", "secret_key": secret}
                 self.agent = mh_agent.Agent(credential.encode(), ping_idle=fields.get("ping_idle"), **options)
+                if fields["acknowledge"] == "drain":
+                    return None
                 return threading.Thread(target=self.read, args=[fields["acknowledge"]], daemon=True).start()
             case "send":
                 return self.agent.send(fields.pop("to"), **fields)
@@ -96,13 +102,25 @@ class Adapter:
                 return {"receipts": [{"key": key_text(r.key), "state": r.state} for r in self.agent.receipts()]}
         return getattr(self.agent, do)(**fields)
 
+    def fetch(self, id, do, timeout):
+        if do == "catch_up":
+            say("done", id=id, complete=self.agent.catch_up(timeout))
+            return
+        for event in (drain := self.agent.drain(timeout)):
+            self.show(event)
+            event.ack()
+        say("done", id=id, complete=drain.complete)
+
+    def show(self, event):
+        self.events.append(event)
+        say("event", event=len(self.events) - 1, **describe(event))
+
     def read(self, acknowledge):
         with suppress(mh_agent.AgentClosed):
             try:
                 for event in self.agent:
                     is_held = not self.may_read.is_set()
-                    self.events.append(event)
-                    say("event", event=len(self.events) - 1, **describe(event))
+                    self.show(event)
                     if acknowledge == "auto":
                         event.ack()
                     if is_held:

@@ -1,6 +1,6 @@
 // The adapter of the TypeScript agent, for any platform. typescript_node.mjs and typescript_tab.html start it.
 const FEATURES =
-  "failover fragments headers hold idempotency keys live lock ping-idle presence " +
+  "drain failover fragments headers hold idempotency keys live lock ping-idle presence " +
   "receipts relay suspend topics ttl wildcards";
 
 const bytesOf = (base64) => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
@@ -15,8 +15,8 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
   const receipts = new Map();
   let agent, held, release;
 
-  async function read(acknowledge) {
-    for await (const event of agent) {
+  async function read(acknowledge, source = agent) {
+    for await (const event of source) {
       const pause = held;
       const { sender, own, mail, topic, retained, headers, redelivered, state, host, online } = event;
       say("event", {
@@ -46,6 +46,7 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
     },
     async open({ credential, secret_key: secretKey, ping_idle: pingIdle, acknowledge }) {
       agent = await roamcast.open(credential, { state, secretKey, pingIdle, acknowledge: "manual" });
+      if (acknowledge === "drain") return;
       read(acknowledge).catch((error) => say("ended", { code: error.reason ?? error.code, text: error.message }));
     },
     send: ({ to, body, ...options }, id) => sent(id, agent.send(to, bytesOf(body), options)),
@@ -66,6 +67,12 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
       const { state, station, problem } = agent.status;
       return { station: state === "open" ? station : null, problem };
     },
+    async drain({ timeout }) {
+      const drain = agent.drain({ timeout });
+      await read("auto", drain);
+      return { complete: drain.complete };
+    },
+    catch_up: async ({ timeout }) => ({ complete: await agent.catchUp({ timeout }) }),
     move: ({ station }) => agent.move(station),
     suspend: () => agent.suspend(),
     resume: () => agent.resume(),

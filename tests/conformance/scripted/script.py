@@ -147,9 +147,9 @@ class Script(ExitStack):
         self.callback(self.host.kill)
         return self.host
 
-    def open(self) -> Host:
-        """Open the host's agent, whose events the test must acknowledge."""
-        self.start().call("open", credential=self._credential, acknowledge="manual")
+    def open(self, acknowledge: str = "manual") -> Host:
+        """Open the host's agent. By default, the test must acknowledge its events."""
+        self.start().call("open", credential=self._credential, acknowledge=acknowledge)
         return self.host
 
     def crash(self) -> Host:

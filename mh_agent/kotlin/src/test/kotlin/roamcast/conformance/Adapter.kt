@@ -23,8 +23,9 @@ import roamcast.agent.Route
 import roamcast.agent.generateKeys
 import java.io.File
 import java.util.Base64
+import kotlin.time.Duration.Companion.seconds
 
-private const val FEATURES = "failover fragments headers hold idempotency keys live lock ping-idle presence " +
+private const val FEATURES = "drain failover fragments headers hold idempotency keys live lock ping-idle presence " +
     "receipts suspend topics ttl wildcards"
 
 /** The arguments are `[direct|relay] STATE`. */
@@ -64,6 +65,8 @@ private class Adapter(private val state: File, private val route: Route, private
         "receipt" -> fieldsOf(receiptFor(command))
         "receipts" -> mapOf("receipts" to agent.receipts().map(::fieldsOf))
         "status" -> status()
+        "drain" -> mapOf("complete" to agent.drain(command.getDouble("timeout").seconds, ::show))
+        "catch_up" -> mapOf("complete" to agent.catchUp(command.getDouble("timeout").seconds))
         else -> emptyMap<String, Any?>().also { control(command) }
     }
 
@@ -86,6 +89,7 @@ private class Adapter(private val state: File, private val route: Route, private
         val pingIdle = command.duration("ping_idle") ?: Options().pingIdle
         val options = Options(secretKey = command.text("secret_key"), route = route, pingIdle = pingIdle)
         agent = Agent.open(command.getString("credential"), state, options)
+        if (command.text("acknowledge") == "drain") return
         scope.launch {
             try {
                 if (command.text("acknowledge") == "auto") agent.receive(::show) else agent.events().collect(::show)
