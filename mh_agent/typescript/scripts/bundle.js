@@ -6,7 +6,9 @@ import { build, transform } from "esbuild";
 const manifest = JSON.parse(readFileSync("package.json", "utf8"));
 const common = { bundle: true, format: "esm", target: "es2022", logLevel: "warning" };
 
-await build({ ...common, entryPoints: ["src/browser.ts"], minify: true, outfile: "dist/roamcast.min.js" });
+// Fields that are only assigned need no declarations, which would add 1 % to the bundle.
+const tsconfigRaw = { compilerOptions: { useDefineForClassFields: false } };
+await build({ ...common, entryPoints: ["src/browser.ts"], minify: true, tsconfigRaw, outfile: "dist/roamcast.min.js" });
 
 // CommonJS, for Jest, which cannot load the dependencies either. The entry points must share their classes, and
 // esbuild splits only ES modules, so the chunks are converted afterwards.
