@@ -430,6 +430,8 @@ class AgentCore:
                 self._record_loss()
             self._close("no answer" if is_dead else "moved")
             self._attachment.attempt(better)
+            if is_dead:
+                self._hurry.spare_epoch = self._attachment.epoch
 
     def link_lost(self, reason: str) -> None:
         """Handle the loss of the current connection, or the failure to establish it."""

@@ -20,6 +20,8 @@ SILENCE = 4 * SECOND
 """The time for which an answer may be missing. A fragment takes 3.3 s on the slowest supported link."""
 SILENCE_AFTER_WAIT = 6 * SECOND
 """A station that cannot answer repeats WAIT every 5 s."""
+SILENCE_AFTER_SPARE = 10 * SECOND
+"""Applies to a spare's session until its first PONG, so that a mistake cannot restart a transfer again and again."""
 TRANSFER_GAPS = 4
 """Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart."""
 QUEUEING_MAX = 6 * SECOND
@@ -39,6 +41,8 @@ class Hurry:
         self._turn = 0
         """The index of the next spare's station."""
         self._has_spares = False
+        self.spare_epoch = -1
+        """The attempt with which a spare last replaced a session."""
 
     def begin(self) -> None:
         """Start the period, or prolong the one that is running."""
@@ -97,6 +101,8 @@ class Hurry:
         """The time after the last frame from which the current connection is in doubt."""
         liveness, heard_at, is_open = self._session.liveness, self._attachment.heard_at, self._session.is_open
         transfer = TRANSFER_GAPS * liveness.delay.gap if is_open and liveness.is_transferring else 0
+        if is_open and liveness.is_new and self._attachment.epoch == self.spare_epoch:
+            return SILENCE_AFTER_SPARE + transfer
         if heard_at < liveness.wait_until:
             return SILENCE_AFTER_WAIT + transfer
         queueing = min(heard_at - liveness.asked_at, QUEUEING_MAX) if is_open else 0

@@ -327,6 +327,11 @@ class Liveness:
         """Whether a fragment has passed since the last PONG."""
         return self._transferring
 
+    @property
+    def is_new(self) -> bool:
+        """Whether the session has had no PONG yet."""
+        return self._is_new
+
     def ping_due(self, now: int) -> bool:
         """Return whether to send a PING."""
         return now >= self._next_ping

@@ -261,10 +261,11 @@ def test_a_push_keeps_the_connection_while_the_handler_is_busy(scene):
 @pytest.mark.needs("fragments")
 @pytest.mark.parametrize("direction", ["down", "up"])
 def test_pushes_do_not_disturb_a_long_transfer_on_a_narrow_link(scene, seed, direction):
-    """A fragment takes 2.7 s, and the message 13 s."""
+    """The first fragment shows after 2.7 s. A relay passes it down in two messages, each as large as a fragment."""
     body = random.Random(seed).randbytes(10_000).hex()
     peer, host = scene.peer(), attached_for("catch_up", scene)
-    shape(links := links_of(scene, host), LinkProfile(up_bits_per_s=12_000, down_bits_per_s=12_000))
+    down_rate = 24_000 if "relay" in host.features else 12_000
+    shape(links := links_of(scene, host), LinkProfile(up_bits_per_s=12_000, down_bits_per_s=down_rate))
     before = dials(links)
     if direction == "down":
         send_all(peer, host, [body])

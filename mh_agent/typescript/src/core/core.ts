@@ -218,9 +218,11 @@ export class Core {
   established(connection: number): void {
     const better = this.attachment.established(connection);
     if (!better) return;
-    if (this.session && this.attachment.isOvertakenBy(better)) this.recordLoss();
+    const isDead = this.session !== null && this.attachment.isOvertakenBy(better);
+    if (isDead) this.recordLoss();
     this.closeSession();
     this.attachment.attempt(better);
+    if (isDead) this.hurrying.spareEpoch = this.attachment.epoch;
   }
 
   /** Handle the loss of a connection, or the failure to establish it. */

@@ -20,6 +20,8 @@ const PING_DELAY = 250 * MS;
 const SILENCE = 4 * SECOND;
 /** A station that cannot answer repeats WAIT every 5 s. */
 const SILENCE_AFTER_WAIT = 6 * SECOND;
+/** Applies to a spare's session until its first PONG, so that a mistake cannot restart a transfer again and again. */
+const SILENCE_AFTER_SPARE = 10 * SECOND;
 /** Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart. */
 const TRANSFER_GAPS = 4;
 /** The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link. */
@@ -29,6 +31,8 @@ const DIAL_INTERVAL = 3 * SECOND;
 
 /** The timers that all drains of an agent share. */
 export class Hurry {
+  /** The attempt with which a spare last replaced a session. */
+  spareEpoch = -1;
   private since = -NEVER;
   private until = -NEVER;
   private dialledAt = -NEVER;
@@ -102,8 +106,9 @@ export class Hurry {
   /** The time after the last frame from which the current connection is in doubt. */
   private get silence(): number {
     const { liveness } = this.host;
-    const { heardAt, phase } = this.attachment;
+    const { heardAt, phase, epoch } = this.attachment;
     const transfer = phase === "open" && liveness.isTransferring ? Math.ceil(TRANSFER_GAPS * liveness.delay.gap) : 0;
+    if (phase === "open" && liveness.isNew && epoch === this.spareEpoch) return SILENCE_AFTER_SPARE + transfer;
     if (heardAt < liveness.waitUntil) return SILENCE_AFTER_WAIT + transfer;
     const queueing = phase === "open" ? Math.min(heardAt - liveness.askedAt, QUEUEING_MAX) : 0;
     return SILENCE + Math.max(transfer, queueing);

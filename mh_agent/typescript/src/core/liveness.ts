@@ -173,6 +173,11 @@ export class Liveness {
     return this.backoff.isTransferring;
   }
 
+  /** Whether the session has had no PONG yet. */
+  get isNew(): boolean {
+    return this.backoff.isNew;
+  }
+
   get awaitsPong(): boolean {
     return this.since.ping !== NEVER;
   }

@@ -45,6 +45,19 @@ def test_a_spare_replaces_a_session_that_stays_silent(rig):
     assert status(rig, "state") == "open" and status(rig, "ping_idle") < 240
 
 
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_the_session_of_a_spare_is_replaced_quickly_only_after_a_pong(rig, is_answered):
+    attach(rig)
+    push(rig)
+    report(rig, spares(rig, 4.1)[0][1], "established")
+    rig.receive(rig.welcome())
+    if is_answered:
+        push(rig)
+        rig.receive(Pong(0))
+    push(rig)
+    assert bool(spares(rig, 8)) == is_answered
+
+
 def test_an_answer_closes_the_spare(rig):
     first = attach(rig)
     push(rig)

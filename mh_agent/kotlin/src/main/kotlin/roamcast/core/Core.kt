@@ -221,9 +221,11 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     fun established(connection: Int) {
         val better = attachment.established(connection) ?: return
-        if (session != null && attachment.isOvertakenBy(better)) recordLoss()
+        val isDead = session != null && attachment.isOvertakenBy(better)
+        if (isDead) recordLoss()
         closeSession()
         attachment.attempt(better)
+        if (isDead) hurry.spareEpoch = attachment.epoch
     }
 
     /** Handles the loss of a connection, or the failure to establish it. */

@@ -12,6 +12,9 @@ private const val SILENCE = 4 * SECOND
 /** A station that cannot answer repeats WAIT every 5 s. */
 private const val SILENCE_AFTER_WAIT = 6 * SECOND
 
+/** Applies to a spare's session until its first PONG, so that a mistake cannot restart a transfer again and again. */
+private const val SILENCE_AFTER_SPARE = 10 * SECOND
+
 /** Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart. */
 private const val TRANSFER_GAPS = 4
 
@@ -29,6 +32,8 @@ private const val DIAL_INTERVAL = 3 * SECOND
  * established first. Handshakes that are already running continue, and the first one to complete is used.
  */
 internal class Hurry(private val host: Host, private val attachment: Attachment) {
+    /** The attempt with which a spare last replaced a session. */
+    var spareEpoch = -1L
     private var since = -NEVER
     private var until = -NEVER
     private var dialledAt = -NEVER
@@ -63,6 +68,7 @@ internal class Hurry(private val host: Host, private val attachment: Attachment)
             val liveness = host.liveness
             val isOpen = attachment.phase == Phase.OPEN
             val transfer = if (isOpen && liveness.isTransferring) roundUp(TRANSFER_GAPS * liveness.delay.gap) else 0
+            if (isOpen && liveness.isNew && attachment.epoch == spareEpoch) return SILENCE_AFTER_SPARE + transfer
             if (attachment.heardAt < liveness.waitUntil) return SILENCE_AFTER_WAIT + transfer
             val queueing = if (isOpen) minOf(attachment.heardAt - liveness.askedAt, QUEUEING_MAX) else 0
             return SILENCE + maxOf(transfer, queueing)

@@ -202,6 +202,9 @@ internal class Liveness(private val context: Context, private val hasToken: () -
     /** Whether a fragment has passed since the last PONG. */
     val isTransferring: Boolean get() = backoff.isTransferring
 
+    /** Whether the session has had no PONG yet. */
+    val isNew: Boolean get() = backoff.isNew
+
     /** The time for which the connection had been idle before the first unanswered frame, or before now. */
     val idleTime: Double get() = maxOf(0.0, minOf(silentSince, context.now.toDouble()) - receivedAt)
 
