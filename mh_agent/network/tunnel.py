@@ -35,6 +35,8 @@ from roamcast.transport.url_secrets import shown
 from roamcast.transport.version import package_version
 from roamcast.transport.web_link import Close
 
+MESSAGE_BYTES: Final = 4_608
+"""A little more than a fragment. A relay forwards only whole messages, so larger ones would hide a slow upload."""
 NEXT_ADDRESS_S: Final = 0.25
 NAME_MISMATCHES: Final = (62, 64)
 """OpenSSL's codes for a certificate of another host name or IP address."""
@@ -177,7 +179,7 @@ class Tunnel:
 
     async def _upward(self, local: socket.socket, web: ClientConnection) -> None:
         with suppress(OSError, ConnectionClosed):
-            while data := await self._loop.sock_recv(local, web_link.UP_BYTES_MAX):
+            while data := await self._loop.sock_recv(local, MESSAGE_BYTES):
                 await web.send(data)
         await web.close()
 
