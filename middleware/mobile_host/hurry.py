@@ -15,7 +15,7 @@ from roamcast.middleware.model.settings import MS, SECOND
 PERIOD = 8 * SECOND
 """The time after the start of a drain in which spares are dialled."""
 PING_DELAY = 250 * MS
-"""The time in which a drain usually sends a PING of its own, which makes another one needless."""
+"""The time in which a drain usually sends a PING of its own, unless it is waiting for its outbox."""
 SILENCE = 4 * SECOND
 """The time for which an answer may be missing. A fragment takes 3.3 s on the slowest supported link."""
 SILENCE_AFTER_WAIT = 6 * SECOND
@@ -71,7 +71,7 @@ class Hurry:
         if session.now >= self._ping_at:
             is_silent = session.liveness.received_at <= self._ping_at - PING_DELAY
             self._ping_at = NEVER
-            if session.is_open and is_silent and not session.liveness.awaits_pong:
+            if session.is_open and (is_silent or len(session.outbox)) and not session.liveness.awaits_pong:
                 session.ping()
         if session.now >= self._dial_at:
             self._dial()
@@ -105,7 +105,7 @@ class Hurry:
             return SILENCE_AFTER_SPARE + transfer
         if heard_at < liveness.wait_until:
             return SILENCE_AFTER_WAIT + transfer
-        queueing = min(heard_at - liveness.asked_at, QUEUEING_MAX) if is_open else 0
+        queueing = min(heard_at - max(liveness.asked_at, liveness.restarted_at), QUEUEING_MAX) if is_open else 0
         return SILENCE + max(transfer, queueing)
 
     def _dial(self) -> None:

@@ -152,6 +152,8 @@ class Liveness:
         self._ping_sent = 0
         self.asked_at = 0
         """The time of the first PING after the last PONG. A freeze can add another."""
+        self.restarted_at = 0
+        """The end of the last freeze."""
         self._transferring = False
         """A fragment has passed since the last PONG."""
         self._is_new = False
@@ -313,7 +315,7 @@ class Liveness:
         """Restart all timeouts: the process was frozen, so the elapsed time is no evidence about the link."""
         self.progress(now, self._data_since != NEVER)
         self._extend(now, NEVER)
-        self.received_at = now
+        self.received_at = self.restarted_at = now
         self._transferring = self._is_new = self._new_session_failed = False
         self._backoff = 0
 

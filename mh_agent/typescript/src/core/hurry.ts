@@ -14,7 +14,7 @@ import { MS, NEVER, SECOND } from "./settings.js";
 
 /** The time after the start of a drain in which spares are dialled. */
 const PERIOD = 8 * SECOND;
-/** The time in which a drain usually sends a PING of its own, which makes another one needless. */
+/** The time in which a drain usually sends a PING of its own, unless it is waiting for its outbox. */
 const PING_DELAY = 250 * MS;
 /** The time for which an answer may be missing. A fragment takes 3.3 s on the slowest supported link. */
 const SILENCE = 4 * SECOND;
@@ -72,7 +72,7 @@ export class Hurry {
       if (session) this.attachment.closeUnused();
     }
     if (this.now >= this.pingAt) {
-      if (this.host.liveness.receivedAt <= this.pingAt - PING_DELAY) session?.probe();
+      if (this.host.liveness.receivedAt <= this.pingAt - PING_DELAY || this.host.outbox.size) session?.probe();
       this.pingAt = NEVER;
     }
     if (this.now >= this.dialAt) this.dial();
@@ -110,7 +110,8 @@ export class Hurry {
     const transfer = phase === "open" && liveness.isTransferring ? Math.ceil(TRANSFER_GAPS * liveness.delay.gap) : 0;
     if (phase === "open" && liveness.isNew && epoch === this.spareEpoch) return SILENCE_AFTER_SPARE + transfer;
     if (heardAt < liveness.waitUntil) return SILENCE_AFTER_WAIT + transfer;
-    const queueing = phase === "open" ? Math.min(heardAt - liveness.askedAt, QUEUEING_MAX) : 0;
+    const queuedAt = Math.max(liveness.askedAt, liveness.restartedAt);
+    const queueing = phase === "open" ? Math.min(heardAt - queuedAt, QUEUEING_MAX) : 0;
     return SILENCE + Math.max(transfer, queueing);
   }
 

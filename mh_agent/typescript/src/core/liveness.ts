@@ -53,6 +53,8 @@ export class Liveness {
   receivedAt = 0;
   /** The first PING after the last PONG. A freeze can add another. */
   askedAt = 0;
+  /** The end of the last freeze. */
+  restartedAt = 0;
   /** The start of each timeout, which progress moves forward; NEVER if no answer is outstanding. */
   private since = { ping: NEVER, data: NEVER, leave: NEVER };
   private lastPing: { at: number; timeout: number | undefined } = { at: 0, timeout: undefined };
@@ -154,7 +156,7 @@ export class Liveness {
   restart(): void {
     this.progress(this.since.data !== NEVER);
     this.extend(NEVER);
-    this.receivedAt = this.context.now;
+    this.receivedAt = this.restartedAt = this.context.now;
     this.backoff.ponged();
     this.backoff.extra = 0;
   }

@@ -171,3 +171,21 @@ def test_suspending_ends_the_period(rig):
     report(rig, dial(rig, AgentCore.resume), "established")
     rig.receive(Wait("busy", 0, 0))
     assert not spares(rig, 10)
+
+
+def test_a_freeze_does_not_count_as_time_behind_other_frames(rig):
+    attach(rig, handshake=250 * MS)
+    rig.tick(AgentCore.probe)
+    rig.receive(Pong(0), after=5 * SECOND)  # the allowance grows, so that no timeout ends the session first
+    rig.tick(AgentCore.probe)
+    rig.tick(AgentCore.hurry, AgentCore.probe, after=600 * SECOND)
+    assert [after for after, _ in spares(rig, 5)] == [4]
+
+
+def test_a_drain_tests_a_link_that_has_confirmed_only_some_of_its_messages(rig):
+    attach(rig)
+    rig.submit()
+    rig.submit()
+    rig.tick(AgentCore.hurry)
+    rig.receive(Uack(rig.epoch, 1, 1, 1), after=50 * MS)
+    assert [after for after, _ in spares(rig, 5)] == [4.2]

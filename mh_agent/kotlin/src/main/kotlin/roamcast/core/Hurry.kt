@@ -3,7 +3,7 @@ package roamcast.core
 /** The time after the start of a drain in which spares are dialled. */
 private const val PERIOD = 8 * SECOND
 
-/** The time in which a drain usually sends a PING of its own, which makes another one needless. */
+/** The time in which a drain usually sends a PING of its own, unless it is waiting for its outbox. */
 private const val PING_DELAY = 250 * MS
 
 /** The time for which an answer may be missing. A fragment takes 3.3 s on the slowest supported link. */
@@ -70,7 +70,8 @@ internal class Hurry(private val host: Host, private val attachment: Attachment)
             val transfer = if (isOpen && liveness.isTransferring) roundUp(TRANSFER_GAPS * liveness.delay.gap) else 0
             if (isOpen && liveness.isNew && attachment.epoch == spareEpoch) return SILENCE_AFTER_SPARE + transfer
             if (attachment.heardAt < liveness.waitUntil) return SILENCE_AFTER_WAIT + transfer
-            val queueing = if (isOpen) minOf(attachment.heardAt - liveness.askedAt, QUEUEING_MAX) else 0
+            val queuedAt = maxOf(liveness.askedAt, liveness.restartedAt)
+            val queueing = if (isOpen) minOf(attachment.heardAt - queuedAt, QUEUEING_MAX) else 0
             return SILENCE + maxOf(transfer, queueing)
         }
 
@@ -96,7 +97,7 @@ internal class Hurry(private val host: Host, private val attachment: Attachment)
             if (session != null) attachment.closeUnused()
         }
         if (now >= pingAt) {
-            if (host.liveness.receivedAt <= pingAt - PING_DELAY) session?.probe()
+            if (host.liveness.receivedAt <= pingAt - PING_DELAY || host.outbox.size > 0) session?.probe()
             pingAt = NEVER
         }
         if (now >= dialAt) dial()

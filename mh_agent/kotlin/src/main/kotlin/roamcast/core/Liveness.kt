@@ -87,6 +87,10 @@ internal class Liveness(private val context: Context, private val hasToken: () -
     /** The first PING after the last PONG. A freeze can add another. */
     var askedAt = 0L
         private set
+
+    /** The end of the last freeze. */
+    var restartedAt = 0L
+        private set
     private val ping = Timeout(context)
     private val data = Timeout(context)
     private val leave = Timeout(context)
@@ -185,6 +189,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
         progress(data.isRunning)
         timeouts.forEach { it.restartIfRunning() }
         receivedAt = context.now
+        restartedAt = context.now
         backoff.ponged()
         backoff.extra = 0.0
     }
