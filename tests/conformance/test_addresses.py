@@ -10,7 +10,6 @@ import shutil
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -26,14 +25,13 @@ from tests.conformance.host import Host, Launcher
 from tests.conformance.processes import Command, PythonAdapter
 from tests.conformance.scene import Scene, new_group, send_all
 from tests.conformance.test_kotlin import expect_problem
+from tests.conformance.test_push import PUSH_S
 from tests.support.bundles import node_command
 from tests.support.relays import RelayProcess
 from tests.support.tools import MOUNT_NAMESPACE, lacking
 from tests.support.waiting import until
 from tests.typescript import built
 
-PUSH_S = 8
-"""The time that an app has for a push."""
 NAME = "two-addresses.test"
 WORKING = "127.0.0.3"
 """The resolver would sort 127.0.0.1 before the silent address."""
@@ -85,7 +83,7 @@ def first_hop(host: Host) -> re.Pattern[str]:
     return re.compile(r'(?<="ws://)127[\d.:]+' if "relay" in host.features else r'(?<=" = "tcp://)127[\d.:]+')
 
 
-@pytest.mark.needs("suspend")
+@pytest.mark.needs("drain")
 @pytest.mark.in_ci("node", "kotlin-relay")
 @pytest.mark.parametrize("silent", [pytest.param("::1", marks=pytest.mark.long), "127.0.0.2"])
 def test_a_cold_start_gets_its_message_within_the_time_of_a_push(
@@ -100,9 +98,8 @@ def test_a_cold_start_gets_its_message_within_the_time_of_a_push(
         send_all(scene.peer("s1"), host, ["order"])
 
         host.call("open", credential=first_hop(host).sub(f"{NAME}:{port}", host.credential), acknowledge="auto")
-        opened_at = time.monotonic()
-        host.expect("message", body="order")
-        assert time.monotonic() - opened_at < PUSH_S
+        assert host.call("catch_up", timeout=PUSH_S)["complete"]
+        assert host.bodies_through("order") == ["order"]
         until(lambda: not requests_to(port), "the end of the request to the silent address", PUSH_S)
 
 

@@ -58,11 +58,6 @@ def shape(links: list[Proxy], profile: LinkProfile | None) -> None:
         link.shape(profile)
 
 
-def skip_in_browser(agent: str) -> None:
-    if agent == "chromium":
-        pytest.skip("a browser connects no further WebSocket to a relay while one is hanging")
-
-
 def open_for(form: str, host: Host, **options: float) -> None:
     host.call("open", credential=host.credential, acknowledge="drain" if form == "drain" else "auto", **options)
 
@@ -176,10 +171,8 @@ def test_a_push_to_the_asynchronous_python_agent_replaces_a_dead_connection(grou
 @pytest.mark.long
 @FORMS
 @pytest.mark.parametrize("where", ["first-hop", "station"])
-def test_a_push_overtakes_handshakes_that_hang(scene, agent, form, where):
+def test_a_push_overtakes_handshakes_that_hang(scene, form, where):
     """Through a relay, either the WebSocket's handshake hangs or the station's."""
-    if where == "first-hop":
-        skip_in_browser(agent)
     host = attached_for(form, scene)
     stations = [link for end in ("s1", "s2") for link in scene.group.links.select(host.name, end)]
     swallow(links := links_of(scene, host) if where == "first-hop" else stations)
@@ -193,12 +186,11 @@ def test_a_push_overtakes_handshakes_that_hang(scene, agent, form, where):
 @pytest.mark.long
 @FORMS
 @pytest.mark.parametrize("fault", ["hanging", "refused"])
-def test_a_push_joins_a_job_that_is_stuck(scene, agent, form, fault):
+def test_a_push_joins_a_job_that_is_stuck(scene, form, fault):
     """After 22 s the pauses are at their longest, or the agent has just renewed its hanging handshakes."""
     peer, host = scene.peer(), attached_for(form, scene)
     links = links_of(scene, host)
     if fault == "hanging":
-        skip_in_browser(agent)
         swallow(links)
         host.call("network_changed")
     else:

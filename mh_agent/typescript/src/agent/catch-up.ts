@@ -41,6 +41,7 @@ export class CatchUp {
     private readonly isPassive: boolean,
   ) {
     driver.run((core) => core.hurry());
+    driver.links.hurry();
     this.isFlushed = flushCondition(driver);
     this.limit = new TimeLimit(driver, timeout);
     this.prober = new Timer(driver.timers);

@@ -12,6 +12,8 @@ const PATIENCE_MS = 4000;
 const GROWTH = 3;
 /** Just below the core's limit for a handshake. */
 const PATIENCE_MS_MAX = 39_000;
+/** Long enough for the patience to grow to its maximum, so that repeated drains cannot starve a slow link. */
+const HURRY_INTERVAL_MS = 60_000;
 
 interface Dial {
   started: number;
@@ -23,6 +25,7 @@ export class DialQueue {
   /** The time since which the first dial has had its turn. */
   private since = 0;
   private patience = PATIENCE_MS;
+  private hurriedAt = -HURRY_INTERVAL_MS;
   private readonly timer: Timer;
 
   constructor(timers: Timers) {
@@ -42,6 +45,14 @@ export class DialQueue {
       this.dials = this.dials.filter((one) => one !== dial);
       this.watch();
     };
+  }
+
+  /** Return to the shortest patience, because a drain has begun and a push cannot wait for a socket that hangs. */
+  hurry(): void {
+    if (this.patience === PATIENCE_MS || performance.now() < this.hurriedAt + HURRY_INTERVAL_MS) return;
+    this.hurriedAt = performance.now();
+    this.patience = PATIENCE_MS;
+    this.watch();
   }
 
   private setPatience(milliseconds: number): void {

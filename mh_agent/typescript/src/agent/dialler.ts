@@ -7,7 +7,7 @@ import { DialQueue } from "./dial-queue.js";
 import type { Platform, Services } from "./platform.js";
 
 export class Dialler {
-  private readonly queues = new Map<string, DialQueue>();
+  readonly queues = new Map<string, DialQueue>();
   /** By the station's key, a client whose socket never opened. */
   private readonly spares = new Map<string, CurveClient>();
 

@@ -42,7 +42,7 @@ export class Driver {
     readonly core: Core,
     private readonly clock: DeviceClock,
     private readonly store: Store,
-    private readonly links: Links,
+    readonly links: Links,
     readonly timers: Timers,
   ) {
     this.timer = new Timer(timers);

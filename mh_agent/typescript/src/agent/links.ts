@@ -86,6 +86,10 @@ export class Links {
     race.advance();
   }
 
+  hurry(): void {
+    for (const queue of this.dialler.queues.values()) queue.hurry();
+  }
+
   send(number: number, frame: UpFrame): void {
     this.races.get(number)?.winner?.send(frame);
   }
