@@ -66,7 +66,7 @@ class RacingHost(HostNode):
         if effect.connection not in self._connections:
             self._connections[effect.connection] = self._radio.connect(self, self._stations[effect.slot])
             self._trace.note("connect", self.name, effect.slot, self._connections[effect.connection].number)
-        if self.connection is not self._connections[effect.connection]:
+        if not effect.is_spare and self.connection is not self._connections[effect.connection]:
             self._end_silence()
             self.connection = self._connections[effect.connection]
             self._queued.clear()

@@ -1,7 +1,8 @@
 """Run one seed of the scenario `networks`.
 
 A phone on a shaped link exchanges messages with a server on a fast one. Besides exactly-once and causal order, the run
-checks time: to attach, to transfer, to notice a dead link and to skip a dead station. It ends with random faults.
+checks time: to attach, to transfer, to notice a dead link and to skip a dead station. It ends with random faults, and
+with pushes whose drains meet dead and working links.
 
 A working link must never be dropped. With failover, the exception is a stall that outlasts the shorter timeout of a
 host with a token.
@@ -41,6 +42,11 @@ NOTICE_DEAD_LINK = 31 * SECOND
 IDLE_TIME = 20 * SECOND
 """The time after each transfer for which the session must also last."""
 FAULTS = 12
+PUSHES = 4
+PUSH_TIME = 8 * SECOND
+PUSH_ROUND_TRIP_MAX = 400 * MS
+PUSH_RATE_MIN = 20_000
+"""On a link with a longer round trip or fewer bits per second, the time of a push may not suffice to attach again."""
 FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_bytes_per_s=1 << 60)
 """2 s to attach and 10 s for an answer, whatever the delay and whatever arrives meanwhile."""
 
@@ -97,6 +103,9 @@ class NetworkSimulation(Run[NetworkOptions]):
         self._fetch_backlog()
         self._lose_link_and_station()
         self._random_faults()
+        if not options.fixed_timeouts:
+            self._pushes()
+        self.checker.finish([self.phone.name, self.server.name])
 
     def counts(self) -> dict[str, int]:
         """Return the activity counters."""
@@ -167,7 +176,32 @@ class NetworkSimulation(Run[NetworkOptions]):
             self.advance_by(rng.randint(0, 8 * self._round_trip + 3 * SECOND))
         self.radio.mute.clear()
         self._expect("not delivered", 1_200 * SECOND, self._delivered)
-        self.checker.finish([phone.name, self.server.name])
+
+    def _pushes(self) -> None:
+        """Begin a drain on a link that has died while idle, and then in the middle of handshakes and transfers."""
+        rng = stream(self._seed, "pushes")
+        phone = self.phone
+        self._expect("no attachment", 600 * SECOND, lambda: self._status()["state"] == "open")
+        self.advance_by(IDLE_TIME)
+        self._drop_link()
+        self._send(self.server, phone, 1, 20)
+        phone.act(AgentCore.hurry)
+        if self._round_trip <= PUSH_ROUND_TRIP_MAX and self._slower_rate >= PUSH_RATE_MIN and not self.options.stall:
+            self._expect("push too slow", PUSH_TIME, self._delivered)
+        for _ in range(PUSHES):
+            self._send(self.server, phone, 1, rng.choice((20, 10_000)))
+            self._send(phone, self.server, 1, rng.choice((20, 10_000)))
+            self.advance_by(rng.randint(0, 4 * self._round_trip))
+            if rng.random() < 0.5:
+                self._drop_link()
+            phone.act(AgentCore.hurry)
+            self.advance_by(rng.randint(0, 8 * self._round_trip + PUSH_TIME))
+        self._expect("not delivered", 1_200 * SECOND, self._delivered)
+
+    def _drop_link(self) -> None:
+        """End the phone's connection without telling the phone."""
+        if self.phone.connection is not None:
+            self.radio.close(self.phone.connection)
 
     # ---- expectations ----
 
