@@ -222,6 +222,15 @@ def test_a_notification_that_is_dismissed_after_a_kill_does_not_come_back(office
     assert (phone.alerts(), phone.showing()) == (["one"], [])
 
 
+def test_a_kill_during_the_sign_out_leaves_no_notification(office, phone, name):
+    office.assign(name, "private")
+    assert phone.push()
+    assert phone.showing() == ["private"]
+    phone.start("sign-out", fatal_step=2)
+    assert phone.process.wait(60) == KILLED
+    assert "account" not in phone.files() and phone.showing() == []
+
+
 @pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
 def test_the_next_user_inherits_nothing(office, phone, name, is_online):
     office.assign(name, "private")

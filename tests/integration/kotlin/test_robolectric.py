@@ -62,6 +62,9 @@ class Controls:
             for count in ("accepted", "connections")
         ]
 
+    def revoke(self, name):
+        self._group.admin.hosts.revoke(name)
+
     def mail(self, name):
         receipt = self._stranger.send(name, "")
         assert self._stranger.flush(60)

@@ -102,6 +102,15 @@ class AppTest {
         assertTrue(phone.job.isPersisted && !phone.job.isExpedited)
     }
 
+    @Test
+    fun `the job is not repeated for a host that was revoked`() {
+        val name = phone.signIn()
+        phone.push()
+        Office.revoke(name)
+        phone.until("the app tells the user") { phone.texts.any { "revoked" in it } }
+        repeat(3) { assertTrue(phone.runJob()) }
+    }
+
     /** Robolectric enforces no permissions, whereas Android throws if one of the first three is missing. */
     @Test
     fun `the app declares its permissions, and asks to notify`() {

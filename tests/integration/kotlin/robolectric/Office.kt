@@ -24,6 +24,8 @@ object Office {
 
     fun isConnected(name: String) = call("connections", name)[1].toInt() > 0
 
+    fun revoke(name: String) = call("revoke", name)
+
     fun hasLeft(name: String) = call("mail", name) == listOf("refused")
 
     private fun call(vararg words: String): List<String> {

@@ -24,8 +24,9 @@ class AndroidNotifier(private val context: Context) : Notifier {
     private val manager = context.getSystemService(NotificationManager::class.java)
 
     override fun show(order: Order): Boolean {
-        if (!manager.areNotificationsEnabled()) return false
         manager.createNotificationChannel(NotificationChannel(CHANNEL, "Orders", NotificationManager.IMPORTANCE_HIGH))
+        val isBlocked = manager.getNotificationChannel(CHANNEL).importance == NotificationManager.IMPORTANCE_NONE
+        if (isBlocked || !manager.areNotificationsEnabled()) return false
         val newestFirst = manager.activeNotifications.filter { it.id == ID }.sortedByDescending { it.postTime }
         for (old in newestFirst.drop(SHOWN_MAX - 1)) manager.cancel(old.tag, ID)
         manager.notify("${order.key}", ID, notificationOf(order))

@@ -79,8 +79,8 @@ class MainActivity : Activity() {
     }
 
     private fun answer(order: MessageKey, state: String) = app.scope.launch {
+        scheduleSync(app) // This comes first, in case of a kill. The job starts on this thread, and so runs afterwards.
         app.courier.answer(order, state)
-        scheduleSync(app)
     }
 
     private fun confirmSignOut() {

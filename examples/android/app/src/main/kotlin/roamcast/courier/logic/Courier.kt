@@ -21,7 +21,6 @@ import kotlinx.coroutines.sync.withLock
 import kotlinx.coroutines.withContext
 import kotlinx.coroutines.withTimeoutOrNull
 import roamcast.agent.Agent
-import roamcast.agent.AgentEndedException
 import roamcast.agent.MessageKey
 import roamcast.agent.Options
 import roamcast.agent.RoamcastException
@@ -84,11 +83,15 @@ class Courier(
     }
 
     /** Receives and sends what is waiting. Returns false if it should be tried again. */
-    suspend fun sync(timeout: Duration): Boolean = try {
-        val isAllQueued = perform { open()?.announceOrders() }
-        shift?.agent?.catchUp(timeout) != false && isAllQueued // A full outbox must still be sent.
-    } catch (error: RoamcastException) {
-        error is AgentEndedException
+    suspend fun sync(timeout: Duration): Boolean {
+        val isAllQueued = perform { open()?.announceOrders() } // A full outbox fails this, and must still be sent.
+        val agent = shift?.agent ?: return isAllQueued
+        val isCaughtUp = try {
+            agent.catchUp(timeout)
+        } catch (_: RoamcastException) {
+            false
+        }
+        return (isCaughtUp && isAllQueued) || agent.status.value.ended != null
     }
 
     fun networkChanged() {
@@ -96,7 +99,8 @@ class Courier(
     }
 
     suspend fun signOut() = perform {
-        account.erase() // This comes first, so that the next start erases the rest after a kill.
+        notifier.cancelAll()
+        account.erase() // After a kill from here on, the next start erases the rest.
         runCatching {
             withTimeoutOrNull(5.seconds) { shift?.agent?.run { if (flush()) leave() } }
         }
