@@ -75,7 +75,7 @@ async function inBrowser(t: TestContext, secondsAt: (now: number) => number) {
     isAccepted = false;
     return time.pass(200, () => isAccepted);
   };
-  return { agent, untilAccepted };
+  return { agent, time, untilAccepted, isAccepted: () => isAccepted };
 }
 
 for (const [gap, limit] of [
@@ -99,6 +99,24 @@ for (const [seconds, delay] of [
     await agent.suspend();
     agent.resume();
     assert.equal(await untilAccepted(), seconds);
+  });
+}
+
+test("in a browser, a drain passes a socket that hangs within 5 s, although the patience has grown", async (t) => {
+  const { agent, time, untilAccepted } = await inBrowser(t, (now) => (now < 20 ? 1000 : 0.1));
+  await time.pass(20);
+  void agent.catchUp({ timeout: 8 });
+  assert.ok((await untilAccepted()) < 5);
+});
+
+for (const seconds of [9, 35]) {
+  test(`in a browser, a dial of ${seconds} s gets through a drain every second`, async (t) => {
+    const { agent, time, isAccepted } = await inBrowser(t, () => seconds);
+    for (let drains = 0; drains < 120 && !isAccepted(); drains++) {
+      void agent.catchUp({ timeout: 1 });
+      await time.pass(1);
+    }
+    assert.ok(isAccepted());
   });
 }
 

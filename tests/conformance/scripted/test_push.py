@@ -80,6 +80,9 @@ def test_a_push_keeps_a_connection_whose_answer_came_while_the_process_was_froze
     session.connection.is_silent = False
     answer = threading.Timer(1, session.send, [frames.Pong(session.position, reading=station_clock())])
     answer.start()
-    host.freeze(6)
+    try:
+        host.freeze(6)
+    finally:
+        answer.cancel()  # a browser skips the test here
     assert host.answer(push)["complete"]
     assert not session.is_abandoned
