@@ -36,11 +36,12 @@ VERSION = re.findall(r"gradle-([\d.]+)-bin", WRAPPER.read_text())[0]
 def run(project: Path, *arguments: str) -> str:
     """Run Gradle in a project, with the agent as its only artifact in `mavenLocal()`. See `jvm.run`."""
     need_tools()
+    [memory] = re.findall(r"org\.gradle\.jvmargs=(.*)", (project / "gradle.properties").read_text())
     options = [
         "--no-daemon",
         "--console=plain",
         f"-Dmaven.repo.local={_repository()}",
-        f"-Dorg.gradle.jvmargs=-Xmx3g -XX:MaxMetaspaceSize=1g {' '.join(jvm.SHORT_LIVED)}",
+        f"-Dorg.gradle.jvmargs={memory} {' '.join(jvm.SHORT_LIVED)}",
         "-Pkotlin.compiler.execution.strategy=in-process",
         "-Pandroid.builder.sdkDownload=false",
     ]

@@ -53,5 +53,6 @@ def test_the_guides_app_builds_beside_any_bouncy_castle_or_none(tmp_path):
             script.write(f'android.buildTypes.create("{name}")\n')
             script.writelines(f'dependencies.add("{name}Implementation", "{each}")\n' for each in libraries)
     checks = ["check{}DuplicateClasses", "merge{}JavaResource"]  # the tasks in which two libraries can clash
-    gradle.run(project, "assembleDebug", *(task.format(name.capitalize()) for name in NEIGHBOURS for task in checks))
+    tasks = [task.format(name.capitalize()) for name in NEIGHBOURS for task in checks]
+    gradle.run(project, "assembleDebug", "assembleRelease", *tasks)
     tool("apksigner", "verify", project / "app/build/outputs/apk/debug/app-debug.apk")

@@ -20,6 +20,7 @@ from tests.integration.kotlin.android_example import (
 from tests.support import android_api, gradle
 from tests.support.kotlin import built
 
+LANGUAGES = "(?:kotlin|kts|properties|xml)"
 INSTALL, RUN = (code for _, code in blocks("sh"))
 OUTPUT = blocks("text")[0][1].splitlines()
 
@@ -27,8 +28,8 @@ OUTPUT = blocks("text")[0][1].splitlines()
 @pytest.mark.quick
 def test_every_listing_is_a_whole_file():
     """The tests build a project from the listings that have a path, and so would miss any other."""
-    titles = [title for title, _ in blocks("(?:kotlin|kts|xml)")]
-    assert all(titles) and len(set(titles)) == len(re.findall("```(?:kotlin|kts|xml)", GUIDE))
+    titles = [title for title, _ in blocks(LANGUAGES)]
+    assert all(titles) and len(set(titles)) == len(re.findall(f"```{LANGUAGES}", GUIDE))
 
 
 @pytest.mark.quick

@@ -13,7 +13,8 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import kotlin.time.Duration.Companion.seconds
 
-private const val JOB_ID = 1
+/** Choose an id that no other job of your app has, and that WorkManager does not use. */
+private const val JOB_ID = 1_000_000_001
 
 /** Call this on the worker thread of your push service, such as in Firebase's `onMessageReceived`. */
 fun onPush(context: Context) {
