@@ -35,11 +35,12 @@ jobs:
       - name: Full tier
         if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: sudo env "PATH=$PATH" bash .ci/run
-      - name: Container tools
+      - name: Container and Android tools
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: |
           sudo apt-get update
           sudo apt-get install -y podman netavark aardvark-dns catatonit debootstrap debian-archive-keyring
+          sudo apt-get install -y aapt apksigner zipalign
           sudo ln -sf /usr/libexec/docker/cli-plugins/docker-compose /usr/local/bin/docker-compose
       - name: Long tier
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
