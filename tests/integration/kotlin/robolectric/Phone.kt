@@ -104,7 +104,8 @@ class Phone : ExternalResource() {
 
     fun signOut() {
         find("Sign out").performClick()
-        ShadowAlertDialog.getLatestAlertDialog()?.getButton(AlertDialog.BUTTON_POSITIVE)?.performClick()
+        until("the question") { ShadowAlertDialog.getLatestAlertDialog() != null }
+        ShadowAlertDialog.getLatestAlertDialog().getButton(AlertDialog.BUTTON_POSITIVE).performClick()
     }
 
     /** Accepts the only order. The example has a button for that, and the guide's app has a list. */
