@@ -22,9 +22,25 @@ ASM = "org.ow2.asm:asm-tree:9.8"
 STUBS = Path(__file__).with_name("AndroidStubs.java")
 API_LEVEL = 36
 BUILD_TOOLS = "36.0.0"
-UNUSED_TOOLS = """aapt aapt2 aidl dexdump split-select zipalign llvm-rs-cc bcc_compat lld lld-bin/lld
-arm-linux-androideabi-ld aarch64-linux-android-ld i686-linux-android-ld x86_64-linux-android-ld mipsel-linux-android-ld
-renderscript/include/.keep renderscript/clang-include/.keep""".split()  # noqa: SIM905
+UNUSED_TOOLS = (
+    "aapt",
+    "aapt2",
+    "aidl",
+    "dexdump",
+    "split-select",
+    "zipalign",
+    "llvm-rs-cc",
+    "bcc_compat",
+    "lld",
+    "lld-bin/lld",
+    "arm-linux-androideabi-ld",
+    "aarch64-linux-android-ld",
+    "i686-linux-android-ld",
+    "x86_64-linux-android-ld",
+    "mipsel-linux-android-ld",
+    "renderscript/include/.keep",
+    "renderscript/clang-include/.keep",
+)
 """The plugin checks that these build tools exist, but runs none of them."""
 JDK_VERSION_MIN = 21
 """Robolectric needs this for API level 36."""
