@@ -47,7 +47,7 @@ def test_a_push_replaces_a_connection_that_died_after_a_wait(script, during):
     if during == "session":
         script.accept().send(WAIT)
     script.wait(lambda: script.attempts, "a HELLO")
-    time.sleep(2)
+    time.sleep(2)  # a spare is due 6 s after the last WAIT, which is then 4 s into the push
     assert_push_attaches_again(script)
 
 

@@ -13,7 +13,7 @@ from tests.conformance.host import Refusal
 from tests.conformance.processes import Command
 from tests.conformance.scene import Scene
 from tests.support import android_api
-from tests.support.kotlin import built
+from tests.support.kotlin import built, junit
 
 pytestmark = pytest.mark.long
 ADAPTER = "roamcast.conformance.AdapterKt"
@@ -61,9 +61,19 @@ def test_the_agent_cannot_reach_the_parts_of_its_libraries_that_android_lacks(sh
     assert "bouncycastle.jce.provider" not in shrunk[1] and "bouncycastle.x509" not in shrunk[1]
 
 
-def test_an_app_may_upgrade_okhttp_and_coroutines(tmp_path):
+@pytest.fixture(scope="module")
+def upgraded():
+    """The class path of the tests, with OkHttp 5 and newer coroutines."""
     rest = [each for each in built().tests if not each.name.startswith(("okhttp", "okio", "kotlinx-coroutines"))]
-    assert_delivers([*rest, *jvm.resolve(*NEWER_LIBRARIES)], "relay", tmp_path)
+    return [*rest, *jvm.resolve(*NEWER_LIBRARIES)]
+
+
+def test_an_app_may_upgrade_okhttp_and_coroutines(upgraded, tmp_path):
+    assert_delivers(upgraded, "relay", tmp_path)
+
+
+def test_addresses_race_and_no_hook_crashes_a_thread_with_okhttp_5(upgraded):
+    junit("--select-class=roamcast.link.RelayLinkTest", tests=upgraded)
 
 
 def test_an_app_may_have_an_old_bouncy_castle(tmp_path):
