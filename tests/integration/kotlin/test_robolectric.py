@@ -65,8 +65,8 @@ class Controls:
     def revoke(self, name):
         self._group.admin.hosts.revoke(name)
 
-    def mail(self, name):
-        receipt = self._stranger.send(name, "")
+    def forge(self, name):
+        receipt = self._stranger.send(name, "forged", headers={"type": "job"})
         assert self._stranger.flush(60)
         return [receipt.state]
 

@@ -103,6 +103,15 @@ class AppTest {
     }
 
     @Test
+    fun `an order from a stranger is not announced, and blocks nothing`() {
+        val name = phone.signInAndLeave()
+        assertEquals("stored", Office.forge(name))
+        Office.assign(name, "real")
+        phone.push()
+        assertEquals(listOf("real"), Shade.alerts)
+    }
+
+    @Test
     fun `the job is not repeated for a host that was revoked`() {
         val name = phone.signIn()
         phone.push()

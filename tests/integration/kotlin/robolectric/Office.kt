@@ -26,7 +26,10 @@ object Office {
 
     fun revoke(name: String) = call("revoke", name)
 
-    fun hasLeft(name: String) = call("mail", name) == listOf("refused")
+    /** Has a stranger send the host an order, and returns the state of its receipt. */
+    fun forge(name: String) = call("forge", name).single()
+
+    fun hasLeft(name: String) = forge(name) == "refused"
 
     private fun call(vararg words: String): List<String> {
         val connection = URI(System.getProperty("office")).toURL().openConnection()
