@@ -4,7 +4,7 @@ import { secureRandomBytes } from "./agent/platform.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { IndexedDbStore } from "./platform/indexeddb-store.js";
 
-export { type BrowserClientOptions, createClient } from "./client/browser.js";
+export { type BrowserClientOptions, createAuth, createClient } from "./client/browser.js";
 export * from "./index.js";
 
 export interface BrowserOptions extends AgentOptions {

@@ -10,9 +10,12 @@ export type { Platform, ServiceOptions, Socket, Store } from "./agent/platform.j
 export type { Receipt } from "./agent/receipts.js";
 export type { Status } from "./agent/status.js";
 export type { Timers } from "./agent/timers.js";
+export type { UnsentMessage } from "./agent/unsent.js";
 export type { WaitOptions } from "./agent/waiting.js";
-export type { Client, SignOutOptions } from "./client/client.js";
-export type { EventHandler } from "./client/handlers.js";
+export type { Auth, AuthOptions } from "./auth/auth.js";
+export type { AuthStatus, Login } from "./auth/status.js";
+export type { Client, RequestOptions, SignOutOptions } from "./client/client.js";
+export type { BatchHandler, EventHandler } from "./client/handlers.js";
 export type { Adoption, ClientOptions, EnrolRequest } from "./client/options.js";
 export type { ClientEvent, ClientMessage, ClientReceipt, ClientStatus } from "./client/snapshots.js";
 export type { ReceiptState } from "./core/context.js";

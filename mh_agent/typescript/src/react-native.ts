@@ -5,7 +5,7 @@ import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { type Database, SqliteStore } from "./platform/sqlite-store.js";
 
-export { createClient, type ReactNativeClientOptions } from "./client/react-native.js";
+export { createAuth, createClient, type ReactNativeClientOptions } from "./client/react-native.js";
 export * from "./index.js";
 export type { Database };
 

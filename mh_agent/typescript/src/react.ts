@@ -1,9 +1,34 @@
 /** React hooks for a client of any platform. */
 
 import { useCallback, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from "react";
+import { UNKNOWN } from "./auth/status.js";
 import { SavedView } from "./client/saved-view.js";
 import { STARTING } from "./client/snapshots.js";
-import type { Client, ClientEvent, ClientReceipt, ClientStatus, EventHandler, MessageKey } from "./index.js";
+import type {
+  Auth,
+  AuthStatus,
+  BatchHandler,
+  Client,
+  ClientEvent,
+  ClientReceipt,
+  ClientStatus,
+  EventHandler,
+  Login,
+  MessageKey,
+  UnsentMessage,
+} from "./index.js";
+
+const NONE: readonly UnsentMessage[] = [];
+
+/** Return who is signed in, with that user's client, and render again when it changes. */
+export function useAuth<L extends Login>(auth: Auth<L>): AuthStatus<L> {
+  const subscribe = useCallback((changed: () => void) => auth.onStatus(changed), [auth]);
+  return useSyncExternalStore<AuthStatus<L>>(
+    subscribe,
+    () => auth.status,
+    () => UNKNOWN,
+  );
+}
 
 /** Return the client's status, and render again when it changes. */
 export function useStatus(client: Client): ClientStatus {
@@ -19,6 +44,27 @@ export function useStatus(client: Client): ClientStatus {
 export function useEvents(client: Client, handler: EventHandler): void {
   const latest = useLatest(client, handler);
   useEffect(() => client.onEvent((event, context) => latest.current(event, context)), [client, latest]);
+}
+
+/** Save batches of events while the component is mounted, as with `client.onBatch`. The handler runs in only one tab. */
+export function useBatches(client: Client, handler: BatchHandler): void {
+  const latest = useLatest(client, handler);
+  useEffect(() => client.onBatch((events, context) => latest.current(events, context)), [client, latest]);
+}
+
+/** Return the messages of `client.unsent`, and render again when any tab changes them. */
+export function useUnsent(client: Client): readonly UnsentMessage[] {
+  const view = useMemo(() => {
+    let latest = NONE;
+    // The status says why the client cannot answer, and the next agent causes another read.
+    const load = () =>
+      client.unsent().then(
+        (all) => (latest = all),
+        () => latest,
+      );
+    return new SavedView(client, load, (listener) => client.onUnsent(listener));
+  }, [client]);
+  return useSyncExternalStore(view.subscribe, view.current, view.current) ?? NONE;
 }
 
 /**

@@ -218,5 +218,6 @@ test("wrong options are named at once", () => {
   for (const wrong of [{ user: "" }, { user: 7 }, { enrol: "/enrol" }, { adopt: {} }, { pingIdle: 0 }])
     assert.throws(() => browser.createClient({ ...OPTIONS, ...wrong } as never), new RegExp(Object.keys(wrong).join()));
   assert.throws(() => createClient(OPTIONS as never), /openDatabase/);
+  assert.throws(() => browser.createAuth({ ...OPTIONS, revoke: "/logout" } as never), /revoke/);
   assert.throws(() => node.createClient(OPTIONS as never), /directory/);
 });

@@ -1,11 +1,12 @@
 /** A scripted station that answers by itself, over any number of sessions, and the options of a client for it. */
 
-import type { ClientOptions } from "../src/index.js";
+import type { ClientOptions, MessageKey } from "../src/index.js";
 import { decodeText, EMPTY, latin1 } from "../src/wire/bytes.js";
 import { filled } from "./recording.js";
 import { CREDENTIAL, ScriptedSocket } from "./scripted.js";
 
 const [HELLO, ACK, DATA, PING] = [1, 2, 3, 4];
+const [MAIL, REFUSED] = [1, 2];
 let ids = 0;
 
 export const OPTIONS: Omit<ClientOptions, "adopt"> = {
@@ -16,12 +17,15 @@ export const OPTIONS: Omit<ClientOptions, "adopt"> = {
 };
 
 export class Station {
-  /** The texts that the host has sent, by their numbers, and how many of its own it has acknowledged. */
+  /** The texts that the host has sent, of which those that start with "refuse" are refused, and how many of its own it has acknowledged. */
   readonly received: string[] = [];
   acknowledged = 0;
   sessions = 0;
   isSilent = false;
-  private readonly mails: string[] = [];
+  /** The number up to which a PONG reports the host's messages as replicated. */
+  safe = 0;
+  /** The items of the host's stream, without their ids. */
+  private readonly mails: unknown[][] = [];
   private session: { socket: ScriptedSocket; epoch: number; sent: number } | null = null;
 
   get isAttached(): boolean {
@@ -29,11 +33,26 @@ export class Station {
   }
 
   mail(...texts: string[]): void {
-    this.mails.push(...texts);
+    for (const text of texts) this.mails.push(["bob", 7, this.mails.length + 1, MAIL, latin1(text)]);
+    this.stream();
+  }
+
+  reply(sender: string, key: MessageKey | null, text: string): void {
+    this.mails.push([sender, 7, this.mails.length + 1, MAIL, latin1(text), [[], key]]);
+    this.stream();
+  }
+
+  /** Put a refusal into the stream, as for a message whose REJECTED the host has missed. */
+  refuseLate(key: MessageKey | null): void {
+    this.mails.push([...(key ?? []), REFUSED, latin1("too late")]);
+    this.stream();
+  }
+
+  private stream(): void {
     const { session } = this;
     while (session && this.isAttached && session.sent < this.mails.length) {
       const at = ++session.sent;
-      void session.socket.say([9, at - 1, at, [1, [1, at, "bob", 7, at, 1, latin1(this.mails[at - 1] ?? "")]]]);
+      void session.socket.say([9, at - 1, at, [1, [1, at, ...(this.mails[at - 1] ?? [])]]]);
     }
   }
 
@@ -66,10 +85,11 @@ export class Station {
       const number = frame[2];
       received[number - 1] ??= decodeText(frame[5] as never);
       this.acknowledged = frame[3];
+      if (received[number - 1]?.startsWith("refuse")) void socket.say([95, frame[1], number, 1, 1000 + number, "no"]);
       void socket.say([10, frame[1], number, 1, 1000 + number]);
     } else if (frame[0] === ACK || frame[0] === PING) {
       this.acknowledged = frame[2];
-      if (frame[0] === PING) void socket.say([11, mails.length, 0, [], 0, 0, EMPTY, 0, [], mails.length]);
+      if (frame[0] === PING) void socket.say([11, mails.length, this.safe, [], 0, 0, EMPTY, 0, [], mails.length]);
     }
   }
 }

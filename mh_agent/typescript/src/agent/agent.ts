@@ -1,8 +1,10 @@
 /** The agent's interface. See docs/reference/typescript.md. */
 
+import type { CallKeys } from "../core/core.js";
 import type { Outgoing } from "../core/outbox.js";
 import { AgentEnded, RoamcastError } from "../errors.js";
 import { Kind, type MessageKey } from "../wire/frames.js";
+import { BacklogWatch } from "./backlog-watch.js";
 import { CatchUp, flushCondition } from "./catch-up.js";
 import {
   type Body,
@@ -20,6 +22,7 @@ import { type Receipt, repeatOf } from "./receipts.js";
 import { Receiver } from "./receiver.js";
 import { type Status, statusOf } from "./status.js";
 import { closings } from "./succession.js";
+import { Unsent } from "./unsent.js";
 import { Listeners, TimeLimit, type WaitOptions } from "./waiting.js";
 
 // Hermes lacks this symbol. Compiled `for await` loops use it once it exists.
@@ -45,6 +48,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
   private readonly receiver: Receiver;
   private readonly statusListeners = new Listeners<Status>();
   private readonly drains: Drains;
+  private unsent: Unsent | null = null;
   private closing: Promise<void> | null = null;
   /** Whether `close` has given up the link. A listener for the app's state may outlive that, so its calls do nothing. */
   private isDetached = false;
@@ -147,6 +151,26 @@ export class Agent implements AsyncIterable<AgentEvent> {
     return this.driver.receipts.listeners.add(listener);
   }
 
+  /**
+   * Keep the content of pending and failed messages from now on, and return their list.
+   *
+   * @internal
+   */
+  keepUnsent(): Unsent {
+    this.unsent ??= new Unsent(this.driver);
+    return this.unsent;
+  }
+
+  /**
+   * Return whether a call with one of these keys has queued a message.
+   *
+   * @internal
+   */
+  hasQueued({ callKey, idempotencyKey }: CallKeys): boolean {
+    const { callKeys, idempotencyKeys } = this.driver.core.host.outcomes;
+    return !!(callKeys.find(callKey) ?? idempotencyKeys.find(idempotencyKey));
+  }
+
   // ---- receiving ----
 
   /** Wait for the next event. In auto mode this acknowledges the previous one. */
@@ -163,6 +187,20 @@ export class Agent implements AsyncIterable<AgentEvent> {
   /** Yield events until the agent is closed or the host has left. */
   events(options?: WaitOptions): AsyncGenerator<AgentEvent, void> {
     return this.receiver.stream(options?.signal);
+  }
+
+  /**
+   * As `events`, but yield each event together with those that have arrived behind it, up to `limit()` in all.
+   *
+   * @internal
+   */
+  batches(limit: () => number, options?: WaitOptions): AsyncGenerator<AgentEvent[], void> {
+    return this.receiver.batches(limit, options?.signal);
+  }
+
+  /** @internal */
+  watchBacklog(): BacklogWatch {
+    return new BacklogWatch(this.driver);
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<AgentEvent, void> {
@@ -325,8 +363,12 @@ export class Agent implements AsyncIterable<AgentEvent> {
     const { ttl } = options;
     const lifetime = ttl === undefined ? 0 : durationOf("ttl", ttl, 3650 * DAY);
     const keys = callKeysOf(options);
+    const wasQueued = this.hasQueued(keys);
     const { queued, isRepeat } = driver.run((core) => core.submitOnce(messages, lifetime, keys));
     const receipts = queued.map((message) => driver.receipts.of(driver.core.host.outcomes.find(message)));
+    if (this.unsent && !wasQueued)
+      for (const [at, message] of queued.entries())
+        this.unsent.add(message, messages[at] as Outgoing, options.expectsReply === true);
     await driver.durable(); // for a repeat too, because the first call's write may still be under way
     return isRepeat ? receipts.map(repeatOf) : receipts;
   }

@@ -20,6 +20,8 @@ export interface DurableOptions {
   idempotencyKey?: string | undefined;
   /** @internal The key of a call that a client forwards. It has a pool of its own, and never sets `repeated`. */
   callKey?: string | undefined;
+  /** @internal See `RequestOptions`. */
+  expectsReply?: boolean | undefined;
   /** Up to 64 names with their values, 8 KiB together. */
   headers?: Readonly<Record<string, string>> | undefined;
   /** Seconds after which the message is no longer given to an application. */

@@ -22,6 +22,12 @@ export interface Round {
   end(isAtEnd: boolean): Promise<void>;
 }
 
+/** How many events a loop takes at a time, and the value that it yields for them. */
+interface Portion<T> {
+  limit(): number;
+  shape(events: AgentEvent[]): T;
+}
+
 export class Receiver {
   /** The number of the last event that `read` has returned, which the next request finishes. */
   private latest = 0;
@@ -50,7 +56,7 @@ export class Receiver {
 
   /** Wait for up to `limit` events. The call settles in the step that checks the signal, so `shape` makes its result. */
   async read<T>(limit: number, signal: AbortSignal | undefined, shape: (events: AgentEvent[]) => T): Promise<T> {
-    const batch = await this.take(limit, signal);
+    const batch = await this.take(() => limit, signal);
     this.endTransit(batch, signal);
     throwIfAborted(signal);
     for (const taken of batch) {
@@ -68,8 +74,17 @@ export class Receiver {
    * behind it, because their next acknowledgement would cover that event.
    */
   stream(signal?: AbortSignal, begin?: () => Round): AsyncGenerator<AgentEvent, void> {
+    return this.loop({ limit: () => 1, shape: ([event]) => event as AgentEvent }, signal, begin);
+  }
+
+  /** As `stream`, for batches. A loop that is left gives back its whole batch. */
+  batches(limit: () => number, signal?: AbortSignal): AsyncGenerator<AgentEvent[], void> {
+    return this.loop({ limit, shape: (events) => events }, signal);
+  }
+
+  private loop<T>(portion: Portion<T>, signal?: AbortSignal, begin?: () => Round): AsyncGenerator<T, void> {
     const yielded: Taken[] = [];
-    const events = this.generate(yielded, signal, begin);
+    const events = this.generate(portion, yielded, signal, begin);
     const next = events.next.bind(events);
     // Other microtasks, such as React's, run between a yield and the loop's body. This reaction runs just before the
     // body, so an event that arrives in an aborted loop is never taken for handled.
@@ -82,34 +97,35 @@ export class Receiver {
     return events;
   }
 
-  private async *generate(
+  private async *generate<T>(
+    { limit, shape }: Portion<T>,
     yielded: Taken[],
     signal?: AbortSignal,
     begin?: () => Round,
-  ): AsyncGenerator<AgentEvent, void> {
+  ): AsyncGenerator<T, void> {
     if (begin) throwIfAborted(signal);
     const round = begin?.();
     if (round) this.rounds++;
     let isAtEnd = false;
     try {
       for (;;) {
-        const [taken] = await this.take(1, signal, round).catch((error) => {
+        const batch = await this.take(limit, signal, round).catch((error) => {
           if (isNormalEnd(error)) return [];
           throw error;
         });
-        if (!taken) break;
-        if (signal?.aborted) this.endTransit([taken], signal);
+        if (!batch.length) break;
+        if (signal?.aborted) this.endTransit(batch, signal);
         throwIfAborted(signal);
-        const event = this.eventOf(taken);
-        taken.isRedelivered = true;
-        yielded.push(taken);
+        const value = shape(batch.map((taken) => this.eventOf(taken)));
+        for (const taken of batch) taken.isRedelivered = true;
+        yielded.push(...batch);
         let isFinished = false;
         try {
-          yield event;
+          yield value;
           isFinished = true;
         } finally {
-          if (!isFinished && (this.isAuto || (round && this.rounds > 1))) this.giveBack([taken]);
-          else if (this.held.delete(taken)) this.finish(taken.delivery.number);
+          if (!isFinished && (this.isAuto || (round && this.rounds > 1))) this.giveBack(batch);
+          else this.release(batch);
         }
         this.endTurn(round);
       }
@@ -121,11 +137,16 @@ export class Receiver {
     }
   }
 
-  /** Wait for up to `limit` events, and hold them in transit. Return none if the round is over. */
-  private async take(limit: number, signal?: AbortSignal, round?: Round): Promise<Taken[]> {
+  private release(batch: readonly Taken[]): void {
+    const last = batch.filter((taken) => this.held.delete(taken)).pop();
+    if (last) this.finish(last.delivery.number);
+  }
+
+  /** Wait for up to `limit()` events, and hold them in transit. Return none if the round is over. */
+  private async take(limit: () => number, signal?: AbortSignal, round?: Round): Promise<Taken[]> {
     this.finish(this.latest);
     for (;;) {
-      const batch = await until(this.driver.changes, () => this.poll(limit, round), signal);
+      const batch = await until(this.driver.changes, () => this.poll(limit(), round), signal);
       try {
         await abortable(this.driver.durable(), signal);
       } catch (error) {

@@ -5,11 +5,14 @@
 
 import { generateKeys } from "../agent/credential.js";
 import type { Store } from "../agent/platform.js";
-import { damaged, type Records } from "../core/state.js";
+import { isPlaceholder, type Outgoing } from "../core/outbox.js";
+import { type Changes, damaged, type Records } from "../core/state.js";
 import { RoamcastError } from "../errors.js";
 import { decodeText, encodeText } from "../wire/bytes.js";
+import { decode } from "../wire/cbor.js";
+import { isSubscription } from "../wire/frames.js";
 import type { ErasableStore, Setup } from "./environment.js";
-import type { SignOut } from "./protocol.js";
+import type { SignOut, SignOutIntent } from "./protocol.js";
 
 /** The names of the client's records, whose values are JSON. They are a stored format. */
 const PROFILE = "client";
@@ -30,6 +33,8 @@ interface Profile {
   identity: Identity | null;
   /** It outlasts an erasure, because a tab that was frozen at the time must still learn of it. */
   signOut: SignOut;
+  /** Set from the start of a sign-out to its end. */
+  intent?: SignOutIntent | undefined;
   isSignedIn: boolean;
   /** Whether the store from which the state was adopted may still hold a copy. */
   isAdopting: boolean;
@@ -48,6 +53,8 @@ export class Account {
   /** The number of sending calls so far, and how many of them the store has counted. */
   sends: number;
   savedSends: number;
+  /** Resolves when the writes so far have ended. A sign-out writes beside the agent, and a store takes one at a time. */
+  idle: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly setup: Setup,
@@ -62,9 +69,11 @@ export class Account {
 
   /** Save changes of the profile, together with records of the agent. */
   async update(changes: Partial<Profile>, state: Records = new Map()): Promise<void> {
-    const profile = { ...this.profile, ...changes };
-    await this.store.commit(new Map(state).set(PROFILE, recordOf(profile)));
-    this.profile = profile;
+    await this.inTurn(async () => {
+      const profile = { ...this.profile, ...changes };
+      await this.store.commit(new Map(state).set(PROFILE, recordOf(profile)));
+      this.profile = profile;
+    });
     for (const [name, value] of state) this.records.set(name, value);
   }
 
@@ -84,12 +93,18 @@ export class Account {
     );
   }
 
-  async signOut(isErased: boolean): Promise<void> {
+  /** Record a sign-out at `time`. The agent must not have had this account's records. */
+  async signOut(isErased: boolean, time: number): Promise<void> {
+    const { signOut: before, isSignedIn } = this.profile;
     // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
-    const signOut = { serial: Math.max(Date.now(), this.profile.signOut.serial + 1), isErased };
-    if (!isErased) return this.update({ signOut, isSignedIn: false });
+    const serial = Math.max(time, before.serial + 1);
+    if (!isErased) return this.update({ signOut: { serial, isErased }, isSignedIn: false, intent: undefined });
+    // A call that only repeats the last sign-out reports what that one has discarded.
+    const discarded = countUnsent(this.records) || (isSignedIn ? 0 : (before.discarded ?? 0));
+    const signOut = { serial, isErased, discarded };
     await replaceAll(this.store, new Map([[PROFILE, recordOf({ ...NEW, signOut })]]));
     this.profile = { ...NEW, signOut };
+    this.records.clear();
     await this.setup.environment.keystore?.delete();
   }
 
@@ -104,15 +119,36 @@ export class Account {
   agentStore(): Store {
     return {
       load: async () => this.records,
-      commit: async (changes) => {
-        const { sends } = this;
-        await this.store.commit(sends === this.savedSends ? changes : new Map(changes).set(SENDS, recordOf(sends)));
-        this.savedSends = sends;
-      },
+      commit: (changes) => this.inTurn(() => this.commitState(changes)),
       close: async () => {},
       onLost: (stop) => this.store.onLost?.(stop),
     };
   }
+
+  private async commitState(changes: Changes): Promise<void> {
+    const { sends } = this;
+    await this.store.commit(sends === this.savedSends ? changes : new Map(changes).set(SENDS, recordOf(sends)));
+    this.savedSends = sends;
+  }
+
+  private inTurn(write: () => Promise<void>): Promise<void> {
+    const written = this.idle.then(write);
+    this.idle = written.catch(() => {});
+    return written;
+  }
+}
+
+/** Return the number of the application's messages in a stored outbox. */
+function countUnsent(records: Records): number {
+  const isMessage = (row: Uint8Array) => {
+    try {
+      const [, , entry] = decode(row) as [number, number, Outgoing];
+      return !isPlaceholder(entry) && !isSubscription(entry.kind);
+    } catch {
+      return true; // a damaged message is discarded too
+    }
+  };
+  return [...records].filter(([name, row]) => name.startsWith("outbox/") && isMessage(row)).length;
 }
 
 export function isUnreadable(error: unknown): boolean {

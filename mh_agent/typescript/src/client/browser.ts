@@ -1,5 +1,7 @@
 /** The client in a page, a worker or a service worker. */
 
+import { AUTH_STORAGE, Auth, type AuthOptions } from "../auth/auth.js";
+import type { Login } from "../auth/status.js";
 import { IndexedDbStore } from "../platform/indexeddb-store.js";
 import type { Client } from "./client.js";
 import type { Activity, Environment } from "./environment.js";
@@ -12,18 +14,29 @@ export interface BrowserClientOptions extends ClientOptions {
   adopt?: (Adoption & { state?: string | undefined }) | undefined;
 }
 
+/** Return the object that signs users in and out, for all tabs. It has no effect until it is used. */
+export function createAuth<L extends Login = Login>(options: AuthOptions<L>): Auth<L> {
+  return new Auth(options, environmentOf(AUTH_STORAGE), (own) => createClient({ ...options, ...own }));
+}
+
 /**
- * Return the user's client, which has no effect until it is used. A component must keep it, as with `useMemo`, because
- * a client that is created after a sign-out signs the user in again. A server may render that component too.
+ * Return the user's client, which has no effect until it is used. This call signs the user in, also after a sign-out, so
+ * a component gets its client from `createAuth`. A server may render that component too.
  */
 export function createClient(options: BrowserClientOptions): Client {
   const name = storageName(options);
-  const environment: Environment = {
+  const environment = environmentOf(name, options.adopt?.state);
+  // A server that renders pages must not keep a client for every user that it has seen.
+  return "location" in globalThis ? sharedClient(name, options, environment) : newClient(options, environment).client;
+}
+
+function environmentOf(name: string, formerState?: string): Environment {
+  return {
     isServiceWorker: "ServiceWorkerGlobalScope" in globalThis,
     openSocket: (url, protocol) => new WebSocket(url, protocol),
     openStore: (lost) => FencedStore.open(name, lost),
     openFormerStore: (group, host, signal) =>
-      IndexedDbStore.open(options.adopt?.state ?? `roamcast/${group}/${host}`, { signal }),
+      IndexedDbStore.open(formerState ?? `roamcast/${group}/${host}`, { signal }),
     withLock: async (lockOptions, work) => {
       if (!globalThis.navigator?.locks || !globalThis.indexedDB)
         throw new Error("Web Locks or IndexedDB are missing; serve the page by HTTPS or from localhost");
@@ -36,8 +49,6 @@ export function createClient(options: BrowserClientOptions): Client {
     },
     watch: watchPage,
   };
-  // A server that renders pages must not keep a client for every user that it has seen.
-  return "location" in globalThis ? sharedClient(name, options, environment) : newClient(options, environment).client;
 }
 
 function watchPage(onActivity: (activity: Activity) => void, onNetwork: () => void): () => void {

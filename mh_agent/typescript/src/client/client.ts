@@ -1,11 +1,12 @@
 /** The client's interface. See docs/reference/client.md. */
 
 import { type Body, type DurableOptions, durationOf, keyOf, type SendOptions } from "../agent/content.js";
+import type { UnsentMessage } from "../agent/unsent.js";
 import type { Listeners, WaitOptions } from "../agent/waiting.js";
 import { RoamcastError } from "../errors.js";
 import type { MessageKey } from "../wire/frames.js";
-import type { EventHandler } from "./handlers.js";
-import type { SendRequest } from "./protocol.js";
+import type { BatchHandler, EventHandler } from "./handlers.js";
+import type { SendRequest, SignOutRequest } from "./protocol.js";
 import { sendRequest } from "./requests.js";
 import { type ClientEvent, type ClientReceipt, type ClientStatus, isSame } from "./snapshots.js";
 import type { Tab } from "./tab.js";
@@ -21,6 +22,13 @@ export interface SignOutOptions {
   leave?: boolean | undefined;
   /** The longest wait for a running handler and for the stations; 5 s by default. */
   timeout?: number | undefined;
+  /** @internal If a sign-out is under way, wait for that instead of applying `timeout`. */
+  joins?: boolean | undefined;
+}
+
+export interface RequestOptions {
+  /** List the message in `unsent` even when it is stored, until the handlers have saved the recipient's reply. */
+  expectsReply?: boolean | undefined;
 }
 
 /**
@@ -48,7 +56,7 @@ export class Client {
   }
 
   /** Send a direct message. */
-  send(host: string, body: Body, options?: SendOptions): Promise<ClientReceipt> {
+  send(host: string, body: Body, options?: SendOptions & RequestOptions): Promise<ClientReceipt> {
     return this.submit("send", [host, body], options);
   }
 
@@ -58,7 +66,11 @@ export class Client {
   }
 
   /** Send a direct message to the sender of `message`, with its key as `inReplyTo`. */
-  async reply(message: { key: MessageKey } | MessageKey, body: Body, options?: SendOptions): Promise<ClientReceipt> {
+  async reply(
+    message: { key: MessageKey } | MessageKey,
+    body: Body,
+    options?: SendOptions & RequestOptions,
+  ): Promise<ClientReceipt> {
     const key = keyOf(Array.isArray(message) ? message : (message as { key: MessageKey } | null)?.key);
     return this.submit("reply", [key, body], options);
   }
@@ -72,7 +84,7 @@ export class Client {
   }
 
   /** Send several durable messages to one host: all or none. */
-  sendMany(host: string, bodies: readonly Body[], options?: DurableOptions): Promise<ClientReceipt[]> {
+  sendMany(host: string, bodies: readonly Body[], options?: DurableOptions & RequestOptions): Promise<ClientReceipt[]> {
     return this.submit("sendMany", [host, bodies], options);
   }
 
@@ -142,6 +154,21 @@ export class Client {
     return this.listen(this.tab.receipts, listener);
   }
 
+  /** Return the messages that are pending, have failed, or await a reply, with their bodies, in the order of sending. */
+  unsent(): Promise<UnsentMessage[]> {
+    return this.tab.call({ type: "unsent" });
+  }
+
+  /** Call `listener` when the result of `unsent` may have changed. Return a function that stops that. */
+  onUnsent(listener: () => void): () => void {
+    return allOf(this.listen(this.tab.runs, listener), this.listen(this.tab.unsent, listener));
+  }
+
+  /** Take a message off the list of `unsent` in all tabs. Return false, and keep it, if it may still be sent. */
+  async dismiss(key: MessageKey): Promise<boolean> {
+    return this.tab.call({ type: "dismiss", key: keyOf(key) });
+  }
+
   // ---- receiving ----
 
   /**
@@ -157,6 +184,17 @@ export class Client {
     return remove;
   }
 
+  /**
+   * As `onEvent`, for a handler that takes all events that have arrived, up to 1,000. They share one acknowledgement,
+   * and all come again if it throws. While the tab also has a handler of `onEvent`, each batch has one event.
+   */
+  onBatch(handler: BatchHandler): () => void {
+    checkFunction(handler);
+    const remove = this.tab.handlers.addForBatches(handler);
+    this.tab.start();
+    return remove;
+  }
+
   /** Call `listener` in this tab for each event that has been saved in any. Return a function that stops that. */
   observe(listener: (event: ClientEvent) => void): () => void {
     return this.listen(this.tab.events, listener);
@@ -164,10 +202,10 @@ export class Client {
 
   /** Call `listener` after each saved event, and when this tab may have missed some. Return a function that stops that. */
   onSaved(listener: () => void): () => void {
-    const removers = [this.listen(this.tab.runs, listener), this.observe(({ type }) => type !== "live" && listener())];
-    return () => {
-      for (const remove of removers) remove();
-    };
+    return allOf(
+      this.listen(this.tab.runs, listener),
+      this.observe(({ type }) => type !== "live" && listener()),
+    );
   }
 
   /** Send the outbox and let the handlers save what is waiting, as after a push. Return whether that was completed. */
@@ -213,13 +251,11 @@ export class Client {
   }
 
   /** End this user's client in all tabs, after an attempt to send the outbox. This also works offline. */
-  async signOut({ erase = true, leave = false, timeout = CLOSE_TIMEOUT }: SignOutOptions = {}): Promise<void> {
-    checkSeconds("timeout", timeout);
-    if (typeof erase !== "boolean" || typeof leave !== "boolean")
-      throw new TypeError("erase and leave must be booleans");
-    if (leave && !erase) throw new RangeError("leave requires erase, because the host cannot be used afterwards");
+  async signOut(options?: SignOutOptions): Promise<void> {
+    const request = signOutRequest(options);
+    const { erase } = request;
     try {
-      await this.tab.call({ type: "signOut", erase, leave, timeout });
+      await this.tab.call(request);
     } catch (error) {
       const isSignedOut = error instanceof RoamcastError && error.code === "signed-out";
       if (!isSignedOut || (erase && !this.tab.signOut?.isErased)) throw error;
@@ -243,6 +279,21 @@ export class Client {
     this.tab.start();
     return () => void remove();
   }
+}
+
+/** @internal Check the options of a sign-out, and apply their defaults. */
+export function signOutRequest(options: SignOutOptions = {}): SignOutRequest {
+  const { erase = true, leave = false, timeout = CLOSE_TIMEOUT, joins } = options;
+  checkSeconds("timeout", timeout);
+  if (typeof erase !== "boolean" || typeof leave !== "boolean") throw new TypeError("erase and leave must be booleans");
+  if (leave && !erase) throw new RangeError("leave requires erase, because the host cannot be used afterwards");
+  return { type: "signOut", erase, leave, timeout, joins };
+}
+
+function allOf(...removers: (() => void)[]): () => void {
+  return () => {
+    for (const remove of removers) remove();
+  };
 }
 
 function checkFunction(listener: unknown): void {

@@ -1,7 +1,8 @@
-/** Pass an agent's events to the handlers one at a time, and acknowledge each when all handlers have saved it. */
+/** Pass an agent's events to the handlers, one batch at a time, and acknowledge each when all have saved it. */
 
 import type { Agent } from "../agent/agent.js";
 import type { Timers } from "../agent/timers.js";
+import type { Unsent } from "../agent/unsent.js";
 import { until } from "../agent/waiting.js";
 import { AgentEnded, messageOf } from "../errors.js";
 import type { Handlers } from "./handlers.js";
@@ -18,6 +19,7 @@ export class Delivery {
 
   constructor(
     private readonly agent: Agent,
+    private readonly unsent: Unsent,
     private readonly handlers: Handlers,
     private readonly timers: Timers,
     private readonly report: { saved(event: ClientEvent): void; changed(): void },
@@ -53,23 +55,25 @@ export class Delivery {
     }
   }
 
-  /** Return true at an event that was not saved. Leaving the loop gives it back to the agent, unacknowledged. */
+  /** Return true at a batch that was not saved. Leaving the loop gives it back to the agent, unacknowledged. */
   private async deliver(): Promise<boolean> {
     const { signal } = this.stopping;
-    for await (const received of this.agent.events({ signal })) {
+    for await (const received of this.agent.batches(() => this.handlers.limit, { signal })) {
       if (signal.aborted || this.handlers.isEmpty) return true;
-      const event = eventSnapshot(received);
-      const errors = await this.handlers.run(event, this.abandoned.signal);
+      const events = received.map(eventSnapshot);
+      const errors = await this.handlers.run(events, this.abandoned.signal);
       if (this.abandoned.signal.aborted) return true;
       for (const error of errors) console.error("roamcast: a handler of onEvent has failed:", error);
-      if (event.type !== "live") {
+      const lastDurable = received.filter(({ type }) => type !== "live").pop();
+      if (lastDurable) {
         this.count(errors);
         if (errors.length) return true;
       }
       // Before the acknowledgement, so that a crash between the two cannot hide the event from the other tabs.
-      this.report.saved(event);
+      for (const event of events) this.report.saved(event);
+      for (const event of received) this.unsent.answered(event);
       // The agent passes on the next event only when this is durable, and stops if it fails.
-      if (event.type !== "live") received.ack().catch(() => {});
+      lastDurable?.ack().catch(() => {});
     }
     return false;
   }

@@ -1,6 +1,7 @@
 /** Keep an agent open for one term: read the account, adopt or enrol, open, and do so again after any failure. */
 
 import type { Agent } from "../agent/agent.js";
+import type { BacklogWatch } from "../agent/backlog-watch.js";
 import { openAgent } from "../agent/open.js";
 import { secureRandomBytes } from "../agent/platform.js";
 import { Timer } from "../agent/timers.js";
@@ -13,8 +14,8 @@ import { enrol } from "./enrolment.js";
 import type { Activity, ErasableStore, Setup } from "./environment.js";
 import type { Handlers } from "./handlers.js";
 import { Operations } from "./operations.js";
-import type { FromOwner, SignOut } from "./protocol.js";
-import { receiptSnapshot, type SharedStatus, STARTING } from "./snapshots.js";
+import type { FromOwner, SignOut, SignOutIntent, SignOutRequest } from "./protocol.js";
+import { isSame, receiptSnapshot, type SharedStatus, STARTING } from "./snapshots.js";
 import { withoutSpentKeys } from "./spent-keys.js";
 import { retryDelay, within } from "./time-limits.js";
 
@@ -33,6 +34,8 @@ export interface Home {
   readonly device: string | null;
   /** Return false, and end the client, if the user has signed out since it started or `isAllowed` is false. */
   admit(signOut: SignOut, isAllowed: boolean): boolean;
+  /** Return whether the tab may send the outbox for a sign-out that another owner has begun while it was running. */
+  continues(intent: SignOutIntent): boolean;
 }
 
 interface Reports {
@@ -45,7 +48,12 @@ interface Reports {
 export class Keeper {
   account: Account | null = null;
   /** Set while an agent takes calls. */
-  running: { id: string; agent: Agent; operations: Operations; delivery: Delivery } | null = null;
+  running: { id: string; agent: Agent; operations: Operations; delivery: Delivery; backlog: BacklogWatch } | null =
+    null;
+  /** Set once a sign-out has begun. */
+  intent: SignOutIntent | null = null;
+  /** The account while its store is open. */
+  private writable: Account | null = null;
   private failure: RoamcastError | null = null;
   private failures = 0;
   private isEnrolling = false;
@@ -78,7 +86,8 @@ export class Keeper {
       return { ...base, state: this.isEnrolling ? "enrolling" : "starting" };
     }
     const { state, name, station, stations, outbox, problem, ended, keyRefused } = running.agent.status;
-    const status = { ...base, state, name, station, stations, outbox, problem };
+    const catchingUp = running.backlog.isCatchingUp;
+    const status = { ...base, state, name, station, stations, outbox, catchingUp, problem };
     if (ended || keyRefused) return { ...status, problemCode: ended ?? "key-refused" };
     if (running.delivery.problem) return { ...status, problem: running.delivery.problem, problemCode: "handler" };
     return { ...status, problemCode: problem ? "link" : null };
@@ -89,7 +98,7 @@ export class Keeper {
     const { signal } = this.stopping;
     while (!signal.aborted) {
       try {
-        await this.withStore((store) => this.serve(store));
+        await this.withStore((store) => this.serve(store).finally(() => this.stopWriting()));
       } catch (error) {
         if (!signal.aborted) await this.pauseAfter(error).catch(() => {});
       }
@@ -114,22 +123,68 @@ export class Keeper {
     if (!this.farewell?.leave) this.farewell = farewell;
   }
 
-  /** Record a sign-out, after `run` has ended. */
-  async signOut(erase: boolean): Promise<void> {
-    const { setup } = this.home;
-    await this.withStore(async (store) => {
-      let account = new Account(setup, store, new Map());
-      try {
-        account = new Account(setup, store, await store.load());
-        if (erase) await this.awaitFormer((signal) => adopt(setup, account, signal));
-      } catch (error) {
-        if (!(erase && isUnreadable(error))) throw error; // erasure is the remedy for a damaged state
-        const erased = this.awaitFormer((signal) => eraseFormer(setup, signal));
-        await erased.catch((refusal) => isUnreadable(refusal) || Promise.reject(refusal));
+  /** Save the intent, so that any later owner completes the sign-out, and stop once the outbox is sent. */
+  beginSignOut({ erase, leave, timeout, joins }: Omit<SignOutRequest, "type">): void {
+    const now = Date.now();
+    const asked = { since: now, until: now + 1000 * timeout, erase, leave };
+    const begun = this.intent ?? asked;
+    const until = joins ? begun.until : Math.min(begun.until, asked.until);
+    const intent = { since: begun.since, until, erase: erase || begun.erase, leave: leave || begun.leave };
+    if (isSame(intent, this.intent)) return;
+    this.intent = intent;
+    this.writable?.update({ intent }).catch(() => {}); // `completeSignOut` reports a store that cannot be written
+    this.sendOutbox(intent);
+  }
+
+  /** Record the sign-out, after `run` has ended. */
+  async completeSignOut(): Promise<SignOut> {
+    try {
+      // Another call can ask for erasure while a sign-out without it is being written.
+      for (let isErased: boolean | undefined; isErased !== this.intent?.erase; ) {
+        const erase = !!this.intent?.erase;
+        this.account = await this.withStore((store) => this.signOut(store, erase, Date.now()));
+        isErased = erase;
       }
-      await account.signOut(erase);
-      this.account = account;
-    }).catch((error) => Promise.reject(asRoamcastError(error)));
+    } catch (error) {
+      throw asRoamcastError(error);
+    }
+    return (this.account as Account).profile.signOut;
+  }
+
+  private sendOutbox({ until, leave }: SignOutIntent): void {
+    const timeout = (until - Date.now()) / 1000;
+    this.stop({ timeout: Math.max(0, timeout), leave });
+    if (timeout <= 0) this.overdue.abort(); // before a timer could fire, the agent would dial
+  }
+
+  private async signOut(store: ErasableStore, erase: boolean, time: number): Promise<Account> {
+    const { setup } = this.home;
+    let account = new Account(setup, store, new Map());
+    try {
+      account = new Account(setup, store, await store.load());
+      if (erase) await this.awaitFormer((signal) => adopt(setup, account, signal));
+    } catch (error) {
+      if (!(erase && isUnreadable(error))) throw error; // erasure is the remedy for a damaged state
+      const erased = this.awaitFormer((signal) => eraseFormer(setup, signal));
+      await erased.catch((refusal) => isUnreadable(refusal) || Promise.reject(refusal));
+    }
+    await account.signOut(erase, time);
+    return account;
+  }
+
+  /** Read the account. If a sign-out was interrupted, complete it, unless this tab may still send its outbox. */
+  private async load(store: ErasableStore): Promise<Account> {
+    const account = new Account(this.home.setup, store, await store.load());
+    await account.finishErasure();
+    const { intent } = account.profile;
+    // The sign-out keeps its time, so that it ends the clients that it would have ended, and not those created since.
+    return intent && !this.home.continues(intent) ? this.signOut(store, intent.erase, intent.since) : account;
+  }
+
+  private async stopWriting(): Promise<void> {
+    const account = this.writable;
+    this.writable = null;
+    await account?.idle;
   }
 
   private async awaitFormer(work: (signal: AbortSignal) => Promise<void>): Promise<void> {
@@ -139,10 +194,10 @@ export class Keeper {
       throw new RoamcastError("state-in-use", "an agent from open still has the user's state; close its tab");
   }
 
-  private async withStore(work: (store: ErasableStore) => Promise<void>): Promise<void> {
+  private async withStore<T>(work: (store: ErasableStore) => Promise<T>): Promise<T> {
     const store = await this.home.setup.environment.openStore(this.lost);
     try {
-      await work(store);
+      return await work(store);
     } finally {
       await store.close().catch(() => {}); // everything is durable, or `work` has the better error
     }
@@ -151,13 +206,16 @@ export class Keeper {
   private async serve(store: ErasableStore): Promise<void> {
     const { setup } = this.home;
     const { signal } = this.stopping;
-    const account = new Account(setup, store, await store.load());
-    await account.finishErasure();
-    const { signOut, isSignedIn, identity } = account.profile;
+    const account = await this.load(store);
+    const { signOut, isSignedIn, identity, intent } = account.profile;
     const isAllowed = !setup.environment.isServiceWorker || (isSignedIn && !!identity?.credential);
     throwIfAborted(signal);
     if (!this.home.admit(signOut, isAllowed)) return this.stop();
-    this.account = account;
+    this.account = this.writable = account;
+    if (intent) {
+      this.intent = intent;
+      this.sendOutbox(intent);
+    }
     this.report.changed();
     // A client that was made only to sign out neither enrols nor attaches, unless its host has to say goodbye.
     if (!identity?.credential) throwIfAborted(signal);
@@ -175,7 +233,7 @@ export class Keeper {
       { openStore: async () => state, openSocket, randomBytes: secureRandomBytes },
       { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey: await account.secretKey() },
     );
-    await this.runAgent(agent, new Operations(agent, account, setup.timers, suspended));
+    await this.runAgent(agent, account, suspended);
   }
 
   private async enrol(account: Account): Promise<string> {
@@ -188,16 +246,20 @@ export class Keeper {
     }
   }
 
-  private async runAgent(agent: Agent, operations: Operations): Promise<void> {
+  private async runAgent(agent: Agent, account: Account, isSuspended: boolean): Promise<void> {
     const { home, report } = this;
-    const delivery = new Delivery(agent, home.handlers, home.setup.timers, {
+    const [unsent, backlog] = [agent.keepUnsent(), agent.watchBacklog()];
+    const operations = new Operations(agent, unsent, account, home.setup.timers, isSuspended);
+    const delivery = new Delivery(agent, unsent, home.handlers, home.setup.timers, {
       saved: (event) => report.post({ type: "event", event }),
       changed: report.changed,
     });
     const openedAt = Date.now();
-    this.running = { id: home.setup.randomId(), agent, operations, delivery };
+    this.running = { id: home.setup.randomId(), agent, operations, delivery, backlog };
     this.failure = null;
     agent.onStatus(report.changed);
+    backlog.caughtUp.add(report.changed);
+    unsent.changes.add(() => report.post({ type: "unsent" }));
     agent.onReceipt((receipt) => report.post({ type: "receipt", receipt: receiptSnapshot(receipt) }));
     const stopped = agent.waitFor(() => false);
     try {

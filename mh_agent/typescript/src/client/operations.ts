@@ -3,6 +3,7 @@
 import type { Agent } from "../agent/agent.js";
 import type { Receipt } from "../agent/receipts.js";
 import type { Timers } from "../agent/timers.js";
+import type { Unsent } from "../agent/unsent.js";
 import { CALL_KEYS_MAX } from "../core/outcomes.js";
 import { RoamcastError } from "../errors.js";
 import type { Account } from "./account.js";
@@ -20,6 +21,7 @@ export class Operations {
 
   constructor(
     private readonly agent: Agent,
+    private readonly unsent: Unsent,
     private readonly account: Account,
     private readonly timers: Timers,
     private isBackground: boolean,
@@ -68,6 +70,10 @@ export class Operations {
       }
       case "receipts":
         return agent.receipts().map(receiptSnapshot);
+      case "unsent":
+        return this.unsent.list();
+      case "dismiss":
+        return this.unsent.dismiss(request.key);
       case "move":
         return this.attached(async () => agent.move(request.station));
       case "expectMessages":
@@ -79,7 +85,8 @@ export class Operations {
     }
   }
 
-  private async send({ id, triedAt }: Call, request: SendRequest): Promise<ClientReceipt | ClientReceipt[]> {
+  private async send(call: Call, request: SendRequest): Promise<ClientReceipt | ClientReceipt[]> {
+    const { id, triedAt } = call;
     const { method, values } = request;
     const options = { ...request.options, callKey: id };
     const waited = Math.max(0, Date.now() - request.time) / 1000;
@@ -92,12 +99,27 @@ export class Operations {
       // The caller was frozen for so long that the agent may have forgotten the call's key.
       const receipt = unrecorded("unknown", "the tab was frozen before it learned whether the message was queued");
       return method.endsWith("Many") ? (values[values.length - 1] as unknown[]).map(() => receipt) : receipt;
+    } else if (triedAt !== undefined && this.isOvertaken(call, options.idempotencyKey)) {
+      throw new RoamcastError(
+        "outbox-full",
+        "the message was not queued, probably for lack of room, and this tab's later ones have been; send it again",
+      );
     } else {
       this.account.sends++;
     }
     const result: Receipt | Receipt[] = await Reflect.apply(this.agent[method], this.agent, [...values, options]);
     if (this.isBackground && this.agent.status.outbox) this.linger();
     return Array.isArray(result) ? result.map(receiptSnapshot) : receiptSnapshot(result);
+  }
+
+  /** Return whether the tab has missed the rejection of this send, and a repetition would put it behind later ones. */
+  private isOvertaken({ id, newest = 0 }: Call, idempotencyKey: string | undefined): boolean {
+    if (this.agent.hasQueued({ callKey: id, idempotencyKey })) return false;
+    const [tab, number] = id.split(".");
+    for (let later = Number(number) + 1; later <= newest; later++) {
+      if (this.agent.hasQueued({ callKey: `${tab}.${later}` })) return true;
+    }
+    return false;
   }
 
   /** Throw if a wait has ended only because this agent is closing. The owner then repeats it with the next one. */

@@ -26,7 +26,7 @@ export class Owner {
   readonly keeper: Keeper;
   /** The unanswered calls, in order. Each new agent gets them again. */
   private readonly calls = new Map<string, OpenCall>();
-  private readonly signOuts = new Map<string, { erase: boolean }>();
+  private readonly signOuts = new Set<string>();
   private announced: Announcement | null = null;
 
   constructor(
@@ -49,13 +49,12 @@ export class Owner {
   /** Resolves when the lock can be released. The tabs repeat their unanswered calls to the next owner. */
   async run(): Promise<void> {
     await this.keeper.run();
-    if (!this.signOuts.size) return;
-    for (const [id, { erase }] of this.signOuts) {
-      await this.keeper.signOut(erase).then(
-        () => this.answer({ id, value: this.keeper.account?.profile.signOut }),
-        (error) => this.answer({ id, error: packError(error) }),
-      );
-    }
+    if (!this.keeper.intent) return;
+    const outcome = await this.keeper.completeSignOut().then(
+      (value) => ({ value }),
+      (error) => ({ error: packError(error) }),
+    );
+    for (const id of this.signOuts) this.answer({ id, ...outcome });
     this.announce();
   }
 
@@ -90,8 +89,8 @@ export class Owner {
 
   private accept(call: Call): void {
     if (call.request.type === "signOut") {
-      this.signOuts.set(call.id, call.request);
-      this.keeper.stop(call.request);
+      this.signOuts.add(call.id);
+      this.keeper.beginSignOut(call.request);
     } else if (!this.calls.has(call.id)) {
       const open = { ...call, failures: 0, cancelled: new AbortController() };
       this.calls.set(call.id, open);

@@ -26,19 +26,24 @@ export interface SignOutRequest {
   erase: boolean;
   leave: boolean;
   timeout: number;
+  /** Whether a sign-out that is under way keeps its own timeout. */
+  joins?: boolean | undefined;
 }
 
 export type Request =
   | SendRequest
   | SignOutRequest
   | { type: "sync"; timeout: number }
-  | { type: "receipt" | "settled"; key: MessageKey }
+  | { type: "receipt" | "settled" | "dismiss"; key: MessageKey }
   | { type: "move"; station: string }
   | { type: "expectMessages"; seconds: number }
-  | { type: "receipts" | "flush" | "rejoin" };
+  | { type: "receipts" | "unsent" | "flush" | "rejoin" };
 
 export interface Call {
+  /** The tab's random id, a dot, and the call's number in that tab. Release 0.4.0 uses a random id alone. */
   id: string;
+  /** The number of the tab's newest call. */
+  newest?: number | undefined;
   request: Request;
   /** Set if an earlier term has been given the call: the announcement's `sends` at that time. */
   triedAt?: number | undefined;
@@ -50,6 +55,16 @@ export interface Call {
 export interface SignOut {
   serial: number;
   isErased: boolean;
+  /** The messages that were still in the outbox at the erasure. */
+  discarded?: number | undefined;
+}
+
+/** A sign-out that has begun. Times are Unix milliseconds. The outbox may be sent from `since` to `until`. */
+export interface SignOutIntent {
+  since: number;
+  until: number;
+  erase: boolean;
+  leave: boolean;
 }
 
 /** The owner sends this at every change, and in answer to `hello`. */
@@ -88,6 +103,7 @@ export type FromOwner =
   | Answer
   | { type: "event"; event: ClientEvent }
   | { type: "receipt"; receipt: ClientReceipt }
+  | { type: "unsent" }
   | { type: "released"; term: string };
 
 export type TabMessage = ToOwner | FromOwner;

@@ -1,8 +1,10 @@
 /** The client in React Native. The application passes in the native modules, so the package depends on none. */
 
+import { AUTH_STORAGE, Auth, type AuthOptions } from "../auth/auth.js";
+import type { Login } from "../auth/status.js";
 import { type Database, SqliteStore } from "../platform/sqlite-store.js";
 import type { Client } from "./client.js";
-import { type ErasableStore, processLock } from "./environment.js";
+import { type Environment, type ErasableStore, processLock } from "./environment.js";
 import type { Adoption, ClientOptions } from "./options.js";
 import { sharedClient, storageName } from "./registry.js";
 
@@ -33,12 +35,23 @@ interface Network {
   isConnected?: boolean | null | undefined;
 }
 
+type NativeModules = Pick<ReactNativeClientOptions, "openDatabase" | "appState" | "keystore" | "watchNetwork">;
+
+/** Return the object that signs users in and out. It has no effect until it is used. */
+export function createAuth<L extends Login = Login>(options: AuthOptions<L> & NativeModules): Auth<L> {
+  return new Auth(options, environmentOf(AUTH_STORAGE, options), (own) => createClient({ ...options, ...own }));
+}
+
 /**
- * Return the user's client, which has no effect until it is used. A component must keep it, as with `useMemo`, because
- * a client that is created after a sign-out signs the user in again.
+ * Return the user's client, which has no effect until it is used. This call signs the user in, also after a sign-out, so
+ * a component gets its client from `createAuth`.
  */
 export function createClient(options: ReactNativeClientOptions): Client {
   const name = storageName(options);
+  return sharedClient(name, options, environmentOf(name, options));
+}
+
+function environmentOf(name: string, options: NativeModules & Pick<ReactNativeClientOptions, "adopt">): Environment {
   const { openDatabase, appState, keystore, watchNetwork, adopt } = options;
   if (typeof openDatabase !== "function")
     throw new TypeError("the option openDatabase must be a function, such as openDatabaseAsync of expo-sqlite");
@@ -46,7 +59,7 @@ export function createClient(options: ReactNativeClientOptions): Client {
     throw new TypeError("the option appState must be the AppState of react-native");
   if (adopt && typeof adopt.database !== "string")
     throw new TypeError("the option adopt needs database, the name of the database that was given to open");
-  return sharedClient(name, options, {
+  return {
     openSocket: (url, protocol) => new WebSocket(url, protocol),
     openStore: async () => storeIn(await reclaimed(await openDatabase(`${name}.db`))),
     openFormerStore: async () => storeIn(await openDatabase(adopt?.database as string)),
@@ -65,7 +78,7 @@ export function createClient(options: ReactNativeClientOptions): Client {
         for (const one of subscriptions) typeof one === "function" ? one() : one?.remove();
       };
     },
-  });
+  };
 }
 
 /** The libraries also report changes of signal strength, which are no reason to reconnect. */

@@ -5,9 +5,9 @@ import type { SendRequest } from "./protocol.js";
 export function sendRequest(
   method: SendRequest["method"],
   values: unknown[],
-  { headers, ttl, deadline, idempotencyKey, retain, topic }: SendRequest["options"],
+  { headers, ttl, deadline, idempotencyKey, retain, topic, expectsReply }: SendRequest["options"],
 ): SendRequest {
-  const options = { headers, ttl, deadline, idempotencyKey, retain, topic };
+  const options = { headers, ttl, deadline, idempotencyKey, retain, topic, expectsReply };
   return { type: "send", method, values: copyOf(values), options: copyOf(options), time: Date.now() };
 }
 

@@ -3,7 +3,7 @@ import type { Client } from "./client.js";
 /** Between the reads of a burst, the database is left to the handlers for this long. */
 const PAUSE_MS = 100;
 
-/** The latest result of a read of the application's database. Reads never overlap, so a burst of events shares one. */
+/** The latest result of a read, by default of the application's database. A burst of changes shares one read. */
 export class SavedView<T> {
   private value: T | undefined;
   private changed: (() => void) | null = null;
@@ -13,13 +13,14 @@ export class SavedView<T> {
   constructor(
     private readonly client: Client,
     private readonly load: () => T | Promise<T>,
+    private readonly onChange = (listener: () => void) => client.onSaved(listener),
   ) {}
 
   readonly current = () => (this.client.status.state === "signed-out" ? undefined : this.value);
 
   /** It has one subscriber at a time. */
   readonly subscribe = (changed: () => void) => {
-    const removers = [this.client.onSaved(() => void this.read()), this.client.onStatus(changed)];
+    const removers = [this.onChange(() => void this.read()), this.client.onStatus(changed)];
     this.changed = changed;
     void this.read();
     return () => {

@@ -21,6 +21,8 @@ export interface SharedStatus {
   readonly stations: readonly string[];
   /** Messages that no station has stored yet. */
   readonly outbox: number;
+  /** True from each connection until the handlers have saved the events that were waiting then. */
+  readonly catchingUp: boolean;
   /** What is wrong, for people and for programs. */
   readonly problem: string | null;
   readonly problemCode: ErrorCode | EndReason | "key-refused" | "handler" | "link" | null;
@@ -31,6 +33,8 @@ export interface SharedStatus {
 export interface ClientStatus extends SharedStatus {
   /** Whether this tab runs the agent and the handlers. */
   readonly owner: boolean;
+  /** In the state `signed-out`, the number of erased messages that no station had confirmed. Otherwise 0. */
+  readonly discarded: number;
 }
 
 export const STARTING: ClientStatus = {
@@ -39,10 +43,12 @@ export const STARTING: ClientStatus = {
   station: null,
   stations: [],
   outbox: 0,
+  catchingUp: false,
   problem: null,
   problemCode: null,
   saving: false,
   owner: false,
+  discarded: 0,
 };
 
 export function eventSnapshot({ ack: _, ...event }: AgentEvent): ClientEvent {

@@ -4,13 +4,14 @@ import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js
 import { messageOf, RoamcastError } from "../errors.js";
 import { type Candidate, Election } from "./election.js";
 import type { Activity, Setup } from "./environment.js";
-import { Handlers } from "./handlers.js";
+import { BATCH_MAX, Handlers } from "./handlers.js";
 import {
   type Announcement,
   type Answer,
   type Call,
   type Request,
   type SignOut,
+  type SignOutIntent,
   type TabMessage,
   unpackError,
 } from "./protocol.js";
@@ -30,6 +31,8 @@ export class Tab implements Candidate {
   readonly statuses = new Listeners<ClientStatus>();
   readonly events = new Listeners<ClientEvent>();
   readonly receipts = new Listeners<ClientReceipt>();
+  /** Called when the list of unsent messages has changed. */
+  readonly unsent = new Listeners<void>();
   /** Called when this tab may have missed events, or changes of receipts. */
   readonly runs = new Listeners<void>();
   /** Called when a call is finished, and when the client ends. */
@@ -45,7 +48,11 @@ export class Tab implements Candidate {
   private readonly createdAt = Date.now();
   private election: Election | null = null;
   private announcement: Announcement | null = null;
-  private lastMessage = "";
+  private readonly id: string;
+  private newestCall = 0;
+  /** The keys of the latest messages that the observers have had. */
+  private readonly observedKeys = new Set<string>();
+  private hasContinuedSignOut = false;
   private isStarted = false;
   private isClosing = false;
   private unwatch: (() => void) | undefined;
@@ -55,6 +62,7 @@ export class Tab implements Candidate {
     readonly setup: Setup,
     private readonly retire: () => void,
   ) {
+    this.id = setup.randomId();
     this.handlers.changes.add(() => this.update());
   }
 
@@ -87,7 +95,7 @@ export class Tab implements Candidate {
   async call<T>(request: Request, signal?: AbortSignal): Promise<T> {
     if (this.ended) throw this.ended;
     throwIfAborted(signal);
-    const id = this.setup.randomId();
+    const id = `${this.id}.${++this.newestCall}`;
     const answered = new Promise((resolve, reject) => {
       const call = { id, request, resolve, reject };
       this.calls.set(id, call);
@@ -129,6 +137,13 @@ export class Tab implements Candidate {
     return false;
   }
 
+  continues({ since, until }: SignOutIntent): boolean {
+    const now = Date.now();
+    if (this.hasContinuedSignOut || this.createdAt > since || now < since || now >= until) return false;
+    this.hasContinuedSignOut = true; // or an erasure that keeps failing would be repeated without a pause
+    return true;
+  }
+
   refused(error: unknown): void {
     this.end(new RoamcastError("platform", `the client cannot lock its state: ${messageOf(error)}`, { cause: error }));
   }
@@ -148,6 +163,9 @@ export class Tab implements Candidate {
         break;
       case "receipt":
         if (this.announcement) this.receipts.emit(message.receipt);
+        break;
+      case "unsent":
+        this.unsent.emit();
         break;
       case "released":
         if (message.term !== this.announcement?.term) break;
@@ -194,7 +212,7 @@ export class Tab implements Candidate {
 
   private forgetOwner(): void {
     this.announcement = null;
-    this.setStatus({ ...this.status, state: "starting", station: null, owner: false });
+    this.setStatus({ ...this.status, state: "starting", station: null, catchingUp: false, owner: false });
   }
 
   private announced(announcement: Announcement): void {
@@ -206,7 +224,7 @@ export class Tab implements Candidate {
     this.device = account?.device ?? this.device;
     if (term !== before?.term) for (const call of [...this.calls.values()]) this.forward(call);
     const { name, stations, outbox } = run ? status : this.status;
-    this.setStatus({ ...status, name, stations, outbox, owner: !!this.election?.owner });
+    this.setStatus({ ...STARTING, ...status, name, stations, outbox, owner: !!this.election?.owner });
     if (run && run !== before?.run) this.runs.emit();
     this.election?.challenge(announcement);
   }
@@ -216,7 +234,8 @@ export class Tab implements Candidate {
     const { term, account } = this.announcement;
     const { id, request, triedAt } = call;
     call.triedAt ??= account?.sends ?? Number.POSITIVE_INFINITY;
-    this.election?.tellOwner({ type: "call", term, call: { id, request, triedAt, serial: this.signOut?.serial } });
+    const sent = { id, request, triedAt, newest: this.newestCall, serial: this.signOut?.serial };
+    this.election?.tellOwner({ type: "call", term, call: sent });
   }
 
   private answered({ id, value, error }: Answer): void {
@@ -228,12 +247,15 @@ export class Tab implements Candidate {
     if (!error && call.request.type === "signOut") this.admit(value as SignOut, false);
   }
 
-  /** A new agent repeats the one event whose acknowledgement was not yet durable. */
+  /** A new agent repeats the one batch whose acknowledgement was not yet durable. */
   private observed(event: ClientEvent): void {
-    if (event.type !== "live") {
-      const before = this.lastMessage;
-      this.lastMessage = event.type === "message" ? event.key.join("/") : "";
-      if (event.redelivered && before && before === this.lastMessage) return;
+    const keys = this.observedKeys;
+    if (event.type === "message") {
+      const key = event.key.join("/");
+      if (event.redelivered && keys.has(key)) return;
+      if (keys.add(key).size > BATCH_MAX) keys.delete(keys.values().next().value as string);
+    } else if (event.type === "subscription" || event.type === "state-lost") {
+      keys.clear(); // a retained message may now come again
     }
     this.events.emit(event);
   }
@@ -255,7 +277,8 @@ export class Tab implements Candidate {
     this.calls.clear();
     const { code, message } = error;
     const problem = code === "platform" ? { problem: message, problemCode: code } : {};
-    this.setStatus({ ...STARTING, state: code === "signed-out" ? code : "closed", ...problem });
+    const signedOut = code === "signed-out" ? { state: code, discarded: this.signOut?.discarded ?? 0 } : {};
+    this.setStatus({ ...STARTING, state: "closed", ...signedOut, ...problem });
     this.changes.emit();
   }
 }

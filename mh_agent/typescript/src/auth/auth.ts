@@ -1,0 +1,262 @@
+/**
+ * Who is signed in on this installation. See docs/reference/client.md.
+ *
+ * A sign-out has these steps. Each can be repeated, and any tab or later start continues from the saved record.
+ *
+ * 1. The record is marked as ending. From then on, no tab shows the user's client or enrols a key for it.
+ * 2. The client sends its outbox, and erases its key and its state.
+ * 3. The application erases its own data.
+ * 4. The record forgets the login, apart from its id.
+ * 5. The backend revokes that id. Before step 2, this would discard the messages that are being sent.
+ */
+
+import { servicesOf } from "../agent/platform.js";
+import { Timer } from "../agent/timers.js";
+import { Listeners } from "../agent/waiting.js";
+import { type Client, type SignOutOptions, signOutRequest } from "../client/client.js";
+import type { Activity, Channel, Environment } from "../client/environment.js";
+import type { ClientOptions, EnrolRequest } from "../client/options.js";
+import { isSame } from "../client/snapshots.js";
+import { retryDelay } from "../client/time-limits.js";
+import { messageOf, RoamcastError } from "../errors.js";
+import { AuthRecord, type Change, type Saved } from "./record.js";
+import { Revocations, type Revoke } from "./revocations.js";
+import { type AuthStatus, type Login, UNKNOWN } from "./status.js";
+
+/** @internal */
+export const AUTH_STORAGE = "roamcast-auth";
+
+export interface AuthOptions<L extends Login = Login> extends Omit<ClientOptions, "user" | "enrol" | "adopt"> {
+  /** Ask the backend to enrol the key for this login, as for `createClient`. */
+  enrol(request: EnrolRequest, login: L): ReturnType<ClientOptions["enrol"]>;
+  /** Erase the application's own data of a login that has ended. It is repeated until it succeeds. */
+  erase?: ((login: L) => unknown) | undefined;
+  /** Ask the backend to end a login and revoke its host. It is repeated after an error, or a response that is not `ok`. */
+  revoke?: Revoke | undefined;
+}
+
+/** The sign-in of one user at a time, shared by all tabs and the service worker. It starts at its first call or listener. */
+export class Auth<L extends Login = Login> {
+  private current: AuthStatus<L> = UNKNOWN;
+  /** The login for which this tab has made a client. */
+  private held: { login: L; client: Client } | null = null;
+  private readonly listeners = new Listeners<AuthStatus<L>>();
+  private readonly record: AuthRecord<L>;
+  private readonly revocations: Revocations;
+  private readonly retry: Timer;
+  private readonly createdAt = Date.now();
+  private failures = 0;
+  private steps: Promise<unknown> = Promise.resolve();
+  private channel: Channel | undefined;
+  private isStarted = false;
+
+  /** @internal */
+  constructor(
+    private readonly options: AuthOptions<L>,
+    private readonly environment: Environment,
+    private readonly createClient: (options: Pick<ClientOptions, "user" | "enrol">) => Client,
+  ) {
+    for (const name of ["enrol", "erase", "revoke"] as const) {
+      const isOmitted = name !== "enrol" && options?.[name] === undefined;
+      if (typeof options?.[name] !== "function" && !isOmitted)
+        throw new TypeError(`the option ${name} must be a function`);
+    }
+    const { timers } = servicesOf(options);
+    this.retry = new Timer(timers);
+    this.record = new AuthRecord(environment, timers, () => this.channel?.post({ type: "hello" }));
+    this.revocations = new Revocations(options.revoke, this.record, timers, () => this.retryLater());
+  }
+
+  /** The same object until something changes. Reading it does not start anything. */
+  get status(): AuthStatus<L> {
+    return this.current;
+  }
+
+  /** Call `listener` whenever the status changes. Return a function that stops that. */
+  onStatus(listener: (status: AuthStatus<L>) => void): () => void {
+    if (typeof listener !== "function") throw new TypeError("a listener must be a function");
+    const remove = this.listeners.add((status) => listener(status));
+    this.start();
+    return () => void remove();
+  }
+
+  /** Read who is signed in, complete any sign-out that was interrupted, and return the status. */
+  load(): Promise<AuthStatus<L>> {
+    return this.step(() => null);
+  }
+
+  /** Sign a user in, in all tabs, and return the client. Another login is signed out first. The same one is updated. */
+  async signIn(login: L): Promise<Client> {
+    for (const name of ["user", "id"] as const) {
+      if (typeof login?.[name] !== "string" || !login[name])
+        throw new TypeError(`a login needs ${name}, which must be a string that is not empty`);
+    }
+    for (;;) {
+      const status = await this.step((saved) => {
+        const isFree = !saved.login || (isLogin(saved, login) && !saved.ending);
+        return isFree ? { login, discarded: 0 } : endingOf(saved);
+      });
+      if (status.state === "signed-in" && isLogin(status, login)) return status.client;
+    }
+  }
+
+  /** Send the outbox, and erase the key, the messages and the application's data. This also works offline. */
+  async signOut(options?: Pick<SignOutOptions, "leave" | "timeout">): Promise<{ discarded: number }> {
+    const { leave, timeout } = signOutRequest({ leave: options?.leave, timeout: options?.timeout });
+    const shown = this.current.login;
+    // A tab that has not heard of a later sign-in yet must not end that one.
+    const { discarded } = await this.step((saved) =>
+      shown && !isLogin(saved, shown) ? null : endingOf(saved, { leave, timeout }),
+    );
+    return { discarded };
+  }
+
+  private start(): void {
+    if (this.isStarted) return;
+    this.isStarted = true;
+    let before: Activity = "frozen";
+    const onActivity = (activity: Activity) => {
+      if (activity === "frozen") {
+        this.channel?.close(); // which would keep the page out of the back/forward cache
+        this.channel = undefined;
+      } else if (before === "frozen" || activity === "visible") {
+        this.channel ??= this.environment.openChannel?.(this.refresh);
+        this.refresh();
+      }
+      before = activity;
+    };
+    this.environment.watch?.(onActivity, this.refresh);
+  }
+
+  /** The status reports a failure. */
+  private readonly refresh = (): void => void this.load().catch(() => {});
+
+  /** After this tab's earlier steps, apply `change` to the record, and do what the record then requires. */
+  private step(change: Change<L>): Promise<AuthStatus<L>> {
+    const done = this.steps.then(async () => {
+      try {
+        await this.follow(await this.record.update(change));
+      } catch (error) {
+        this.publish({ ...this.current, problem: messageOf(error) });
+        this.retryLater();
+        throw error;
+      }
+      return this.current;
+    });
+    this.steps = done.catch(() => {});
+    this.start();
+    return done;
+  }
+
+  private async follow(first: Saved<L>): Promise<void> {
+    let saved = first;
+    for (;;) {
+      const { held } = this;
+      const { login } = saved;
+      if (held && !isLogin(saved, held.login)) {
+        saved = await this.abandon(held.login, held.client);
+      } else if (login && saved.ending) {
+        saved = await this.finishSignOut(login, saved.ending);
+      } else if (login && held?.client.status.state === "signed-out") {
+        // The application has called the client's own `signOut`.
+        saved = await this.record.update((latest) => (isLogin(latest, login) ? endingOf(latest) : null));
+      } else {
+        break;
+      }
+    }
+    const { login, discarded, unrevoked } = saved;
+    if (login) this.publish({ ...UNKNOWN, state: "signed-in", login, client: this.clientOf(login) });
+    else this.publish({ ...UNKNOWN, state: "signed-out", discarded });
+    this.revocations.attempt(unrevoked);
+    if (!unrevoked.length) this.failures = 0;
+  }
+
+  private async finishSignOut(login: L, { since, until, leave }: NonNullable<Saved<L>["ending"]>): Promise<Saved<L>> {
+    // Only a tab that was running when the sign-out began uses the key to send the outbox.
+    const now = Date.now();
+    const maySend = this.createdAt <= since && since <= now && now < until;
+    const options = maySend ? { timeout: (until - now) / 1000, leave } : { timeout: 0, joins: true };
+    this.publish({ ...UNKNOWN, state: "signing-out", problem: this.current.problem });
+    const client = this.clientOf(login);
+    try {
+      await client.signOut(options);
+    } catch (error) {
+      if (hasEnded(client)) this.held = null; // the next attempt needs a new client
+      throw error;
+    }
+    const { discarded } = client.status;
+    let saved = await this.record.update((latest) =>
+      isLogin(latest, login) && discarded > latest.discarded ? { discarded } : null,
+    );
+    // Another tab may have finished meanwhile, and the user may have signed in again.
+    if (isLogin(saved, login)) {
+      await this.options.erase?.(login);
+      saved = await this.record.update((latest) =>
+        isLogin(latest, login) ? { login: null, ending: null, unrevoked: [...latest.unrevoked, login.id] } : null,
+      );
+    }
+    this.held = null;
+    return saved;
+  }
+
+  /**
+   * Drop the client of a login that the record no longer has. Another tab has signed it out, or the browser has cleared
+   * its storage. In the second case the backend has not been told, so the id is revoked once more.
+   */
+  private async abandon(login: L, client: Client): Promise<Saved<L>> {
+    this.publish(UNKNOWN);
+    await client.close({ timeout: 0 });
+    const saved = await this.record.update(({ unrevoked }) =>
+      unrevoked.includes(login.id) || client.status.state === "signed-out"
+        ? null
+        : { unrevoked: [...unrevoked, login.id] },
+    );
+    this.held = null;
+    return saved;
+  }
+
+  private clientOf(login: L): Client {
+    if (this.held && this.held.client.status.state !== "closed") return this.held.client;
+    const client = this.createClient({ user: login.user, enrol: (request) => this.enrol(request, login) });
+    this.held = { login, client };
+    client.onStatus(({ state }) => state === "signed-out" && this.refresh());
+    return client;
+  }
+
+  /** A tab can make its client just after another has signed out, so the record decides whether a key is enrolled. */
+  private async enrol(request: EnrolRequest, login: L): ReturnType<ClientOptions["enrol"]> {
+    const saved = await this.record.read();
+    if (saved.login && isLogin(saved, login) && !saved.ending) return this.options.enrol(request, saved.login);
+    this.refresh();
+    throw new RoamcastError("signed-out", "the user has signed out");
+  }
+
+  private retryLater(): void {
+    this.retry.set(1000 * retryDelay(++this.failures), this.refresh);
+  }
+
+  private publish(status: AuthStatus<L>): void {
+    const { client, ...rest } = status;
+    const { client: clientBefore, ...before } = this.current;
+    if (client === clientBefore && isSame(rest, before)) return;
+    this.current = status;
+    this.listeners.emit(status);
+  }
+}
+
+function isLogin({ login }: { login: Login | null }, other: Login): boolean {
+  return login?.id === other.id && login.user === other.user;
+}
+
+function hasEnded({ status }: Client): boolean {
+  return status.state === "signed-out" || status.state === "closed";
+}
+
+/** Return the change that begins the sign-out of the saved login, unless there is none or it has begun. */
+function endingOf(
+  { login, ending }: Saved<Login>,
+  { leave, timeout }: { leave: boolean; timeout: number } = signOutRequest(),
+) {
+  const since = Date.now();
+  return login && !ending ? { ending: { since, until: since + 1000 * timeout, leave } } : null;
+}

@@ -1,0 +1,80 @@
+/** The one record in which all tabs keep who is signed in, and what remains to be done after a sign-out. */
+
+import type { Timers } from "../agent/timers.js";
+import type { Environment } from "../client/environment.js";
+import type { SignOutIntent } from "../client/protocol.js";
+import { within } from "../client/time-limits.js";
+import { RoamcastError } from "../errors.js";
+import { decodeText, encodeText } from "../wire/bytes.js";
+import type { Login } from "./status.js";
+
+/** The record's name and its value, which is JSON, are a stored format. */
+const NAME = "auth";
+const FORMAT = 1;
+/** A tab that has the lock for this many seconds is frozen. The store refuses its write once the lock is taken. */
+const LOCK_TIMEOUT = 3;
+
+export interface Saved<L extends Login> {
+  format: number;
+  login: L | null;
+  /** Set from the start of the sign-out of `login`. */
+  ending: Omit<SignOutIntent, "erase"> | null;
+  /** The messages that the latest sign-out has discarded. */
+  discarded: number;
+  /** The ids of the ended logins that the backend has yet to revoke. */
+  unrevoked: string[];
+}
+
+/** Return the changes for the current value, or null for none. */
+export type Change<L extends Login> = (saved: Saved<L>) => Partial<Saved<L>> | null;
+
+const NOBODY = { format: FORMAT, login: null, ending: null, discarded: 0, unrevoked: [] };
+
+export class AuthRecord<L extends Login> {
+  /** `written` is called after each change. */
+  constructor(
+    private readonly environment: Environment,
+    private readonly timers: Timers,
+    private readonly written: () => void,
+  ) {}
+
+  read(): Promise<Saved<L>> {
+    return this.update(() => null);
+  }
+
+  /** Apply a change durably, and return the result. */
+  async update(change: Change<L>): Promise<Saved<L>> {
+    const { environment } = this;
+    const lost = new AbortController();
+    let result: Saved<L> | undefined;
+    const work = async () => {
+      result = await this.transact(change, lost.signal);
+    };
+    try {
+      await within(this.timers, LOCK_TIMEOUT, (signal) => environment.withLock({ signal }, work));
+      if (!result) await environment.withLock({ steal: true }, work);
+    } finally {
+      lost.abort();
+    }
+    return result as Saved<L>;
+  }
+
+  private async transact(change: Change<L>, lost: AbortSignal): Promise<Saved<L>> {
+    const store = await this.environment.openStore(lost);
+    try {
+      const stored = (await store.load()).get(NAME);
+      const before: Saved<L> = stored ? JSON.parse(decodeText(stored)) : NOBODY;
+      if (before.format > FORMAT)
+        throw new RoamcastError("state", "the sign-in was saved by a later release; upgrade this package");
+      const changes = change(before);
+      if (!changes) return before;
+      const text = JSON.stringify({ ...before, ...changes });
+      await store.commit(new Map([[NAME, encodeText(text)]]));
+      this.written();
+      if (changes.login === null) await store.compact?.(); // the login may have held a token
+      return JSON.parse(text);
+    } finally {
+      await store.close().catch(() => {}); // everything is durable, or the write has the better error
+    }
+  }
+}

@@ -1,0 +1,26 @@
+/** What `Auth` tells the application. */
+
+import type { Client } from "../client/client.js";
+
+/** One sign-in of a user. The application may add any fields that JSON can hold, such as a token for its backend. */
+export interface Login {
+  /** The user's id, as for `createClient`. */
+  user: string;
+  /** The backend's id for this sign-in, which is new each time. It alone stays on the device until `revoke` succeeds. */
+  id: string;
+}
+
+interface Common {
+  /** Why the storage cannot be read, or the sign-out has not been completed yet. It is tried again. */
+  readonly problem: string | null;
+  /** In the state `signed-out`, the number of erased messages that no station had confirmed. Otherwise 0. */
+  readonly discarded: number;
+}
+
+export type AuthStatus<L extends Login = Login> = Common &
+  (
+    | { readonly state: "signed-in"; readonly login: L; readonly client: Client }
+    | { readonly state: "starting" | "signing-out" | "signed-out"; readonly login: null; readonly client: null }
+  );
+
+export const UNKNOWN = { state: "starting", login: null, client: null, problem: null, discarded: 0 } as const;

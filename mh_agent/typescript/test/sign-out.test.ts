@@ -1,0 +1,260 @@
+/** Sign-outs that are interrupted at any moment, of a client and of `Auth`. */
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import type { AuthOptions, Client, EnrolRequest } from "../src/index.js";
+import { OPTIONS } from "./client-station.js";
+import { Origin } from "./client-tabs.js";
+
+const ADA = { user: "ada", id: "login-1", token: "ada's token" };
+const EVE = { user: "eve", id: "login-2", token: "eve's token" };
+const TRACES = /private|secretKey|ada's token/;
+const turns = async (count: number) => {
+  for (let turn = 0; turn < count; turn++) await new Promise(setImmediate);
+};
+
+async function queueOnSilentLink(origin: Origin, client: Client): Promise<void> {
+  await client.sync();
+  origin.station.isSilent = true;
+  await client.sendMany("bob", ["private 1", "private 2"]);
+  await client.subscribe("news");
+  await origin.pass();
+}
+
+/** Return an application's options, which record what they are asked to do. */
+function application(t: TestContext) {
+  const log: string[] = [];
+  const options = {
+    enrol: t.mock.fn((request: EnrolRequest, _: typeof ADA) => OPTIONS.enrol(request)),
+    erase: t.mock.fn(async ({ user }: typeof ADA) => void log.push(`erase ${user}`)),
+    revoke: t.mock.fn(async (id: string): Promise<unknown> => void log.push(`revoke ${id}`)),
+  } satisfies AuthOptions<typeof ADA>;
+  return { log, options };
+}
+
+test("after an interrupted sign-out, the next client erases the state and never uses its key", async (t) => {
+  const origin = new Origin(t);
+  const first = origin.open();
+  await queueOnSilentLink(origin, first);
+  void first.signOut();
+  await origin.pass(2);
+  first.become("frozen");
+  await origin.pass(0.1);
+  origin.station.isSilent = false;
+  const { sessions } = origin.station;
+
+  await assert.rejects(origin.open({}, true).sync(), { code: "signed-out" });
+  assert.doesNotMatch(origin.content, TRACES);
+  first.become("visible");
+  await origin.pass(10);
+  assert.deepEqual([first.status.state, first.status.discarded, origin.station.sessions], ["signed-out", 2, sessions]);
+});
+
+test("a sign-in after an interrupted sign-out is a new device with an empty outbox", async (t) => {
+  const origin = new Origin(t);
+  const enrol = t.mock.fn(OPTIONS.enrol);
+  const first = origin.open({ enrol });
+  await queueOnSilentLink(origin, first);
+  void first.signOut().catch(() => {});
+  await origin.pass(2);
+  first.become("frozen");
+  await origin.pass(0.1);
+  origin.station.isSilent = false;
+  await origin.open({ enrol }).flush();
+  const devices = new Set(enrol.mock.calls.map(({ arguments: [{ device }] }) => device));
+  assert.deepEqual([origin.station.received, devices.size], [[], 2]);
+});
+
+test("a tab that was running completes the flush of a sign-out, but only within its timeout", async (t) => {
+  for (const delay of [1, 6]) {
+    const origin = new Origin(t);
+    const [first, second, third] = await origin.three();
+    await second.sync({ timeout: 1 });
+    origin.station.isSilent = true;
+    await second.send("bob", "bye");
+    for (const tab of [second, third]) tab.become("frozen");
+    void first.signOut().catch(() => {});
+    await origin.pass(0.5);
+    first.become("frozen");
+    await origin.pass(delay);
+    origin.station.isSilent = false;
+    third.become("visible");
+    await origin.pass(1);
+    const expected = delay === 1 ? [["bye"], 0] : [[], 1];
+    assert.deepEqual(
+      [third.status.state, origin.station.received, third.status.discarded],
+      ["signed-out", ...expected],
+    );
+  }
+});
+
+test("a sign-out flushes, erases and then revokes, in all tabs, and only signIn signs in again", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  const [auth, other] = [origin.openAuth(options), origin.openAuth(options)];
+  const states: string[] = [];
+  other.onStatus(({ state }) => states.push(state));
+  await origin.pass();
+  const client = await auth.signIn(ADA);
+  await origin.pass(1);
+  assert.deepEqual([other.status.login, options.enrol.mock.calls[0]?.arguments[1]], [ADA, ADA]);
+
+  const texts = Array.from({ length: 70 }, (_, n) => `private ${n}`);
+  await client.sendMany("bob", texts);
+  options.revoke.mock.mockImplementation(async () => log.push(`revoke after ${origin.station.received.length}`));
+  assert.deepEqual(await auth.signOut(), { discarded: 0 });
+  await origin.pass(60);
+  assert.deepEqual([...new Set(log)], ["erase ada", "revoke after 70"]);
+  assert.deepEqual(states, ["signed-out", "signed-in", "signing-out", "signed-out"]);
+  assert.equal((await origin.openAuth(options).load()).state, "signed-out");
+  assert.doesNotMatch(origin.content, /private|secretKey|token|login-1/);
+  assert.equal(options.enrol.mock.callCount(), 1);
+
+  await other.signIn({ ...ADA, id: "login-3" }).then((next) => next.flush());
+  assert.equal(options.enrol.mock.callCount(), 2);
+});
+
+for (const phase of ["its start", "its end"]) {
+  test(`wherever a sign-out is killed near ${phase}, the next start completes it without the key`, async (t) => {
+    for (let count = 2; count < 16; count++) {
+      const origin = new Origin(t);
+      const { log, options } = application(t);
+      const auth = origin.openAuth(options);
+      const client = await auth.signIn(ADA);
+      client.onEvent(() => {});
+      await queueOnSilentLink(origin, client);
+      void auth.signOut({ timeout: phase === "its start" ? 5 : 0, leave: true }).catch(() => {});
+      await turns(count);
+      auth.kill();
+      await origin.pass(0.1);
+      origin.station.isSilent = false;
+      const { sessions } = origin.station;
+
+      const next = origin.openAuth(options);
+      const shown = t.mock.fn();
+      next.onStatus(({ client }) => client && shown());
+      await origin.pass(1);
+      const { state, discarded } = next.status;
+      assert.deepEqual([state, discarded, shown.mock.callCount()], ["signed-out", 2, 0], `after ${count} turns`);
+      assert.deepEqual([...new Set(log)], ["erase ada", "revoke login-1"]);
+      assert.deepEqual([origin.station.sessions, origin.station.received], [sessions, []]);
+      assert.doesNotMatch(origin.content, TRACES);
+      next.kill();
+    }
+  });
+}
+
+test("a tab that opens during a sign-out neither shortens its flush nor revokes early", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  const auth = origin.openAuth(options);
+  const client = await auth.signIn(ADA);
+  await client.sync();
+  origin.station.isSilent = true;
+  await client.send("bob", "bye");
+  const signedOut = auth.signOut({ timeout: 60 });
+  await origin.pass(1);
+  const next = origin.openAuth(options);
+  next.onStatus(() => {});
+  await origin.pass(1);
+  assert.deepEqual([next.status.state, log], ["signing-out", []]);
+  origin.station.isSilent = false;
+  client.networkChanged();
+  await origin.pass(1);
+  assert.deepEqual(
+    [await signedOut, origin.station.received, next.status.state],
+    [{ discarded: 0 }, ["bye"], "signed-out"],
+  );
+});
+
+test("a failed erasure holds up the next sign-in, and a failed revocation does not", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  const auth = origin.openAuth(options);
+  await auth.signIn(ADA).then((client) => client.flush());
+  options.erase.mock.mockImplementation(() => Promise.reject(new Error("blocked")));
+  options.revoke.mock.mockImplementation(async () => ({ ok: false }));
+  await assert.rejects(auth.signOut(), /blocked/);
+  await assert.rejects(auth.signIn(EVE), /blocked/);
+  assert.deepEqual(
+    [auth.status.state, auth.status.problem, options.revoke.mock.callCount()],
+    ["signing-out", "blocked", 0],
+  );
+
+  options.erase.mock.restore();
+  await origin.pass(5);
+  assert.deepEqual([auth.status.state, auth.status.problem], ["signed-out", null]);
+  await auth.signIn(EVE);
+  assert.ok(options.revoke.mock.callCount() > 0 && !TRACES.test(origin.content.replace(/secretKey/, "")));
+  options.revoke.mock.restore();
+  await origin.pass(60);
+  assert.deepEqual([log, auth.status.login], [["erase ada", "revoke login-1"], EVE]);
+});
+
+test("a tab that has slept through a sign-out neither erases nor ends the next sign-in", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  const [auth, frozen] = [origin.openAuth(options), origin.openAuth(options)];
+  await auth.signIn(ADA).then((client) => client.flush());
+  await frozen.load();
+  frozen.become("frozen");
+  await auth.signOut();
+  await origin.pass(1);
+  const again = { ...ADA, id: "login-3" };
+  const client = await auth.signIn(again);
+  await client.flush();
+  const stale = frozen.signOut();
+  frozen.become("visible");
+  await Promise.all([stale, origin.pass(1)]);
+  assert.deepEqual([frozen.status.login, client.status.state], [again, "open"]);
+  assert.deepEqual(
+    log.filter((entry) => entry !== "revoke login-1"),
+    ["erase ada"],
+  );
+});
+
+test("signIn ends another login first, and updates the same one", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  const auth = origin.openAuth(options);
+  const client = await auth.signIn(ADA);
+  assert.equal(await auth.signIn({ ...ADA, token: "newer" }), client);
+  assert.deepEqual([auth.status.login?.token, log], ["newer", []]);
+  await client.send("bob", "bye");
+  await auth.signIn(EVE);
+  await origin.pass(1);
+  assert.deepEqual([origin.station.received, log], [["bye"], ["erase ada", "revoke login-1"]]);
+  await assert.rejects(auth.signIn({ user: "ada" } as never), /needs id/);
+  await assert.rejects(auth.signOut({ timeout: -1 }), RangeError);
+});
+
+test("the client's own signOut ends the login too", async (t) => {
+  for (const erase of [true, false]) {
+    const origin = new Origin(t);
+    const { log, options } = application(t);
+    const auth = origin.openAuth(options);
+    const client = await auth.signIn(ADA);
+    await client.flush().then(() => client.signOut({ erase }));
+    await origin.pass(5);
+    assert.deepEqual([auth.status.state, log], ["signed-out", ["erase ada", "revoke login-1"]]);
+    assert.doesNotMatch(origin.content, TRACES);
+    auth.kill();
+  }
+});
+
+test("when the browser clears its storage, no new key is enrolled and the login is revoked", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  const auth = origin.openAuth(options);
+  const client = await auth.signIn(ADA);
+  await client.flush();
+  for (const name of ["auth", "ada"]) origin.storage(name).store.records.clear();
+  origin.store.gate = t.mock.fn(
+    async () => {},
+    () => Promise.reject(new Error("closed")),
+    { times: 1 },
+  );
+  client.networkChanged();
+  await origin.pass(5);
+  assert.deepEqual([auth.status.state, log, options.enrol.mock.callCount()], ["signed-out", ["revoke login-1"], 1]);
+});
