@@ -121,6 +121,11 @@ def announce_relay(directory: Path, port: int) -> str:
     return url
 
 
+def is_restricted(directory: Path) -> bool:
+    """Return whether only some hosts may send direct messages to all others, as under a profile."""
+    return Admin(directory).settings.get("may-send-direct").text != EVERYBODY
+
+
 def provide(directory: Path, hosts: Iterable[str], topics: Iterable[str]) -> list[str]:
     """Enrol the hosts and add the topics that do not exist yet. Return warnings."""
     admin = Admin(directory)

@@ -3,33 +3,40 @@
 from __future__ import annotations
 
 import argparse
+import importlib.util
+import os
 import shlex
-import shutil
 import signal
-import sysconfig
 import threading
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from roamcast.mss_station.admin import development
+from roamcast.mss_station.admin import development, development_backend
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.profiles import differences
-from roamcast.mss_station.cli import output, run, setup
+from roamcast.mss_station.cli import bridge, dev_text, output, run, setup
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.changes import warn
+from roamcast.mss_station.cli.dev_backend import Backend
 from roamcast.mss_station.cli.output import ExitCode
-from roamcast.mss_station.config.profiles import PROFILES
+from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP, PROFILES, Profile
+from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.system.ports import loopback_endpoint
+from roamcast.transport.errors import CannotBind
 from roamcast.transport.limits import PORT_MAX
-from roamcast.transport.plain_text import printable
-from roamcast.transport.values import choice_argument, count_argument
+from roamcast.transport.values import choice_argument, count_argument, tidy
 
-NAMES_SHOWN: Final = 8
+if TYPE_CHECKING:
+    from roamcast.mss_station.cli.dev_database import CheckedDatabase
+
+RUNNING: Final = "The station is running; Ctrl-C stops it."
+DEFAULT_SCHEMA: Final = "roamcast"
+API_MODULES: Final = ("fastapi", "uvicorn")
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -42,7 +49,10 @@ def add_parsers(commands: Commands) -> None:
         "Run a station for development on this machine, and write credentials for its hosts.",
         "The station listens on 127.0.0.1 only, has presence on, and runs until Ctrl-C. The other commands work on DIR "
         "as on any station. A second run keeps the port, keys and messages, and adds new hosts and topics; if the "
-        "station is still running, it adds them and exits. A station that `init` or `join` created is refused.",
+        "station is still running, it adds them and exits. A station that `init` or `join` created is refused.\n\n"
+        "With --api or --database, the command also runs what an application's backend needs, and writes a login token "
+        "and the addresses to DIR/backend.env. These options need the `backend` extra. With one of them or with "
+        "--profile, the host `backend` is enrolled.",
         example="demo --enrol ada bob --topic news",
         directory="Directory for the station and the credentials. It must be new or empty at the first run.",
         json=None,
@@ -75,6 +85,7 @@ def add_parsers(commands: Commands) -> None:
         help="Also run a relay for WebSockets, and write its URL into the credentials (default: the port of the "
         "last run, or a free one).",
     )
+    _add_backend_options(parser)
     parser.add_argument(
         "--http", type=run.http_argument, metavar="PORT", help="Serve the live page and the metrics at this port."
     )
@@ -88,6 +99,41 @@ def add_parsers(commands: Commands) -> None:
     parser.set_defaults(alone=False, service=False, log_format=None)
 
 
+def _add_backend_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--api",
+        type=_port_argument,
+        nargs="?",
+        const=0,
+        metavar="PORT",
+        help="Also run the HTTP API and a relay, and write DIR/backend.env (default: the port of the last run, or a "
+        "free one).",
+    )
+    parser.add_argument(
+        "--database",
+        type=os.fsencode,  # errors quote text arguments
+        nargs="?",
+        const=b"",
+        metavar="URL",
+        help="As --api, and also run a bridge for the host `backend` in this PostgreSQL database (default: "
+        f"${bridge.VARIABLE}, which other users cannot see).",
+    )
+    parser.add_argument("--schema", type=tidy, metavar="NAME", help=f"The bridge's schema (default {DEFAULT_SCHEMA}).")
+    parser.add_argument(
+        "--subscribe",
+        nargs="+",
+        action="extend",
+        default=[],
+        metavar="TOPIC",
+        help="Let the bridge receive these topics, and no others.",
+    )
+    parser.add_argument(
+        "--take-over",
+        action="store_true",
+        help="Let the bridge replace another state with which `backend` has attached, such as that of a plain agent.",
+    )
+
+
 def _port_argument(text: str) -> int:
     if not 1 <= (port := count_argument(text)) <= PORT_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} must be a port from 1 to {PORT_MAX}")
@@ -98,35 +144,99 @@ def dev(options: argparse.Namespace) -> int | str:
     """Set up the directory, and run its station unless that is running already."""
     directory: Path = options.dir.absolute()
     profile = PROFILES.get(options.profile)
+    has_backend = options.api is not None or options.database is not None
     for name in options.enrol:
         development.credential_path(directory, name)
-    with ExitStack() as reservations, suppress(KeyboardInterrupt):
+    with ExitStack() as stack, suppress(KeyboardInterrupt):
+        database = _check_backend(options, directory)
         with _uninterrupted():
-            development.prepare(directory, options.port, reservations, profile)
-        if profile is not None and (different := differences(directory, profile.settings)):
-            names = ", ".join(each.name for each in different)
-            command = shlex.join(["mss-station", "config", "apply", str(directory), profile.name])
-            warn([f"the existing station differs from the profile in {names}; to change that: {command}"])
+            development.prepare(directory, options.port, stack, profile)
+        _compare_profile(directory, profile, has_backend)
         relay = None
-        if options.relay is not None and Admin(directory).health().reason is Reason.STOPPED:
-            relay = _start_relay(directory, options.relay, reservations)
-        warn(development.provide(directory, options.enrol, options.topic))
+        if (has_backend or options.relay is not None) and Admin(directory).health().reason is Reason.STOPPED:
+            relay = _start_relay(directory, options.relay or 0, stack)
+        hosts = [*options.enrol, BACKEND] if has_backend or profile is not None else options.enrol
+        warn(development.provide(directory, hosts, options.topic))
         if Admin(directory).health().reason is not Reason.STOPPED:
-            unapplied = [f"--{name}" for name in ("http", "relay") if getattr(options, name) is not None]
-            hint = f" Restart it to apply {' and '.join(unapplied)}." if unapplied else ""
-            description = _describe(directory, options.enrol, None)
-            return f"The station is already running in another process.{hint}\n{description}"
-        description = _describe(directory, options.enrol, options.http, relay)
-        ends_on_hangup = signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN  # nohup ignores it
-
-        def on_open(station: Station) -> None:
-            if ends_on_hangup:
-                signal.signal(signal.SIGHUP, lambda *_: station.stop())
-            text = f"The station is running; Ctrl-C stops it.\n{description}"
-            threading.Thread(target=_announce, args=(station, text), daemon=True).start()
-
-        return run.run(options, on_open)
+            return _already_running(options, directory)
+        if has_backend and relay is not None:
+            return _run_with_backend(options, directory, relay, database)
+        return _run_alone(options, directory, relay)
     return ExitCode.OK
+
+
+def _check_backend(options: argparse.Namespace, directory: Path) -> CheckedDatabase | None:
+    """Check the backend's options, libraries and database before anything is created, and return the database."""
+    if options.database is None:
+        for name in ("schema", "subscribe", "take_over"):
+            if getattr(options, name):
+                raise UsageError(f"--{name.replace('_', '-')} is an option of the bridge, so it needs --database")
+        if options.api is None:
+            return None
+    for name in API_MODULES:
+        if importlib.util.find_spec(name) is None:
+            raise ModuleNotFoundError(f"No module named {name!r}", name=name)  # `main` names the extra
+    if options.database is None:
+        development_backend.check_directory(directory)
+        return None
+    from roamcast.mss_station.cli.dev_database import check_database
+
+    url = os.fsdecode(options.database) or os.environ.get(bridge.VARIABLE, "")
+    if not url.strip():
+        raise UsageError(f"--database needs an address; pass --database URL, or set {bridge.VARIABLE}")
+    options.schema = options.schema or DEFAULT_SCHEMA
+    return check_database(url, options.schema)
+
+
+def _compare_profile(directory: Path, profile: Profile | None, has_backend: bool) -> None:
+    """Warn if the station differs from the named profile, or would let a backend's users reach each other."""
+    command = shlex.join(["mss-station", "config", "apply", str(directory), (profile or OPEN_SIGNUP).name])
+    if profile is not None and (different := differences(directory, profile.settings)):
+        names = ", ".join(each.name for each in different)
+        warn([f"the existing station differs from the profile in {names}; to change that: {command}"])
+    elif profile is None and has_backend and not development.is_restricted(directory):
+        warn([f"without a profile, every user's device can write to all others; to change that: {command}"])
+
+
+def _already_running(options: argparse.Namespace, directory: Path) -> str:
+    unapplied = [f"--{name}" for name in ("http", "relay", "api", "database") if getattr(options, name) is not None]
+    hint = f" Restart it to apply {' and '.join(unapplied)}." if unapplied else ""
+    description = dev_text.describe_station(directory, options.enrol, None, None)
+    return f"The station is already running in another process.{hint}\n{description}"
+
+
+def _run_alone(options: argparse.Namespace, directory: Path, relay: str | None) -> int:
+    description = dev_text.describe_station(directory, options.enrol, options.http, relay)
+    ends_on_hangup = signal.SIGHUP in _stop_signals()
+
+    def on_open(station: Station) -> None:
+        if ends_on_hangup:
+            signal.signal(signal.SIGHUP, lambda *_: station.stop())
+        threading.Thread(target=announce_when_ready, args=(station,), daemon=True).start()
+
+    def announce_when_ready(station: Station) -> None:
+        station.ready.wait()
+        _announce(description)
+
+    return run.run(options, on_open)
+
+
+def _run_with_backend(
+    options: argparse.Namespace, directory: Path, relay: str, database: CheckedDatabase | None
+) -> int:
+    tables = None if database is None else f"the schema {options.schema} of the database {database.description}"
+    signals = _stop_signals()
+
+    def on_ready(api: str) -> None:
+        _announce(dev_text.describe_backend(directory, options.enrol, options.http, relay, api, tables))
+
+    with closing(Backend(options, relay, database)) as backend:
+        return run.run(options, lambda station: backend.start(station, signals, on_ready))
+
+
+def _stop_signals() -> list[signal.Signals]:
+    is_under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [number for number in STOP_SIGNALS if number != signal.SIGHUP or not is_under_nohup]
 
 
 def _start_relay(directory: Path, port: int, stack: ExitStack) -> str:
@@ -134,10 +244,15 @@ def _start_relay(directory: Path, port: int, stack: ExitStack) -> str:
     from roamcast.mss_station.relay.process import in_thread
     from roamcast.mss_station.relay.stations import Stations
 
-    port = port or development.relay_port(directory, stack)
+    chosen = port or development.relay_port(directory, stack)
     stations = Stations(None, {development.NAME: read_station(directory).bind_hosts})
-    stack.enter_context(in_thread(stations.find, loopback_endpoint(port), "--relay"))
-    return development.announce_relay(directory, port)
+    try:
+        stack.enter_context(in_thread(stations.find, loopback_endpoint(chosen), "--relay"))
+    except CannotBind as error:
+        if port:
+            raise
+        raise CannotBind(f"{error}. Browsers keep the relay's port, so after a change they must enrol again") from None
+    return development.announce_relay(directory, chosen)
 
 
 @contextmanager
@@ -150,56 +265,7 @@ def _uninterrupted() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def _announce(station: Station, text: str) -> None:
-    station.ready.wait()
+def _announce(description: str) -> None:
     with suppress(BrokenPipeError, output.OutputLost):
-        output.write(text)
+        output.write(f"{RUNNING}\n{description}")
         output.flush()
-
-
-def _describe(directory: Path, named: Sequence[str], http: str | None, relay: str | None = None) -> str:
-    """Return the station's address, hosts and topics, and commands to try. The hosts in `named` come first."""
-    admin = Admin(directory)
-    enrolled = dict.fromkeys(host.name for host in admin.hosts.list() if not host.revoked)
-    names = [name for name in dict.fromkeys([*named, *enrolled]) if name in enrolled]
-    files = {name: file for name in names if (file := directory / f"{name}.toml").exists()}
-    facts = {
-        "Address": read_station(directory).info.hosts,
-        "Directory": str(directory),
-        "Credentials": _some([file.name for file in files.values()]),
-        "Topics": _some([topic.name for topic in admin.topics.list()]),
-    }
-    if relay is not None:
-        facts["Relay"] = relay
-    if http is not None:
-        facts["Live page"] = http.replace("tcp://", "http://")
-    lines = ["", *(f"  {label + ':':<12} {value}" for label, value in facts.items())]
-    lines += ["", "Try this in another terminal:", "", *(f"  {line}" for line in _next_commands(directory, files))]
-    if files:
-        lines += ["", "Or in Python:", "", "  from roamcast.mh_agent import Agent"]
-        lines.append(f"  agent = Agent({str(next(iter(files.values())))!r})")
-    return "\n".join(map(printable, lines))
-
-
-def _some(names: Sequence[str]) -> str:
-    omitted = len(names) - NAMES_SHOWN
-    return (", ".join(names[:NAMES_SHOWN]) or "none") + (f" and {omitted} more" if omitted > 0 else "")
-
-
-def _next_commands(directory: Path, files: dict[str, Path]) -> list[str]:
-    """Return shell commands that work in a new terminal, whatever its working directory."""
-    scripts = Path(sysconfig.get_path("scripts"))
-    station, agent = "mss-station", "mh-agent"
-    commands: list[list[object]] = []
-    if (scripts / agent).exists() and shutil.which(agent) != str(scripts / agent):
-        station, agent = str(scripts / station), str(scripts / agent)
-    elif (scripts / "activate").exists():
-        commands.append([".", scripts / "activate"])
-    if files:
-        sender, recipient = (list(files) * 2)[:2]
-        commands.append([station, "status", directory])
-        commands.append([agent, "send", files[sender], "--to", recipient, "hello"])
-        commands.append([agent, "listen", files[recipient]])
-    else:
-        commands.append([station, "dev", directory, "--enrol", "ada", "bob"])
-    return [shlex.join(map(str, command)) for command in commands]
