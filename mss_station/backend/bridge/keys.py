@@ -7,6 +7,7 @@ from typing import Final
 
 from roamcast.mh_agent import MessageKey
 
+EVERY_HOST: Final = "*"
 _KEY: Final = re.compile(r"(.+)/([0-9]{1,10})/([0-9]{1,19})", re.DOTALL)
 
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from roamcast.mh_agent import AgentSettings, MessageKey, Receipt
 from roamcast.mh_agent.transactional import Outgoing, TransactionalAgent, outgoing
-from roamcast.mss_station.backend.bridge.keys import key_text, read_key, storable
+from roamcast.mss_station.backend.bridge.keys import EVERY_HOST, key_text, read_key, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
 
 LIMITS: Final = AgentSettings()
@@ -25,7 +25,6 @@ BATCH: Final = LIMITS.outbox_entries // 2
 """The state remembers as many failures as the agent's outbox holds messages, so no pending row's is forgotten."""
 HEADER_BYTES_READ: Final = 64 << 10
 ROW_BYTES_MAX: Final = LIMITS.message_bytes_max + HEADER_BYTES_READ + 1_024
-EVERY_HOST: Final = "*"
 RESTORED: Final = "the database was restored or another state had replaced this one, so this row may have been sent"
 
 # No value is read whole before its size is known. `before` is the size of the batch's earlier rows.

@@ -1,4 +1,5 @@
--- Revision 3 of the bridge's schema, a stored format. It lets workers take senders in turn, and changes only functions.
+-- Revision 3 of the bridge's schema, a stored format. It lets workers take senders in turn and send to a list of
+-- hosts, and changes only functions.
 --
 -- The heads (see schema_1.sql) form a queue of senders. A sender's place is the time since which it has been ready: the
 -- retry_at of its first head, or else the arrival of that head's row. A fair claim sets retry_at to the present, which
@@ -98,5 +99,28 @@ BEGIN
     RETURN failed.state;
 END $$;
 
+-- Insert an outbox row for each distinct recipient, and return the id for each element. NULL counts as an empty array,
+-- because array_agg returns it for no rows. The name is not `send`, or calls with untyped literals would be ambiguous.
+CREATE FUNCTION roamcast.send_each(
+    recipients text[], body text DEFAULT '', in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL,
+    ttl interval DEFAULT NULL
+) RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    data CONSTANT bytea := convert_to(body, 'UTF8');
+    ids jsonb;
+BEGIN
+    IF EXISTS (SELECT FROM unnest(recipients) AS name WHERE name IS NULL OR name = '*') THEN
+        RAISE invalid_parameter_value USING MESSAGE =
+            'send_each(recipients): each element must be the name of one host, not NULL or *';
+    END IF;
+    WITH added AS (
+        INSERT INTO roamcast.outbox (recipient, body, in_reply_to, headers, ttl)
+        SELECT name, data, in_reply_to, headers, ttl FROM unnest(recipients) WITH ORDINALITY AS listed (name, place)
+        GROUP BY name ORDER BY min(place) RETURNING recipient, id)
+    SELECT jsonb_object_agg(recipient, id) INTO ids FROM added;
+    RETURN ARRAY(
+        SELECT (ids -> name)::bigint FROM unnest(recipients) WITH ORDINALITY AS listed (name, place) ORDER BY place);
+END $$;
+
 -- The database's default privileges may differ. These functions run with the caller's rights on the tables.
-GRANT EXECUTE ON FUNCTION roamcast.claim_fair_traced, roamcast.claim_fair TO PUBLIC;
+GRANT EXECUTE ON FUNCTION roamcast.claim_fair_traced, roamcast.claim_fair, roamcast.send_each TO PUBLIC;

@@ -6,6 +6,7 @@ import asyncio
 import subprocess
 import sys
 from contextlib import ExitStack, closing
+from datetime import timedelta
 
 import asyncpg
 import psycopg
@@ -21,6 +22,17 @@ from tests.integration.bridge.tables import Tables
 from tests.support.waiting import until
 
 TEXT = "C:\\new\"é'%s:p1\0"
+NAMES = ["zoe", "ada", "zoe", "NULL", 'a,"{b}\\', ""]
+OPTIONS = {"in_reply_to": "eve/1/2", "headers": {"a": "b"}, "ttl": 60}
+
+
+def check_list(tables, ids, text=TEXT):
+    """Check and delete the rows of a message to `NAMES`."""
+    rows = tables.all("SELECT id, recipient, body, in_reply_to, headers, ttl FROM roamcast.outbox ORDER BY id")
+    assert [row[1] for row in rows] == ["zoe", "ada", "NULL", 'a,"{b}\\', ""]
+    assert ids == [rows[place][0] for place in (0, 1, 0, 2, 3, 4)]
+    assert [row[2:] for row in rows] == [(text.encode(), "eve/1/2", {"a": "b"}, timedelta(seconds=60))] * 5
+    tables.db.execute("DELETE FROM roamcast.outbox")
 
 
 @pytest.fixture
@@ -62,6 +74,58 @@ def test_send_async_joins_the_callers_transaction(tables):
 
     asyncio.run(main())
     assert tables.sent().split() == [TEXT] * 4
+
+
+def test_a_list_gets_a_row_for_each_host_in_the_callers_transaction(tables):
+    engines = [
+        create_engine(tables.url.replace("://", f"+{name}://"), poolclass=NullPool) for name in ("psycopg", "psycopg2")
+    ]
+    for db in (tables.connect(row_factory=dict_row), psycopg2.connect(tables.url), *map(Session, engines)):
+        with closing(db):
+            send(db, "lost", to=NAMES)
+            db.rollback()
+            assert send(db, "lost", to=[]) == []
+            ids = send(db, TEXT, to=iter(NAMES), **OPTIONS)
+            db.commit()
+            check_list(tables, ids)
+
+
+def test_send_async_takes_a_list(tables):
+    async def main():
+        engine = create_async_engine(tables.url.replace("://", "+asyncpg://"), poolclass=NullPool)
+        plain = await psycopg.AsyncConnection.connect(tables.url, autocommit=True)
+        for db in (plain, await asyncpg.connect(tables.url), AsyncSession(engine)):
+            assert await send_async(db, "lost", to=()) == []
+            ids = await send_async(db, TEXT, to=iter(NAMES), **OPTIONS)
+            if isinstance(db, AsyncSession):
+                await db.commit()
+            await db.close()
+            check_list(tables, ids)
+
+    asyncio.run(main())
+
+
+def test_send_each_does_the_same_in_sql(tables):
+    db, text = tables.connect(), TEXT.rstrip("\0")
+    db.execute("SELECT roamcast.send_each('{ada,bob}', 'lost')")
+    db.rollback()
+    nobody = "SELECT roamcast.send_each('{}', 'lost'), roamcast.send_each(NULL, 'lost')"
+    assert db.execute(nobody).fetchone() == ([], [])
+    call = """SELECT roamcast.send_each(%s, %s, in_reply_to => 'eve/1/2', headers => '{"a": "b"}', ttl => '1 min')"""
+    [(ids,)] = db.execute(call, [NAMES, text])
+    db.commit()
+    check_list(tables, ids, text)
+
+
+def test_an_element_of_a_list_is_never_every_host_or_the_sender(tables):
+    for name in ("*", None):
+        with pytest.raises(ValueError, match="name of one host"):
+            send(tables.db, "secret", to=["ada", name], in_reply_to="eve/1/2")
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match="name of one host"):
+            tables.db.execute("SELECT roamcast.send_each(%s, 'secret', 'eve/1/2')", [["ada", name]])
+    with pytest.raises(ValueError, match="name of one host"):
+        send(tables.db, "secret", to=[("ada",)])
+    assert tables.sent() == ""
 
 
 def test_a_cancelled_worker_leaves_its_row_to_the_next_and_frees_its_pool(tables):

@@ -1,35 +1,45 @@
-"""Insert an outbox row through the caller's own connection or session, and so in its transaction."""
+"""Insert outbox rows through the caller's own connection or session, and so in its transaction."""
 
 from __future__ import annotations
 
 import inspect
 import json
-from collections.abc import Coroutine, Iterator, Mapping
+from collections.abc import Coroutine, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, overload
 
 import psycopg
 from psycopg.rows import tuple_row
 
 from roamcast.mss_station.backend.bridge.database import DEFAULT_SCHEMA, qualified
-from roamcast.mss_station.backend.bridge.workers.drivers import driver_of, is_a, numbered, run_blocking
+from roamcast.mss_station.backend.bridge.keys import EVERY_HOST
+from roamcast.mss_station.backend.bridge.workers.drivers import Rows, driver_of, is_a, numbered, run_blocking
 from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
 from roamcast.mss_station.backend.bridge.workers.guard import require_transaction
 
-INSERT: Final = (
-    "INSERT INTO roamcast.outbox (recipient, topic, body, in_reply_to, headers, retain, ttl) "
-    "VALUES (%s, %s, %s, %s, CAST(CAST(%s AS text) AS jsonb), %s, %s) RETURNING id"
-)
-Sending = Coroutine[Any, Any, int]
+INSERT: Final = """
+INSERT INTO roamcast.outbox (topic, body, in_reply_to, headers, retain, ttl, recipient)
+VALUES (%s, %s, %s, CAST(CAST(%s AS text) AS jsonb), %s, %s, %s) RETURNING id
+"""
+# It calls no function of the schema, so it works with every revision.
+INSERT_EACH: Final = """
+INSERT INTO roamcast.outbox (topic, body, in_reply_to, headers, retain, ttl, recipient)
+SELECT CAST(%s AS text), CAST(%s AS bytea), CAST(%s AS text), CAST(CAST(%s AS text) AS jsonb), CAST(%s AS boolean),
+    CAST(%s AS interval), name
+FROM unnest(CAST(%s AS text[])) WITH ORDINALITY AS listed (name, place) ORDER BY place RETURNING recipient, id
+"""
+Sending = Coroutine[Any, Any, int | list[int]]
 
 schemas: Final[dict[int, str]] = {}
 """The schema of each running worker, by the `id` of its driver's connection."""
 _started: Final[ContextVar[list[Sending] | None]] = ContextVar("roamcast_sendings", default=None)
 
 
-def send(
+@overload
+def send(  # type: ignore[overload-overlap]  # a str is an iterable too, but names one host
     db: Any,
     body: bytes | str,
     *,
@@ -40,13 +50,38 @@ def send(
     retain: bool = False,
     ttl: float | None = None,
     schema: str | None = None,
-) -> int:
-    """Insert an outbox row in the connection's transaction. The bridge sends it after the commit.
+) -> int: ...
+@overload
+def send(
+    db: Any,
+    body: bytes | str,
+    *,
+    to: Iterable[str],
+    topic: str | None = None,
+    in_reply_to: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    retain: bool = False,
+    ttl: float | None = None,
+    schema: str | None = None,
+) -> list[int]: ...
+def send(
+    db: Any,
+    body: bytes | str,
+    *,
+    to: str | Iterable[str] | None = None,
+    topic: str | None = None,
+    in_reply_to: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    retain: bool = False,
+    ttl: float | None = None,
+    schema: str | None = None,
+) -> int | list[int]:
+    """Insert an outbox row for each recipient, in the connection's transaction. The bridge sends after the commit.
 
     Args:
         db: A connection of psycopg, psycopg2 or Django, or a `Connection` or `Session` of SQLAlchemy.
         body: Bytes, or text to send as UTF-8.
-        to: The recipient's name, or `"*"` for every host.
+        to: The recipient's name, `"*"` for every host, or an iterable of names. A repeated name gets one message.
         topic: The topic to publish on, in place of `to`.
         in_reply_to: The `key` of an inbox row. Its sender is the default recipient.
         headers: Names and their values.
@@ -55,35 +90,38 @@ def send(
         schema: The bridge's `--schema`. By default that of the worker that owns `db`, or else `roamcast`.
 
     Returns:
-        The row's id. An invalid message raises nothing here: its row becomes `refused`.
+        The row's id, or for an iterable a list with the id for each of its elements. An invalid message raises nothing
+        here: its row becomes `refused`.
 
     Raises:
         TypeError: `db` is of another kind. An asynchronous one needs `send_async`.
+        ValueError: An element of `to` is `"*"` or not a string. Nothing is inserted.
     """
-    values = _values(body, to, topic, in_reply_to, headers, retain, ttl)
+    insertion = _insertion(body, to, topic, in_reply_to, headers, retain, ttl)
     if isinstance(db, psycopg.Connection) or is_a(db, "psycopg2.extensions", "connection"):
-        return run_blocking(_through_driver(db, values, schema))
+        return run_blocking(_through_driver(db, insertion, schema))
     if _is_async(db):
         raise WrongConnection(db, "it is asynchronous, so write `await send_async(db, ...)`")
     if is_a(db, "sqlalchemy.orm", "Session", "scoped_session") or is_a(db, "sqlalchemy", "Connection"):
-        return _through_sqlalchemy(db, values, schema)
+        return _through_sqlalchemy(db, insertion, schema)
     if is_a(db, "django.utils.connection", "ConnectionProxy") or is_a(
         db, "django.db.backends.base.base", "BaseDatabaseWrapper"
     ):
         if db.vendor != "postgresql":
             raise WrongConnection(db, "pass the connection to the bridge's PostgreSQL database")
         with db.cursor() as cursor:
-            cursor.execute(_insert(db.connection, schema), values)
-            return int(cursor.fetchone()[0])
+            cursor.execute(insertion.sql(db.connection, schema), insertion.values)
+            return insertion.result(cursor.fetchall())
     if callable(getattr(db, "cursor", None)) and hasattr(db, "execute"):  # a wrapper around psycopg's connection
-        [(added,)] = db.cursor(row_factory=tuple_row).execute(_insert(db, schema), values)
-        return int(added)
+        cursor = db.cursor(row_factory=tuple_row)
+        return insertion.result(list(cursor.execute(insertion.sql(db, schema), insertion.values)))
     raise WrongConnection(
         db, "pass a connection of psycopg, psycopg2 or Django, or a Connection or Session of SQLAlchemy"
     )
 
 
-def send_async(
+@overload
+def send_async(  # type: ignore[overload-overlap]  # a str is an iterable too, but names one host
     db: Any,
     body: bytes | str,
     *,
@@ -94,7 +132,32 @@ def send_async(
     retain: bool = False,
     ttl: float | None = None,
     schema: str | None = None,
-) -> Coroutine[Any, Any, int]:
+) -> Coroutine[Any, Any, int]: ...
+@overload
+def send_async(
+    db: Any,
+    body: bytes | str,
+    *,
+    to: Iterable[str],
+    topic: str | None = None,
+    in_reply_to: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    retain: bool = False,
+    ttl: float | None = None,
+    schema: str | None = None,
+) -> Coroutine[Any, Any, list[int]]: ...
+def send_async(
+    db: Any,
+    body: bytes | str,
+    *,
+    to: str | Iterable[str] | None = None,
+    topic: str | None = None,
+    in_reply_to: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    retain: bool = False,
+    ttl: float | None = None,
+    schema: str | None = None,
+) -> Coroutine[Any, Any, int | list[int]]:
     """Do as `send` does, with `await`. A handler that returns without awaiting the result fails its row.
 
     `db` is an `AsyncConnection` of psycopg, a connection of asyncpg, or an `AsyncConnection` or `AsyncSession` of
@@ -106,7 +169,7 @@ def send_async(
             "pass an asynchronous connection of psycopg, asyncpg or SQLAlchemy, or an AsyncSession; "
             "with a synchronous one, call `send`",
         )
-    sending = _send_async(db, _values(body, to, topic, in_reply_to, headers, retain, ttl), schema)
+    sending = _send_async(db, _insertion(body, to, topic, in_reply_to, headers, retain, ttl), schema)
     if (started := _started.get()) is not None:
         started.append(sending)
     return sending
@@ -129,23 +192,44 @@ def requiring_await() -> Iterator[None]:
         raise RuntimeError("the handler returned before its message was inserted; write `await send_async(...)`")
 
 
-def _values(
+@dataclass(frozen=True)
+class _Insertion:
+    """The values of one statement. `recipients` is None unless the caller has passed an iterable."""
+
+    values: list[object]
+    recipients: list[str] | None = None
+
+    def sql(self, raw: object, schema: str | None) -> str:
+        require_transaction(raw)
+        statement = INSERT if self.recipients is None else INSERT_EACH
+        return qualified(statement, schemas.get(id(raw), DEFAULT_SCHEMA) if schema is None else schema)
+
+    def result(self, rows: Rows) -> int | list[int]:
+        if self.recipients is None:
+            return int(rows[0][0])
+        ids = {name: int(added) for name, added in rows}
+        return [ids[name] for name in self.recipients]
+
+
+def _insertion(
     body: bytes | str,
-    to: str | None,
+    to: str | Iterable[str] | None,
     topic: str | None,
     in_reply_to: str | None,
     headers: Mapping[str, str] | None,
     retain: bool,
     ttl: float | None,
-) -> list[object]:
+) -> _Insertion:
     data = body.encode() if isinstance(body, str) else body
     lifetime = None if ttl is None else timedelta(seconds=ttl)
-    return [to, topic, data, in_reply_to, json.dumps(dict(headers)) if headers else None, retain, lifetime]
-
-
-def _insert(raw: object, schema: str | None) -> str:
-    require_transaction(raw)
-    return qualified(INSERT, schemas.get(id(raw), DEFAULT_SCHEMA) if schema is None else schema)
+    shared = [topic, data, in_reply_to, json.dumps(dict(headers)) if headers else None, retain, lifetime]
+    if isinstance(to, str) or not isinstance(to, Iterable):
+        return _Insertion([*shared, to])
+    recipients = list(to)
+    for name in recipients:
+        if not isinstance(name, str) or name == EVERY_HOST:
+            raise ValueError(f"each element of `to` must be the name of one host, not {name!r}")
+    return _Insertion([*shared, list(dict.fromkeys(recipients))], recipients)
 
 
 def _is_async(db: object) -> bool:
@@ -156,24 +240,25 @@ def _is_async(db: object) -> bool:
     )
 
 
-async def _send_async(db: Any, values: list[object], schema: str | None) -> int:
+async def _send_async(db: Any, insertion: _Insertion, schema: str | None) -> int | list[int]:
     if is_a(db, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         db = db()
     if is_a(db, "sqlalchemy.ext.asyncio", "AsyncConnection", "AsyncSession"):
-        return int(await db.run_sync(_through_sqlalchemy, values, schema))
-    return await _through_driver(db, values, schema)
+        added: int | list[int] = await db.run_sync(_through_sqlalchemy, insertion, schema)
+        return added
+    return await _through_driver(db, insertion, schema)
 
 
-async def _through_driver(db: Any, values: list[object], schema: str | None) -> int:
-    [(added,)] = await driver_of(db).fetch(_insert(db, schema), *values)
-    return int(added)
+async def _through_driver(db: Any, insertion: _Insertion, schema: str | None) -> int | list[int]:
+    return insertion.result(await driver_of(db).fetch(insertion.sql(db, schema), *insertion.values))
 
 
-def _through_sqlalchemy(db: Any, values: list[object], schema: str | None) -> int:
+def _through_sqlalchemy(db: Any, insertion: _Insertion, schema: str | None) -> int | list[int]:
     from sqlalchemy import Connection, text
 
     connection = db if isinstance(db, Connection) else db.connection()
     if connection.dialect.name != "postgresql":
         raise WrongConnection(db, "bind it to the bridge's PostgreSQL database")
-    insert = text(numbered(_insert(connection.connection.driver_connection, schema), ":p"))
-    return int(connection.execute(insert, {f"p{n}": value for n, value in enumerate(values, 1)}).scalar_one())
+    insert = text(numbered(insertion.sql(connection.connection.driver_connection, schema), ":p"))
+    values = {f"p{n}": value for n, value in enumerate(insertion.values, 1)}
+    return insertion.result(connection.execute(insert, values).all())
