@@ -83,6 +83,11 @@ COMMANDS = {
     ),
     "chat": Command("chat in the terminal, with rooms, presence and roaming", ["python examples/chat"], ["station"]),
     "positions": Command("show live positions of vehicles in a browser", ["python examples/positions"], ["station"]),
+    "rooms": Command(
+        "serve a React chat with sign-in, rooms and a backend on PostgreSQL; needs Node.js",
+        ["python examples/rooms"],
+        ["backend"],
+    ),
     "webchat": Command("serve a web chat that works offline; needs Node.js", ["python examples/webchat"], ["station"]),
     "courier": Command(
         "run a phone app and its dispatcher in a browser",
@@ -272,6 +277,8 @@ def prepare(name: str, options: list[str]) -> None:
     if name == "bench":
         for broker in brokers_for(options):
             debian_packages.provide(broker, report)
+    if name == "rooms" and not has_option(options, "--database"):
+        debian_packages.provide("postgres", report)
     if name == "test":
         shutil.rmtree(ROOT / "build", ignore_errors=True)  # stale files would get into the wheel and the summary
         if SYSTEM_PACKAGES_FLAG in options or os.environ.get("CI", "").lower() in ("true", "1"):

@@ -1,15 +1,13 @@
-"""A private PostgreSQL server on loopback, for tests and benchmarks. It syncs its commits, as in production."""
+"""A private PostgreSQL server on loopback, for tests, benchmarks and examples. It syncs its commits."""
 
 from __future__ import annotations
 
-import ctypes
 import itertools
 import os
 import pwd
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -20,12 +18,12 @@ import psycopg
 
 from benchmarks.rig.child import ChildFailed
 from benchmarks.servers.debian_packages import environment_for, find_server, package_of, unpacked
+from examples.support.orphans import end_with_parent
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort
 from roamcast.mss_station.testing import wait_for
 
 USER = "app"
 PASSWORD = "correct-horse-7"
-PR_SET_PDEATHSIG = 1
 START_S = 300
 """A crash recovery syncs over a thousand files one by one, which is slow while others use the disk."""
 
@@ -33,18 +31,21 @@ START_S = 300
 class Postgres:
     """A server that runs during a `with` block. Root runs it as `nobody`, because PostgreSQL refuses root.
 
-    With a `primary`, it is a streaming replica of that server.
+    With a `primary`, it is a streaming replica of that server. With a `home`, it keeps its files there between runs.
     """
 
-    def __init__(self, primary: Postgres | None = None) -> None:
+    def __init__(self, primary: Postgres | None = None, *, home: Path | None = None, password: str = PASSWORD) -> None:
         if find_server("postgres") is None:
             raise ChildFailed("PostgreSQL is missing; on Debian, install the package postgresql")
         self._primary = primary
+        self._password = password
+        self._is_lasting = home is not None
         self._cleanup = ExitStack()
         self._numbers = itertools.count(1)
         self._process: subprocess.Popen[bytes] | None = None
         self._account: dict[str, Any] = {}
-        self.home = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="roamcast-postgres-")))
+        self.home = home or Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="roamcast-postgres-")))
+        self.home.mkdir(mode=0o700, exist_ok=True)
         self.data = self.home / "data"
         self.port = self._cleanup.enter_context(closing(ReservedPort())).number
         self._cleanup.callback(self.kill)
@@ -55,11 +56,13 @@ class Postgres:
 
     def __enter__(self) -> Self:
         try:
-            if self._primary is None:
-                (password := self.home / "password").write_text(PASSWORD)
+            if self.data.exists():
+                self.start()
+            elif self._primary is None:
+                (password := self.home / "password").write_text(self._password)
                 password.chmod(0o644)
                 self._create("initdb", "-Upostgres", "--locale=C", "-EUTF8", "--auth=password", f"--pwfile={password}")
-                self.administer(f"CREATE ROLE {USER} LOGIN PASSWORD '{PASSWORD}'")
+                self.administer(f"CREATE ROLE {USER} LOGIN PASSWORD '{self._password}'")
             else:
                 source = self._primary.url("postgres", "postgres")
                 self._create("pg_basebackup", "--write-recovery-conf", "--checkpoint=fast", f"--dbname={source}")
@@ -85,7 +88,6 @@ class Postgres:
                 shutil.copytree(root, copy, symlinks=True, ignore=shutil.ignore_patterns("*LLVM*", "libz3*", "doc"))
             path = path.replace(str(root), str(copy))
             environment["LD_LIBRARY_PATH"] = environment.get("LD_LIBRARY_PATH", "").replace(str(root), str(copy))
-        prctl = ctypes.CDLL(None).prctl if sys.platform == "linux" else None
         with (self.home / "log").open("ab") as log:
             return subprocess.Popen(
                 [path, *map(str, arguments)],
@@ -94,7 +96,8 @@ class Postgres:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                preexec_fn=None if prctl is None else lambda: prctl(PR_SET_PDEATHSIG, signal.SIGQUIT),
+                start_new_session=self._is_lasting,  # Ctrl-C must not stop it before its clients
+                preexec_fn=end_with_parent(signal.SIGQUIT),
                 **self._account,
             )
 
@@ -112,6 +115,12 @@ class Postgres:
             return False
 
         wait_for(answers, "PostgreSQL to start", START_S)
+
+    def stop(self) -> None:
+        """Shut the server down after a checkpoint, so that its next start is quick."""
+        if self._process is not None:
+            self._process.send_signal(signal.SIGINT)
+            self._process.wait()
 
     def kill(self) -> None:
         """End all of the server's processes at once, without a checkpoint. The next start is a crash recovery."""
@@ -140,12 +149,18 @@ class Postgres:
 
     def url(self, database: str, user: str = USER) -> str:
         """Return the URL of a database, with the password."""
-        return f"postgresql://{user}:{PASSWORD}@{LOOPBACK}:{self.port}/{database}"
+        return f"postgresql://{user}:{self._password}@{LOOPBACK}:{self.port}/{database}"
 
     def administer(self, statement: str) -> None:
         """Run a statement as the superuser."""
         with psycopg.connect(self.url("postgres", "postgres"), autocommit=True) as connection:
             connection.execute(statement)
+
+    def provide_database(self, name: str) -> str:
+        """Create the database unless it exists, and return its URL."""
+        with suppress(psycopg.errors.DuplicateDatabase):
+            self.administer(f"CREATE DATABASE {name} OWNER {USER}")
+        return self.url(name)
 
     def create_database(self, options: str = "") -> str:
         """Create a database whose owner is no superuser, and return its URL."""

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import shutil
-import subprocess
 import sys
 import threading
 import time
@@ -15,14 +13,13 @@ from typing import Final, NoReturn
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from examples.support import interrupts
+from examples.support import interrupts, npm
 from examples.support.commands import CommandFailed
 from examples.webchat.server import ChatServer
 from examples.webchat.stations import Stations
 from roamcast.mh_agent import Error
 from roamcast.mss_station.testing import LocalGroup
 
-PACKAGE: Final = Path(__file__).resolve().parents[2] / "mh_agent/typescript"
 STEP_S: Final = 0.2
 ABOUT = """\
 A chat for browsers on this machine, with three stations and a relay. The page loads and sends while offline, shows the
@@ -31,25 +28,9 @@ state of each message, and has a button that kills its station. The first run bu
 Exit codes: 2 usage error; 3 could not run; 130, 143 ended by SIGINT, SIGTERM."""
 
 
-def build_bundle() -> Path:
-    """Return the TypeScript agent as one module, which is built if it is missing or outdated."""
-    bundle = PACKAGE / "dist/roamcast.min.js"
-    sources = [PACKAGE / "package-lock.json", *PACKAGE.glob("src/**/*.ts")]
-    if bundle.exists() and all(file.stat().st_mtime <= bundle.stat().st_mtime for file in sources):
-        return bundle
-    if (npm := shutil.which("npm")) is None:
-        raise CommandFailed("npm is missing; install Node.js 20 or newer")
-    print("building the TypeScript agent ...", flush=True)
-    for words in (["ci", "--no-audit", "--no-fund"], ["run", "build"]):
-        done = subprocess.run([npm, *words], cwd=PACKAGE, capture_output=True, text=True)
-        if done.returncode:
-            raise CommandFailed(f"npm {' '.join(words)} failed in {PACKAGE}:\n{done.stdout}{done.stderr}")
-    return bundle
-
-
 def serve(port: int, cleanup: ExitStack) -> NoReturn:
     """Run until a signal arrives."""
-    bundle = build_bundle()
+    bundle = npm.build_agent()
     try:
         server = cleanup.enter_context(ChatServer(port, bundle))
     except (OSError, OverflowError) as error:

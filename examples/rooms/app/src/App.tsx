@@ -1,0 +1,11 @@
+import { useAuth } from "roamcast/react";
+import { auth } from "./auth";
+import { Chat } from "./Chat";
+import { SignIn } from "./SignIn";
+
+export function App() {
+  const { state, login, client, discarded, problem } = useAuth(auth);
+  if (state === "signed-in") return <Chat key={login.id} login={login} client={client} />;
+  if (state === "signed-out") return <SignIn discarded={discarded} />;
+  return <p className="splash">{problem ?? (state === "signing-out" ? "Signing out…" : "")}</p>;
+}

@@ -1,0 +1,62 @@
+import type { Client, UnsentMessage } from "roamcast/browser";
+import { request } from "./requests";
+import type { Line, Refusal } from "./store";
+
+const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
+const DAY = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
+
+/** A line that the backend has accepted. */
+export function SavedLine({ line, before, isOwn }: { line: Line; before: Line | undefined; isOwn: boolean }) {
+  const day = DAY.format(line.time);
+  if (!line.author) return <li className="hint">This room was created on {day}</li>;
+  return (
+    <>
+      {(!before || DAY.format(before.time) !== day) && <li className="hint">{day}</li>}
+      <li className={isOwn ? "line own" : "line"}>
+        {!isOwn && line.author !== before?.author && <b>{line.name}</b>}
+        <p dir="auto">{line.text}</p>
+        <small>{TIME.format(line.time)}</small>
+      </li>
+    </>
+  );
+}
+
+interface Props {
+  client: Client;
+  message: UnsentMessage;
+  refusals: Refusal[] | undefined;
+}
+
+/** A request that is on its way, or that a station or the backend has refused. */
+export function UnsentLine({ client, message, refusals }: Props) {
+  const { key, state, text, headers } = message;
+  const type = headers.type as "say" | "join" | "leave";
+  const failure = refusals?.find((refusal) => refusal.request === key.join("/"))?.reason ?? failureOf(message);
+
+  async function retry() {
+    await request(client, type, headers.room, text);
+    await client.dismiss(key);
+  }
+
+  return (
+    <li className={failure ? "line own failed" : "line own pending"}>
+      <p dir="auto">{type === "say" ? text : <i>{type === "join" ? "Join" : "Leave"} this room</i>}</p>
+      <small>{failure ?? (state === "pending" ? "Waiting to send" : "Sending…")}</small>
+      {failure && (
+        <div>
+          <button type="button" className="quiet" onClick={() => retry().catch(alert)}>
+            Try again
+          </button>
+          <button type="button" className="quiet" onClick={() => client.dismiss(key).catch(alert)}>
+            Discard
+          </button>
+        </div>
+      )}
+    </li>
+  );
+}
+
+function failureOf({ state, reason }: UnsentMessage) {
+  if (state === "pending" || state === "stored") return null;
+  return state === "unknown" ? "This may not have been sent." : `Not sent: ${reason || state}`;
+}

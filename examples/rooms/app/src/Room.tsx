@@ -1,0 +1,86 @@
+import { useRef, useState } from "react";
+import type { Client } from "roamcast/browser";
+import { useSaved, useUnsent } from "roamcast/react";
+import type { Login } from "./auth";
+import { Composer } from "./Composer";
+import { Header } from "./Header";
+import { SavedLine, UnsentLine } from "./Lines";
+import { request, useQuery } from "./requests";
+import { type Line, loadLines, loadRefusals } from "./store";
+
+const PAGE = 50;
+
+interface Props {
+  login: Login;
+  client: Client;
+  room: string;
+  /** Undefined while the list of rooms is not known. */
+  isMember: boolean | undefined;
+}
+
+export function Room({ login, client, room, isMember }: Props) {
+  const { lines, hasEarlier, showEarlier } = useLines(login, client, room, isMember);
+  const refusals = useSaved(client, () => loadRefusals(login.id));
+  const arrived = new Set(lines.map((line) => line.request));
+  const unsent = useUnsent(client).filter(({ headers, key }) => headers.room === room && !arrived.has(key.join("/")));
+  const scroller = useRef<HTMLElement>(null);
+
+  async function say(text: string) {
+    scroller.current?.scrollTo({ top: 0 }); // the end, because the column is reversed
+    await request(client, "say", room, text);
+  }
+
+  async function joinOrLeave() {
+    await request(client, isMember ? "leave" : "join", room);
+    if (isMember) location.hash = "";
+  }
+
+  return (
+    <>
+      <Header
+        client={client}
+        title={`# ${room}`}
+        start={
+          <a href="#rooms" className="back" aria-label="All rooms">
+            ‹
+          </a>
+        }
+        end={
+          <button type="button" className="quiet" onClick={() => joinOrLeave().catch(alert)}>
+            {isMember ? "Leave" : "Join"}
+          </button>
+        }
+      />
+      <main className="lines" ref={scroller}>
+        <ol>
+          {lines.map((line, at) => (
+            <SavedLine key={line.id} line={line} before={lines[at - 1]} isOwn={line.author === login.user} />
+          ))}
+          {unsent.map((message) => (
+            <UnsentLine key={message.key.join("/")} client={client} message={message} refusals={refusals} />
+          ))}
+        </ol>
+        {hasEarlier && (
+          <button type="button" className="quiet" onClick={showEarlier}>
+            Show earlier lines
+          </button>
+        )}
+      </main>
+      <Composer label="Message" action="Send" onSubmit={say} />
+    </>
+  );
+}
+
+/** Return the room's newest lines from the device's copy, and ask the backend for those that the copy lacks. */
+function useLines(login: Login, client: Client, room: string, isMember: boolean | undefined) {
+  const [count, setCount] = useState(PAGE);
+  const loaded = useSaved(client, () => loadLines(login.id, room, count), [count]);
+  const [lines, setLines] = useState<Line[]>([]);
+  if (loaded && loaded !== lines) setLines(loaded); // the former lines stay on the screen while more are read
+
+  const oldest = lines[0];
+  const hasEarlier = Boolean(oldest?.previous);
+  const isShort = loaded && (!oldest || (hasEarlier && lines.length < count));
+  useQuery(client, isMember && isShort ? { type: "history", room, before: String(oldest?.id ?? "") } : null);
+  return { lines, hasEarlier, showEarlier: () => setCount(lines.length + PAGE) };
+}

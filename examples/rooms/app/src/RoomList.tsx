@@ -1,0 +1,88 @@
+import type { Client } from "roamcast/browser";
+import { useSaved, useUnsent } from "roamcast/react";
+import { contentOf, post } from "./api";
+import { auth, type Login } from "./auth";
+import { Composer } from "./Composer";
+import { Header } from "./Header";
+import { request } from "./requests";
+import { loadLines } from "./store";
+
+interface Props {
+  login: Login;
+  client: Client;
+  rooms: string[] | null | undefined;
+}
+
+export function RoomList({ login, client, rooms }: Props) {
+  const unsent = useUnsent(client);
+  // A room with unsent lines stays in the list, even if the user is not in it.
+  const names = [...new Set([...(rooms ?? []), ...unsent.map(({ headers }) => headers.room)])];
+
+  async function join(name: string) {
+    const room = name.replace(/^#\s*(?=.)/, "").toLowerCase();
+    await request(client, "join", room);
+    location.hash = hashOf(room);
+  }
+
+  async function signOut() {
+    const isOffline = client.status.state !== "open" && client.status.outbox > 0;
+    if (isOffline && !confirm("Signing out now discards the messages that are still waiting.")) return;
+    await auth.signOut();
+  }
+
+  async function deleteAccount() {
+    if (!confirm(`Delete the account ${login.name} and all its lines? This cannot be undone.`)) return;
+    await contentOf(post("delete-account", {}, { token: login.token }));
+    await auth.signOut({ timeout: 0 });
+  }
+
+  return (
+    <>
+      <Header
+        client={client}
+        title={login.name}
+        start={<img src="/icon.svg" alt="" width={36} height={36} />}
+        end={
+          <button type="button" className="quiet" onClick={() => signOut().catch(alert)}>
+            Sign out
+          </button>
+        }
+      />
+      <main>
+        <nav>
+          {names.map((room) => {
+            const count = unsent.filter(({ headers }) => headers.room === room).length;
+            return <RoomLink key={room} login={login} client={client} room={room} unsent={count} />;
+          })}
+        </nav>
+        {rooms && !names.length && (
+          <p className="hint">You are in no room yet. Type a name below to join or create one.</p>
+        )}
+        <button type="button" className="quiet danger" onClick={() => deleteAccount().catch(alert)}>
+          Delete account
+        </button>
+      </main>
+      <Composer label="Room name" action="Join" onSubmit={join} />
+    </>
+  );
+}
+
+function RoomLink({ login, client, room, unsent }: { login: Login; client: Client; room: string; unsent: number }) {
+  const [last] = useSaved(client, () => loadLines(login.id, room, 1)) ?? [];
+  return (
+    <a href={hashOf(room)}>
+      <span className="mark" aria-hidden>
+        #
+      </span>
+      <div>
+        <h2>{room}</h2>
+        <p>{last?.author ? `${last.name}: ${last.text}` : last ? "No lines yet" : "Open to read"}</p>
+      </div>
+      {unsent > 0 && <span className="badge">{unsent} unsent</span>}
+    </a>
+  );
+}
+
+function hashOf(room: string) {
+  return `#${new URLSearchParams({ room })}`;
+}

@@ -1,0 +1,54 @@
+import { type SubmitEvent, useState } from "react";
+import { contentOf, post } from "./api";
+import { auth, type Login } from "./auth";
+
+export function SignIn({ discarded }: { discarded: number }) {
+  const [error, setError] = useState("");
+  const [isBusy, setBusy] = useState(false);
+
+  async function submit(event: SubmitEvent<HTMLFormElement>) {
+    event.preventDefault();
+    const { action, ...fields } = Object.fromEntries(new FormData(event.currentTarget, event.nativeEvent.submitter));
+    setBusy(true);
+    try {
+      await auth.signIn(await contentOf<Login>(post(String(action), fields)));
+    } catch (failure) {
+      setError((failure as Error).message);
+    } finally {
+      setBusy(false);
+    }
+  }
+
+  return (
+    <form className="sign-in" onSubmit={submit}>
+      <img src="/icon.svg" alt="" width={64} height={64} />
+      <h1>Rooms</h1>
+      <p className="tagline">Chat that keeps working in a tunnel.</p>
+      {discarded > 0 && (
+        <p role="status" className="notice">
+          {discarded === 1 ? "1 message was" : `${discarded} messages were`} still waiting when you signed out, and may
+          not have been sent.
+        </p>
+      )}
+      <label>
+        Name
+        <input name="name" autoComplete="username" autoCapitalize="none" required />
+      </label>
+      <label>
+        Password
+        <input name="password" type="password" autoComplete="current-password" required />
+      </label>
+      {error && (
+        <p role="alert" className="error">
+          {error}
+        </p>
+      )}
+      <button type="submit" name="action" value="sign-in" disabled={isBusy}>
+        Sign in
+      </button>
+      <button type="submit" name="action" value="sign-up" disabled={isBusy} className="quiet">
+        Create account
+      </button>
+    </form>
+  );
+}

@@ -1,0 +1,100 @@
+/** The device's copy of its rooms and lines, in IndexedDB. Each key starts with the id of a login. */
+
+import { type IDBPObjectStore, openDB } from "idb";
+import type { ClientEvent } from "roamcast/browser";
+
+export interface Line {
+  id: number;
+  /** The id of the line before it. A room's first line has neither that nor an author. */
+  previous: number | null;
+  author: string | null;
+  name: string | null;
+  text: string;
+  time: number;
+  /** The key of the message in which its author has sent it. */
+  request: string | null;
+}
+
+export interface Refusal {
+  request: string;
+  reason: string;
+}
+
+type Update =
+  | { type: "rooms"; rooms: string[] }
+  | { type: "lines"; room: string; lines: Line[] }
+  | { type: "forget"; room: string | null }
+  | ({ type: "refused" } & Refusal);
+
+/** Save a batch of events in one transaction. A batch can come again, and saving it twice changes nothing. */
+export function save(login: string, events: readonly ClientEvent[], signal: AbortSignal) {
+  return transact((store) => {
+    signal.throwIfAborted(); // the user has signed out, or another tab has taken over
+    const updates = events.flatMap(updatesOf);
+    return Promise.all(updates.flatMap((update) => apply(store, login, update)));
+  });
+}
+
+export function erase(login: string) {
+  return transact((store) => store.delete(startingWith(login)));
+}
+
+/** Return the names of the user's rooms, or null if the backend has not sent them yet. */
+export async function loadRooms(login: string): Promise<string[] | null> {
+  return (await transact((store) => store.get([login, "rooms"]))) ?? null;
+}
+
+/** Return up to `count` of a room's newest lines, oldest first. They stop at any gap in the device's copy. */
+export async function loadLines(login: string, room: string, count: number): Promise<Line[]> {
+  const newest: Line[] = await transact((store) => store.getAll(startingWith(login, "line", room), count));
+  const last = newest.findIndex((line, at) => line.previous !== newest[at + 1]?.id);
+  return newest.slice(0, last + 1).reverse();
+}
+
+export function loadRefusals(login: string): Promise<Refusal[]> {
+  return transact((store) => store.getAll(startingWith(login, "refusal")));
+}
+
+function updatesOf(event: ClientEvent): Update[] {
+  if (event.type === "message" && event.sender === "backend") return [JSON.parse(event.text)];
+  // Messages may be missing, so the rooms load their lines again.
+  if (event.type === "discontinuity" || event.type === "state-lost") return [{ type: "forget", room: null }];
+  return [];
+}
+
+type Store = IDBPObjectStore<unknown, ["records"], "records", "readwrite">;
+
+function apply(store: Store, login: string, update: Update): Promise<unknown>[] {
+  switch (update.type) {
+    case "rooms":
+      return [store.put(update.rooms, [login, "rooms"])];
+    case "lines": // the negative id puts the newest line first
+      return update.lines.map((line) => store.put(line, [login, "line", update.room, -line.id]));
+    case "forget":
+      return [
+        store.delete(update.room === null ? startingWith(login, "line") : startingWith(login, "line", update.room)),
+      ];
+    case "refused":
+      return [store.put(update, [login, "refusal", update.request])];
+    default: // from a newer backend
+      return [];
+  }
+}
+
+function startingWith(...prefix: string[]) {
+  return IDBKeyRange.bound(prefix, [...prefix, []]);
+}
+
+/** Each transaction has a connection of its own, because a browser can close one at any time. */
+async function transact<T>(work: (store: Store) => Promise<T>): Promise<T> {
+  const database = await openDB("rooms", 1, { upgrade: (created) => created.createObjectStore("records") });
+  try {
+    const transaction = database.transaction("records", "readwrite", { durability: "strict" });
+    const result = work(transaction.store);
+    transaction.commit(); // at once, or a tab that is frozen now would block the others
+    await Promise.all([result, transaction.done]);
+    return await result;
+  } finally {
+    database.close();
+  }
+}

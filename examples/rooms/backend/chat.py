@@ -1,0 +1,178 @@
+"""Rooms and their lines. Each function runs in its caller's transaction, which also holds the messages that it sends.
+
+A transaction locks the account first, and then any rooms in the order of their names, so there is no deadlock.
+"""
+
+import json
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from psycopg import Connection
+from psycopg.rows import dict_row
+
+from roamcast.mss_station.backend.bridge import send
+
+TEXT_MAX = 2000
+NAME_MAX = 40
+MEMBERS_MAX = 200
+ROOMS_MAX = 50
+PAGE_LINES = 50
+PAGE_BYTES = 32_000
+
+# Each request makes its account busy for a while, and so does each message that it makes the backend send. An account
+# that is busy for more than `BURST` ahead is refused. That allows five lines a second in a small room, and one every
+# five seconds to 500 devices, after a burst.
+BURST = timedelta(minutes=1)
+REQUEST_COST = timedelta(milliseconds=200)
+KILOBYTE_COST = timedelta(milliseconds=10)
+
+
+class Refused(Exception):
+    """The request is not allowed. The text is for the user."""
+
+
+@dataclass(frozen=True)
+class Request:
+    """A request of a device."""
+
+    db: Connection[Any]
+    account: str
+    host: str
+    key: str | None
+    """The key of the device's message, or None if that was live."""
+    time: datetime
+
+    def answer(self, hosts: list[str], event: dict[str, object]) -> None:
+        """Send an event to devices, at the expense of the account."""
+        body = encode(event)
+        send(self.db, body, to=hosts, in_reply_to=self.key)
+        spend(self.db, self.account, self.time, len(hosts) * (1 + len(body) // 1000) * KILOBYTE_COST)
+
+
+def encode(event: object) -> bytes:
+    """Return the body of a message for the app."""
+    return json.dumps(event, ensure_ascii=False).encode()
+
+
+def admit(db: Connection[Any], account: str, time: datetime) -> None:
+    """Count a request that was made at `time`. Raises Refused if the account has made too many."""
+    [(busy_until,)] = db.execute("SELECT busy_until FROM chat.accounts WHERE id = %s", [account])
+    if busy_until > time + BURST:
+        raise Refused("You are sending too fast. Wait a moment.")
+    spend(db, account, time, REQUEST_COST)
+
+
+def spend(db: Connection[Any], account: str, time: datetime, cost: timedelta) -> None:
+    """Make an account busy for `cost` longer."""
+    db.execute(
+        "UPDATE chat.accounts SET busy_until = greatest(busy_until, %s) + %s WHERE id = %s", [time, cost, account]
+    )
+
+
+def say(request: Request, room: str, text: str) -> None:
+    """Add a line to a room, and send it to the devices of all members, including the author's."""
+    db = request.db
+    if not text.strip() or "\0" in text or len(text) > TEXT_MAX:
+        raise Refused(f"A line has 1 to {TEXT_MAX:,} characters.")
+    enter(request, room)
+    db.execute(
+        "INSERT INTO chat.lines (room, author, text, request, time) VALUES (%s, %s, %s, %s, %s)",
+        [room, request.account, text, request.key, request.time],
+    )
+    request.answer(hosts_in(db, room), {"type": "lines", "room": room, "lines": newest_lines(db, room, 1)})
+
+
+def history(request: Request, room: str, before: int | None) -> None:
+    """Send one page of a room's lines, as one message."""
+    enter(request, room)
+    lines = newest_lines(request.db, room, PAGE_LINES, before)
+    while len(encode(lines)) > PAGE_BYTES:
+        lines = lines[: len(lines) // 2]
+    request.answer([request.host], {"type": "lines", "room": room, "lines": lines})
+
+
+def join(request: Request, room: str) -> None:
+    """Make the account a member of a room, which is created if it is new."""
+    db = request.db
+    if not is_name(room):
+        raise Refused(f"A room's name has 1 to {NAME_MAX} characters.")
+    if room not in (rooms := rooms_of(db, request.account)):
+        if len(rooms) >= ROOMS_MAX:
+            raise Refused(f"You are in {ROOMS_MAX} rooms. Leave one first.")
+        if db.execute("INSERT INTO chat.rooms VALUES (%s) ON CONFLICT DO NOTHING", [room]).rowcount:
+            db.execute("INSERT INTO chat.lines (room) VALUES (%s)", [room])
+        lock(db, room)
+        [(members,)] = db.execute("SELECT count(*) FROM chat.members WHERE room = %s", [room])
+        if members >= MEMBERS_MAX:
+            raise Refused("This room is full.")
+        db.execute("INSERT INTO chat.members VALUES (%s, %s)", [room, request.account])
+    send_rooms(request, hosts_of(db, request.account))
+
+
+def leave(request: Request, room: str) -> None:
+    """End a membership. The account's devices forget the room's lines."""
+    db = request.db
+    lock(db, room)
+    db.execute("DELETE FROM chat.members WHERE room = %s AND account = %s", [room, request.account])
+    hosts = hosts_of(db, request.account)
+    send_rooms(request, hosts)
+    request.answer(hosts, {"type": "forget", "room": room[:NAME_MAX]})
+
+
+def send_rooms(request: Request, hosts: list[str]) -> None:
+    """Send the list of the account's rooms."""
+    request.answer(hosts, {"type": "rooms", "rooms": rooms_of(request.db, request.account)})
+
+
+def erase_lines(db: Connection[Any], account: str) -> None:
+    """Delete an account's lines, and make the devices in their rooms forget their copies."""
+    rooms = db.execute("SELECT DISTINCT room FROM chat.lines WHERE author = %s ORDER BY room", [account]).fetchall()
+    for (room,) in rooms:
+        lock(db, room)
+        send(db, encode({"type": "forget", "room": room}), to=hosts_in(db, room))
+    db.execute("DELETE FROM chat.lines WHERE author = %s", [account])
+
+
+def is_name(text: str) -> bool:
+    """Return whether a text can be the name of a room or of a user."""
+    return 0 < len(text) <= NAME_MAX and text == text.strip() and text.isprintable()
+
+
+def lock(db: Connection[Any], room: str) -> None:
+    """Lock a room until the commit, so that all devices get its events in one order, whichever worker sends them."""
+    db.execute("SELECT FROM chat.rooms WHERE name = %s FOR NO KEY UPDATE", [room])
+
+
+def enter(request: Request, room: str) -> None:
+    """Lock a room. Raises Refused unless the account is a member."""
+    if room not in rooms_of(request.db, request.account):
+        raise Refused("You are not in this room.")
+    lock(request.db, room)
+
+
+def newest_lines(db: Connection[Any], room: str, count: int, before: int | None = None) -> list[dict[str, Any]]:
+    """Return lines, newest first. Each names the one before it, so that a device can tell which ones it lacks."""
+    query = """
+        SELECT line.id, line.author, name, text, request, date_part('epoch', time) * 1000 AS time,
+            (SELECT max(id) FROM chat.lines WHERE room = line.room AND id < line.id) AS previous
+        FROM chat.lines AS line LEFT JOIN chat.accounts ON accounts.id = line.author
+        WHERE room = %s AND line.id < %s ORDER BY line.id DESC LIMIT %s"""
+    return db.cursor(row_factory=dict_row).execute(query, [room, before or 2**63 - 1, count]).fetchall()
+
+
+def rooms_of(db: Connection[Any], account: str) -> list[str]:
+    """Return the names of an account's rooms."""
+    return [room for (room,) in db.execute("SELECT room FROM chat.members WHERE account = %s ORDER BY room", [account])]
+
+
+def hosts_of(db: Connection[Any], account: str) -> list[str]:
+    """Return the hosts of an account's devices."""
+    query = "SELECT host FROM chat.devices WHERE account = %s AND is_reachable"
+    return [host for (host,) in db.execute(query, [account])]
+
+
+def hosts_in(db: Connection[Any], room: str) -> list[str]:
+    """Return the hosts of the devices of a room's members."""
+    query = "SELECT host FROM chat.members JOIN chat.devices USING (account) WHERE room = %s AND is_reachable"
+    return [host for (host,) in db.execute(query, [room])]

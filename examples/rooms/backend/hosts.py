@@ -1,0 +1,81 @@
+"""The devices' hosts: enrol them through the station's HTTP API, and remove those that have left."""
+
+import json
+import logging
+import os
+import threading
+from typing import Any
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, Request, build_opener
+
+import psycopg
+
+SWEEP_S = 1
+TIMEOUT_S = 15
+
+SIGN_OUT = "UPDATE chat.devices SET token_hash = NULL, is_reachable = false, seen_at = now(), due = 'revoke'"
+"""The statement that signs devices out, without its condition."""
+
+
+def call(path: str, **fields: object) -> Any:
+    """POST to the HTTP API, and return its answer. Raises HTTPError, or another OSError if there is none."""
+    headers = {"Authorization": f"Bearer {os.environ['ROAMCAST_TOKEN']}", "Content-Type": "application/json"}
+    request = Request(f"{os.environ['ROAMCAST_API']}/v1/{path}", json.dumps(fields).encode(), headers)
+    with build_opener(ProxyHandler({})).open(request, timeout=TIMEOUT_S) as response:
+        return json.load(response)
+
+
+def enrol(host: str, public_key: str) -> str:
+    """Return the credential for a key that a device has made. It replaces any earlier key of that host."""
+    try:
+        answer = call("hosts", name=host, public_key=public_key, groups=[os.environ["ROAMCAST_HOST_GROUP"]])
+    except HTTPError as error:
+        if error.code != 409:
+            raise
+        answer = call(f"hosts/{host}/rekey", public_key=public_key)
+    return str(answer["credential"])
+
+
+def run_janitor(stopped: threading.Event) -> None:
+    """Sweep until `stopped` is set. All pending work is in the database, so a restart or an outage only delays it."""
+    while not stopped.wait(SWEEP_S):
+        try:
+            with psycopg.connect(os.environ["ROAMCAST_DATABASE"], autocommit=True) as db:
+                while end_next_host(db):
+                    pass
+                drop_absent_devices(db)
+        except (psycopg.Error, OSError) as error:
+            logging.warning("the janitor has failed, and will try again: %s", error)
+
+
+def end_next_host(db: psycopg.Connection[Any]) -> bool:
+    """Revoke or erase one host for which that is due. Return whether there was one."""
+    with db.transaction():
+        # A device whose enrolment is under way is locked, and gets its turn afterwards.
+        query = "SELECT host, due FROM chat.devices WHERE due NOTNULL LIMIT 1 FOR UPDATE SKIP LOCKED"
+        if (found := db.execute(query).fetchone()) is None:
+            return False
+        host, due = found
+        try:
+            call(f"hosts/{host}/{due}")
+        except HTTPError as error:
+            if error.code != 404:  # the device has never enrolled
+                raise
+        if due == "erase":
+            db.execute("SELECT roamcast.erase(%s)", [host])
+        db.execute("UPDATE chat.devices SET due = NULL WHERE host = %s", [host])
+    return True
+
+
+def drop_absent_devices(db: psycopg.Connection[Any]) -> None:
+    """Stop sending to the devices that have gone without a sign-out, and later forget them."""
+    # The stations refuse messages for a host that has left, has expired, or has too much to read. If the device comes
+    # back, its next request undoes this.
+    db.execute("""
+        UPDATE chat.devices SET is_reachable = false FROM roamcast.outbox
+        WHERE is_reachable AND recipient = host AND state = 'refused' AND created_at > seen_at
+            AND done_at > now() - interval '10 seconds'""")
+    db.execute(f"{SIGN_OUT} WHERE token_hash NOTNULL AND seen_at < now() - interval '180 days'")
+    db.execute("""
+        DELETE FROM chat.devices WHERE token_hash ISNULL AND due ISNULL AND seen_at < now() - interval '31 days'
+            AND NOT EXISTS (SELECT FROM roamcast.inbox WHERE sender = host AND state = 'waiting')""")

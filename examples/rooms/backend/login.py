@@ -1,0 +1,183 @@
+"""The login service: accounts, sign-in, enrolment and sign-out. It also serves the app's files, and sees no line."""
+
+import hashlib
+import os
+import secrets
+import threading
+import unicodedata
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.error import HTTPError
+
+import chat
+import hosts
+import psycopg
+from fastapi import Body, FastAPI, Header, HTTPException, Request, Response
+from fastapi.responses import PlainTextResponse
+from fastapi.staticfiles import StaticFiles
+from starlette.middleware.base import RequestResponseEndpoint
+
+HERE = Path(__file__).resolve().parent
+DEVICES_MAX = 5
+PASSWORD_MIN = 8
+ENROLMENT_COST = timedelta(seconds=2)
+"""An enrolment changes the configuration of every station, so it counts as ten requests."""
+POLICY = f"default-src 'self'; connect-src 'self' {os.environ['ROAMCAST_RELAY']}; frame-ancestors 'none'"
+"""Any script in the page could read the device's key, so none from elsewhere may run."""
+
+Field = Annotated[str, Body(embed=True, max_length=200, pattern=r"^[^\x00]*$")]
+Authorization = Annotated[str, Header()]
+
+
+def transaction() -> psycopg.Connection[Any]:
+    """Return a connection that commits at the end of a `with` block."""
+    return psycopg.connect(os.environ["ROAMCAST_DATABASE"])
+
+
+@asynccontextmanager
+async def lifespan(_: FastAPI) -> AsyncIterator[None]:
+    """Create the tables, and run the janitor beside the service."""
+    with transaction() as db:
+        db.execute((HERE / "schema.sql").read_bytes())
+    stopped = threading.Event()
+    threading.Thread(target=hosts.run_janitor, args=[stopped], daemon=True).start()
+    yield
+    stopped.set()
+
+
+app = FastAPI(lifespan=lifespan, openapi_url=None)
+
+
+@app.post("/api/sign-up")
+def sign_up(name: Field, password: Field) -> dict[str, str]:
+    """Create an account, and sign in."""
+    name, salt = name.strip(), secrets.token_bytes(16)
+    if not chat.is_name(name) or len(password) < PASSWORD_MIN:
+        raise HTTPException(400, f"A name has 1 to {chat.NAME_MAX} characters, and a password {PASSWORD_MIN} or more.")
+    query = (
+        "INSERT INTO chat.accounts (name, folded_name, salt, password_hash) VALUES (%s, %s, %s, %s) "
+        "ON CONFLICT DO NOTHING RETURNING id"
+    )
+    with transaction() as db:
+        created = db.execute(query, [name, folded(name), salt, password_hash(password, salt)]).fetchone()
+        if not created:
+            raise HTTPException(409, "That name is taken.")
+        return add_device(db, created[0], name)
+
+
+@app.post("/api/sign-in")
+def sign_in(name: Field, password: Field) -> dict[str, str]:
+    """Sign in to an account."""
+    with transaction() as db:
+        query = "SELECT id, name, salt, password_hash FROM chat.accounts WHERE folded_name = %s"
+        account, name, salt, expected = db.execute(query, [folded(name)]).fetchone() or ("", "", b"", b"")
+        if not secrets.compare_digest(password_hash(password, salt), expected):
+            raise HTTPException(403, "The name or the password is wrong.")
+        return add_device(db, account, name)
+
+
+@app.post("/api/enrol", response_class=PlainTextResponse)
+def enrol(public_key: Field, authorization: Authorization = "") -> str:
+    """Return a credential for the device's key. The token alone decides which host that is."""
+    with transaction() as db:
+        account, _ = device_of(db, authorization)
+        db.commit()  # an account is locked before its devices
+        charge_enrolment(db, account)
+        db.commit()
+        _, host = device_of(db, authorization)
+        try:
+            return hosts.enrol(host, public_key)
+        except HTTPError as error:
+            raise HTTPException(400 if error.code < 500 else 503, "The key was not enrolled.") from error
+        except OSError as error:
+            raise HTTPException(503, "The station cannot be reached.") from error
+
+
+@app.post("/api/check")
+def check(authorization: Authorization = "") -> None:
+    """Answer 401 if the device has been signed out."""
+    with transaction() as db:
+        device_of(db, authorization)
+
+
+@app.post("/api/sign-out")
+def sign_out(id: Field) -> None:
+    """End a sign-in, and have its host revoked. The device has erased its token by now, and keeps only this secret."""
+    with transaction() as db:
+        db.execute(f"{hosts.SIGN_OUT} WHERE id = %s AND token_hash NOTNULL", [id])
+
+
+@app.post("/api/delete-account")
+def delete_account(authorization: Authorization = "") -> None:
+    """Delete the account with its lines, and have all its hosts erased."""
+    with transaction() as db:
+        account, _ = device_of(db, authorization)
+        db.commit()  # an account is locked before its devices
+        db.execute("SELECT FROM chat.accounts WHERE id = %s FOR UPDATE", [account])
+        db.execute(f"{hosts.SIGN_OUT} WHERE account = %s", [account])
+        db.execute("UPDATE chat.devices SET due = 'erase' WHERE account = %s", [account])
+        chat.erase_lines(db, account)
+        db.execute("DELETE FROM chat.accounts WHERE id = %s", [account])
+
+
+@app.middleware("http")
+async def add_policy(request: Request, call_next: RequestResponseEndpoint) -> Response:
+    """Add the content security policy to every response."""
+    response = await call_next(request)
+    response.headers["Content-Security-Policy"] = POLICY
+    response.headers["Cache-Control"] = "no-cache"
+    return response
+
+
+app.mount("/", StaticFiles(directory=HERE.parent / "app/dist", html=True))
+
+
+def add_device(db: psycopg.Connection[Any], account: str, name: str) -> dict[str, str]:
+    """Return a new login. If the account has too many devices, the one that was seen least recently is signed out."""
+    db.execute("SELECT FROM chat.accounts WHERE id = %s FOR UPDATE", [account])
+    db.execute(
+        f"""{hosts.SIGN_OUT} WHERE id IN (
+            SELECT id FROM chat.devices WHERE account = %s AND token_hash NOTNULL ORDER BY seen_at DESC OFFSET %s)""",
+        [account, DEVICES_MAX - 1],
+    )
+    id, token = secrets.token_hex(16), secrets.token_hex(32)
+    host = os.environ["ROAMCAST_HOST_PREFIX"] + secrets.token_hex(
+        12
+    )  # it stays in logs, so it says nothing of the user
+    db.execute(
+        "INSERT INTO chat.devices (id, host, account, token_hash) VALUES (%s, %s, %s, sha256(%s))",
+        [id, host, account, token.encode()],
+    )
+    return {"id": id, "user": account, "name": name, "token": token}
+
+
+def device_of(db: psycopg.Connection[Any], authorization: str) -> tuple[str, str]:
+    """Return the account and the host of a request's token. The device cannot be signed out until the commit."""
+    query = "SELECT account, host FROM chat.devices WHERE token_hash = sha256(%s) FOR KEY SHARE"
+    found = db.execute(query, [authorization.removeprefix("Bearer ").encode()]).fetchone()
+    if not found:
+        raise HTTPException(401, "You are signed out.")
+    return found[0], found[1]
+
+
+def charge_enrolment(db: psycopg.Connection[Any], account: str) -> None:
+    """Count an enrolment against the account's rate limit."""
+    now = datetime.now(UTC)
+    try:
+        chat.admit(db, account, now)
+    except chat.Refused as refusal:
+        raise HTTPException(429, str(refusal)) from None
+    chat.spend(db, account, now, ENROLMENT_COST)
+
+
+def folded(name: str) -> str:
+    """Return the form in which names are compared."""
+    return unicodedata.normalize("NFKC", name.strip()).casefold()
+
+
+def password_hash(password: str, salt: bytes) -> bytes:
+    """Return a hash that is costly to guess."""
+    return hashlib.scrypt(password.encode(), salt=salt, n=2**14, r=8, p=5)

@@ -1,0 +1,46 @@
+-- The chat's own tables. The bridge's inbox and outbox are in the schema roamcast.
+CREATE SCHEMA IF NOT EXISTS chat;
+
+CREATE TABLE IF NOT EXISTS chat.accounts (
+    id text PRIMARY KEY DEFAULT gen_random_uuid(),
+    name text NOT NULL,
+    folded_name text NOT NULL UNIQUE,  -- so that "ada" cannot pose as "Ada"
+    salt bytea NOT NULL,
+    password_hash bytea NOT NULL,
+    busy_until timestamptz NOT NULL DEFAULT now()  -- the rate limit; see chat.py
+);
+
+-- Each sign-in is a device, with a host of its own. The row outlasts the sign-out, because lines that the device has
+-- sent before can still be waiting for a worker.
+CREATE TABLE IF NOT EXISTS chat.devices (
+    id text PRIMARY KEY,
+    host text NOT NULL UNIQUE,
+    account text REFERENCES chat.accounts ON DELETE SET NULL,
+    token_hash bytea UNIQUE,  -- NULL once the device is signed out
+    is_reachable boolean NOT NULL DEFAULT false,
+    seen_at timestamptz NOT NULL DEFAULT now(),
+    due text CHECK (due IN ('revoke', 'erase'))  -- what the janitor has yet to do with the host
+);
+CREATE INDEX IF NOT EXISTS devices_account ON chat.devices (account);
+CREATE INDEX IF NOT EXISTS devices_due ON chat.devices (due) WHERE due IS NOT NULL;
+
+CREATE TABLE IF NOT EXISTS chat.rooms (name text PRIMARY KEY);
+
+CREATE TABLE IF NOT EXISTS chat.members (
+    room text REFERENCES chat.rooms,
+    account text REFERENCES chat.accounts ON DELETE CASCADE,
+    PRIMARY KEY (room, account)
+);
+CREATE INDEX IF NOT EXISTS members_account ON chat.members (account);
+
+-- A room's first line has no author, and marks its start.
+CREATE TABLE IF NOT EXISTS chat.lines (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    room text NOT NULL REFERENCES chat.rooms,
+    author text REFERENCES chat.accounts ON DELETE CASCADE,
+    text text NOT NULL DEFAULT '',
+    request text,  -- the key of the message that brought it
+    time timestamptz NOT NULL DEFAULT now()
+);
+CREATE INDEX IF NOT EXISTS lines_room ON chat.lines (room, id);
+CREATE INDEX IF NOT EXISTS lines_author ON chat.lines (author);

@@ -1,0 +1,62 @@
+"""Handle the devices' requests. Run as many workers as you need; any of them may be killed at any moment."""
+
+import logging
+import os
+import signal
+from datetime import UTC, datetime
+from typing import Any
+
+import chat
+from psycopg import Connection
+
+from roamcast.mss_station.backend.bridge import InboxRow, Worker, send
+
+
+def handle(db: Connection[Any], row: InboxRow) -> None:
+    """Handle one request. Its writes and its answers commit together, so it takes effect exactly once."""
+    account = account_of(db, row.sender) if row.kind in ("message", "live") else None
+    if account is None:
+        return
+    request = chat.Request(db, account, row.sender, row.key, row.time or datetime.now(UTC))
+    room, before = row.headers.get("room", ""), row.headers.get("before", "")
+    try:
+        chat.admit(db, account, request.time)
+        mark_reachable(request)
+        match row.headers.get("type"):
+            case "say":
+                chat.say(request, room, row.body.decode(errors="replace"))
+            case "join":
+                chat.join(request, room)
+            case "leave":
+                chat.leave(request, room)
+            case "rooms":
+                chat.send_rooms(request, [request.host])
+            case "history":
+                chat.history(request, room, int(before[:18]) if before.isdecimal() else None)
+    except chat.Refused as refusal:
+        # This is not sent as a reply, which would take the request and its text off the device's list.
+        if row.key:
+            send(db, chat.encode({"type": "refused", "request": row.key, "reason": str(refusal)}), to=row.sender)
+
+
+def account_of(db: Connection[Any], host: str) -> str | None:
+    """Lock and return the account of a host. The stations vouch for the sender, so a request cannot claim another."""
+    query = "SELECT id FROM chat.accounts WHERE id = (SELECT account FROM chat.devices WHERE host = %s) FOR UPDATE"
+    found = db.execute(query, [host]).fetchone()
+    return found[0] if found else None
+
+
+def mark_reachable(request: chat.Request) -> None:
+    """Send to this device from now on. If it was left out until now, its copies of lines may be outdated."""
+    db, host = request.db, request.host
+    db.execute("UPDATE chat.devices SET seen_at = now() WHERE host = %s", [host])
+    query = "UPDATE chat.devices SET is_reachable = true WHERE host = %s AND NOT is_reachable AND token_hash NOTNULL"
+    if db.execute(query, [host]).rowcount:
+        send(db, chat.encode({"type": "forget", "room": None}), to=host)
+
+
+if __name__ == "__main__":
+    logging.basicConfig()
+    worker = Worker(os.environ["ROAMCAST_DATABASE"], handle, fair=True)
+    signal.signal(signal.SIGTERM, lambda *_: worker.stop())
+    worker.run()
