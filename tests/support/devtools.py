@@ -31,7 +31,6 @@ HEADLESS = (
     "--disable-breakpad",
     "--disable-renderer-backgrounding",  # or a busy machine starves hidden tabs
     "--password-store=basic",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE *.localhost",
     "--remote-debugging-port=0",
 )
 
@@ -41,7 +40,8 @@ class PageError(Exception):
 
 
 class Chromium:
-    def __init__(self, connection: ClientConnection) -> None:
+    def __init__(self, connection: ClientConnection, process: subprocess.Popen[bytes]) -> None:
+        self._process = process
         self.tabs: list[Tab] = []
         self.events: list[dict[str, Any]] = []
         self._connection = connection
@@ -74,6 +74,11 @@ class Chromium:
         tab.call("Page.navigate", url=url)
         tab.expect("location.protocol + document.readyState", "http:complete")
         return tab
+
+    def kill(self) -> None:
+        """End all of the browser's processes, so that it saves nothing more."""
+        os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.wait()
 
 
 class Tab:
@@ -141,21 +146,27 @@ class Tab:
 
 
 @contextmanager
-def open_chromium(profile: Path) -> Iterator[Chromium]:
+def open_chromium(profile: Path, detour: tuple[int, int] | None = None) -> Iterator[Chromium]:
+    """Run the browser. With a `detour`, its connections to the first port of 127.0.0.1 go to the second."""
+    rules = ["MAP * ~NOTFOUND", "EXCLUDE *.localhost"]
+    rules.insert(0, "MAP 127.0.0.1:{} 127.0.0.1:{}".format(*detour) if detour else "EXCLUDE 127.0.0.1")
     command = [find_browser(), *OPTIONS, *HEADLESS, f"--user-data-dir={profile}"]
+    command.append(f"--host-resolver-rules={', '.join(rules)}")
+    address = profile / "DevToolsActivePort"
+    address.unlink(missing_ok=True)  # of an earlier run
     with subprocess.Popen(command, stderr=subprocess.DEVNULL, start_new_session=True) as process:
         try:
-            address = profile / "DevToolsActivePort"
             port, path = until(lambda: address.exists() and address.read_text().split(), "Chromium listens")
             url = f"ws://127.0.0.1:{port}{path}"
             with connect(
                 url, max_size=None, max_queue=None, ping_interval=None, proxy=None, open_timeout=TIMEOUT_S
             ) as connection:
-                browser = Chromium(connection)
+                browser = Chromium(connection, process)
                 browser.call("Target.createTarget", url="about:blank")  # keeps the window open
                 yield browser
-                browser.post("Browser.close")
-                process.wait(TIMEOUT_S)
+                if process.poll() is None:
+                    browser.post("Browser.close")
+                    process.wait(TIMEOUT_S)
         finally:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)

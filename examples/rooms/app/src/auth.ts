@@ -12,6 +12,11 @@ export interface Login {
 
 export const auth = createAuth<Login>({
   enrol: ({ publicKey, signal }, { token }) => post("enrol", { public_key: publicKey }, { token, signal }),
-  erase: (login) => erase(login.id),
+  erase: (login) => Promise.all([erase(login.id), closeNotifications()]),
   revoke: (id, { signal }) => post("sign-out", { id }, { signal }),
 });
+
+async function closeNotifications() {
+  const registration = await navigator.serviceWorker?.getRegistration();
+  for (const notification of (await registration?.getNotifications?.()) ?? []) notification.close();
+}

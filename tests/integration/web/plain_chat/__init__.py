@@ -1,4 +1,4 @@
-"""The app of the guide to web apps, built from the guide's own code blocks."""
+"""A broadcast chat on `createClient` alone, as release 0.4.0 taught it, and the guide's code for adopting a state."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 from tests.support.tools import run_tool
 from tests.typescript import built
 
-GUIDE = (Path(__file__).resolve().parents[3] / "docs/applications/web.md").read_text()
-FILES = dict(re.findall(r'```tsx? title="(.+?)"\n(.*?)```', GUIDE, re.DOTALL))
+GUIDE = (Path(__file__).resolve().parents[4] / "docs/applications/web.md").read_text()
+[UPGRADE] = re.findall(r'```ts title="upgrade.ts"\n(.*?)```', GUIDE, re.DOTALL)
 BUNDLE = """
 const common = { bundle: true, outdir: "built", jsx: "automatic", minifyWhitespace: true };
 require("esbuild").build({ ...common, entryPoints: ["page.tsx", "worker.ts"] });
@@ -21,8 +21,7 @@ require("esbuild").build({ ...common, entryPoints: ["server.ts"], platform: "nod
 
 def build(folder: Path) -> None:
     package = built()
-    for name, code in FILES.items():
-        (folder / name).write_text(code)
+    (folder / "upgrade.ts").write_text(UPGRADE)
     for file in Path(__file__).parent.glob("*.ts*"):
         shutil.copy(file, folder)
     (folder / "node_modules").mkdir()

@@ -1,4 +1,4 @@
-"""The code of the guide to web apps, in Chromium under StrictMode, with its backend and a real station."""
+"""The client and its hooks in Chromium under StrictMode, with a real station. The app is in `plain_chat`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ import pytest
 from examples.support.ports import free_port
 from roamcast.mh_agent import Message, generate_keys
 from roamcast.mss_station.testing import LocalGroup
-from tests.docs.web_guide import FILES, GUIDE, build
+from tests.integration.web.plain_chat import build
 from tests.support.devtools import Tab, open_chromium
 from tests.support.tools import run_tool
 from tests.support.waiting import TIMEOUT_S, until
@@ -42,7 +42,7 @@ READ_WHILE_FREEZING = """new Promise((resolve) => {
     request.dispatchEvent(new Event("success"));
   }, { once: true });
 })"""
-"""Makes the page freeze inside a transaction of the guide's database."""
+"""Makes the page freeze inside a transaction of the chat's database."""
 NUMBERS = itertools.count()
 
 
@@ -61,7 +61,7 @@ def group():
 
 @pytest.fixture(scope="module")
 def port(project, group):
-    """Run the HTTP API and the guide's backend, and return the backend's port."""
+    """Run the HTTP API and the chat's backend, and return the backend's port."""
     token, address, log = secrets.token_hex(), f"127.0.0.1:{free_port()}", project / "api.log"
     (project / "tokens").touch(0o600)
     (project / "tokens").write_text(f"{token} enrol groups=web prefix=web-")
@@ -159,11 +159,11 @@ def sign_out(tab: Tab) -> None:
 
 
 def test_the_code_has_no_type_errors(project):
-    assert len(FILES) == GUIDE.count("```ts")
+    files = [file.name for file in project.glob("*.ts*")]
     options = (
         "--strict --noEmit --skipLibCheck --module preserve --jsx react-jsx --types node --lib esnext,dom,webworker"
     )
-    assert run_tool("node", "node_modules/.bin/tsc", *options.split(), *FILES, "page.tsx", cwd=project) == (0, "")
+    assert run_tool("node", "node_modules/.bin/tsc", *options.split(), *files, cwd=project) == (0, "")
 
 
 def test_three_tabs_chat_while_the_owner_is_killed_and_the_next_is_frozen(device, chromium, bob):

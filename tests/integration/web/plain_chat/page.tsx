@@ -1,4 +1,4 @@
-/** The reader's page around the guide's chat, and the globals that the tests use. */
+/** The page around the chat, and the globals that the tests use. */
 
 import { openDB } from "idb";
 import { StrictMode, useState } from "react";

@@ -1,4 +1,4 @@
-/** The reader's web server around the guide's `enrol`. Its session is a cookie. It ends with its standard input. */
+/** The web server around `enrol`. Its session is a cookie. It ends with its standard input. */
 
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
