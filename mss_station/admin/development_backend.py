@@ -64,11 +64,9 @@ def login_token(directory: Path) -> str:
     return _token(directory, LOGIN_LABEL, f"enrol groups={HOST_GROUP} prefix={HOST_PREFIX} may=revoke,erase")
 
 
-def write_hold_token(directory: Path) -> Path:
-    """Write the token with which the bridge sets holds to a file of its own, and return that. Raises KeyFileError."""
-    file = directory / HOLD_TOKEN_FILE
-    replace_file(file, _token(directory, HOLD_LABEL, "hold") + "\n", 0o600)
-    return file
+def write_hold_token(directory: Path) -> None:
+    """Write the token with which the bridge sets holds to a file of its own. Raises KeyFileError."""
+    replace_file(directory / HOLD_TOKEN_FILE, _token(directory, HOLD_LABEL, "hold") + "\n", 0o600)
 
 
 def _token(directory: Path, label: str, rights: str) -> str:
@@ -82,6 +80,12 @@ def _token(directory: Path, label: str, rights: str) -> str:
     secret = secrets.token_hex(32)
     replace_file(file, "\n".join([*lines, f"{secret} {rights} label={label}", ""]), 0o600)
     return secret
+
+
+def had_bridge(directory: Path) -> bool:
+    """Return whether the last run with a backend had a database."""
+    file = directory / VARIABLES_FILE
+    return file.exists() and b"ROAMCAST_DATABASE=" in read_file(file)
 
 
 def write_environment(directory: Path, api: str, token: str, relay: str, database: str | None, schema: str) -> None:

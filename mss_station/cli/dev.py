@@ -35,6 +35,10 @@ if TYPE_CHECKING:
     from roamcast.mss_station.cli.dev_database import CheckedDatabase
 
 RUNNING: Final = "The station is running; Ctrl-C stops it."
+AFTER_BRIDGE: Final = (
+    "the last run had a bridge, which needs --take-over once an agent has used backend.toml; an agent whose state is "
+    "older than the bridge's ends as `replaced`, and must call rejoin()"
+)
 DEFAULT_SCHEMA: Final = "roamcast"
 API_MODULES: Final = ("fastapi", "uvicorn")
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -226,6 +230,8 @@ def _run_with_backend(
 ) -> int:
     tables = None if database is None else f"the schema {options.schema} of the database {database.description}"
     signals = _stop_signals()
+    if database is None and development_backend.had_bridge(directory):
+        warn([AFTER_BRIDGE])
 
     def on_ready(api: str) -> None:
         _announce(dev_text.describe_backend(directory, options.enrol, options.http, relay, api, tables))

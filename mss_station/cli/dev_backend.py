@@ -50,7 +50,8 @@ class Backend:
         """Start the parts once `station` is ready. `on_ready` gets the API's URL when all are."""
         for number in stop_signals:
             signal.signal(number, self._stop)
-        self._outcome = outcome = Future()
+        outcome: Future[None] = Future()
+        self._outcome = outcome
 
         def work() -> None:
             try:
@@ -77,14 +78,15 @@ class Backend:
             while not station.ready.is_set():
                 self._pause()
             token = files.login_token(self._directory)
-            hold_file = None if self._database is None else files.write_hold_token(self._directory)
+            if self._database is not None:
+                files.write_hold_token(self._directory)
             port = files.api_port(self._directory, self._options.api or 0, stack)
             api = f"http://{LOOPBACK}:{port}"
-            self._start_part(stack, self._api(port), lambda: _answers(port))
-            url = None
-            if self._database is not None:
-                url = self._database.url
-                self._start_part(stack, self._bridge(url, [f"--hold-api={api}", f"--hold-token-file={hold_file}"]))
+            url = None if self._database is None else self._database.url
+            self._parts.append(stack.enter_context(closing(self._api(port))))
+            if url is not None:
+                self._parts.append(stack.enter_context(closing(self._bridge(url, api))))
+            self._await_parts(port)
             files.write_environment(self._directory, api, token, self._relay, url, self._options.schema)
             on_ready(api)
             while True:
@@ -95,21 +97,22 @@ class Backend:
         arguments.append(f"--token-file={self._directory / files.TOKEN_FILE}")
         return Part("HTTP API", arguments, "started", {})
 
-    def _bridge(self, url: str, holds: list[str]) -> Part:
+    def _bridge(self, url: str, api: str) -> Part:
         options = self._options
         arguments = ["bridge", str(self._directory / files.CREDENTIAL_FILE), f"--schema={options.schema}"]
-        arguments += [*INBOX_LIMITS, *holds, *(f"--subscribe={topic}" for topic in options.subscribe)]
+        arguments += [f"--hold-api={api}", f"--hold-token-file={self._directory / files.HOLD_TOKEN_FILE}"]
+        arguments += [*INBOX_LIMITS, *(f"--subscribe={topic}" for topic in options.subscribe)]
         if options.take_over:
             arguments.append("--take-over")
         return Part("bridge", arguments, "attached", {VARIABLE: url})
 
-    def _start_part(self, stack: ExitStack, part: Part, answers: Callable[[], bool] = lambda: True) -> None:
-        self._parts.append(stack.enter_context(closing(part)))
+    def _await_parts(self, api_port: int) -> None:
         deadline = time.monotonic() + START_S
-        while not (part.is_ready and answers()):
+        while (waiting := [part for part in self._parts if not part.is_ready]) or not _answers(api_port):
             if time.monotonic() > deadline:
+                late = (waiting or self._parts)[0]
                 raise Error(
-                    f"the {part.name} is not ready after {START_S:g} s ({part.last_event}); "
+                    f"the {late.name} is not ready after {START_S:g} s ({late.last_event}); "
                     "run the command again with --log-level info to see its log"
                 )
             self._pause()

@@ -17,6 +17,7 @@ from roamcast.mss_station.system.files import read_station
 from roamcast.transport.plain_text import printable
 
 NAMES_SHOWN: Final = 8
+ENROLMENT: Final = 'POST $ROAMCAST_API/v1/hosts {"name": "phone-ID", "public_key": "KEY", "groups": ["phones"]}'
 
 
 def describe_station(directory: Path, named: Sequence[str], http: str | None, relay: str | None) -> str:
@@ -56,11 +57,11 @@ def describe_backend(
     lines = _table(facts)
     load = f"set -a; . {shlex.quote(facts['Variables'])}; set +a"
     lines += _section("Load the variables in your backend's terminal, or pass their file with --env-file:", [load])
-    enrol = [
-        'curl "$ROAMCAST_API/v1/hosts" -H "Authorization: Bearer $ROAMCAST_TOKEN" \\',
-        """  -H 'Content-Type: application/json' -d '{"name": "phone-1", "groups": ["phones"]}'""",
-    ]
-    lines += _section("Enrol a device, as your login does:", enrol)
+    lines += _section("Your login enrols each device with the bearer token $ROAMCAST_TOKEN:", [ENROLMENT])
+    commands, station, agent = _programs()
+    commands.append([station, "dev", directory, "--enrol", "ada"])
+    commands.append([agent, "send", directory / "ada.toml", "--to", BACKEND, "hello"])
+    lines += _section("Send a message without an app:", map(_shell, commands))
     if tables is None:
         python = ["import os", *_python('os.environ["ROAMCAST_CREDENTIAL"]')]
         lines += _section(f"Receive the messages to `{BACKEND}` in Python:", python)
