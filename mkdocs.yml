@@ -106,6 +106,7 @@ nav:
           - reference/limits.md
       - Stations:
           - reference/commands.md
+          - reference/development.md
           - reference/settings.md
           - reference/configuration.md
           - station.toml: reference/station-toml.md
