@@ -83,10 +83,9 @@ class Backend:
             port = files.api_port(self._directory, self._options.api or 0, stack)
             api = f"http://{LOOPBACK}:{port}"
             url = None if self._database is None else self._database.url
-            self._parts.append(stack.enter_context(closing(self._api(port))))
-            if url is not None:
-                self._parts.append(stack.enter_context(closing(self._bridge(url, api))))
-            self._await_parts(port)
+            self._await(stack.enter_context(closing(self._api(port))), lambda: _answers(port))
+            if url is not None:  # only now, because the bridge warns of an API that does not answer
+                self._await(stack.enter_context(closing(self._bridge(url, api))))
             files.write_environment(self._directory, api, token, self._relay, url, self._options.schema)
             on_ready(api)
             while True:
@@ -106,13 +105,14 @@ class Backend:
             arguments.append("--take-over")
         return Part("bridge", arguments, "attached", {VARIABLE: url})
 
-    def _await_parts(self, api_port: int) -> None:
+    def _await(self, part: Part, answers: Callable[[], bool] = lambda: True) -> None:
+        """Watch `part` from now on, and wait until it is ready."""
+        self._parts.append(part)
         deadline = time.monotonic() + START_S
-        while (waiting := [part for part in self._parts if not part.is_ready]) or not _answers(api_port):
+        while not (part.is_ready and answers()):
             if time.monotonic() > deadline:
-                late = (waiting or self._parts)[0]
                 raise Error(
-                    f"the {late.name} is not ready after {START_S:g} s ({late.last_event}); "
+                    f"the {part.name} is not ready after {START_S:g} s ({part.last_event}); "
                     "run the command again with --log-level info to see its log"
                 )
             self._pause()
