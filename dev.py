@@ -38,6 +38,7 @@ BROKERS = {
     "--bridge": ["postgres"],
     "--kotlin": ["mosquitto"],
     "--links": ["mosquitto"],
+    "--web": ["postgres"],
     "--failover": ["nats-server"],
     "--peers": ["mosquitto", "nats-server"],
 }
@@ -127,7 +128,7 @@ COMMANDS = {
         "run the benchmarks",
         ["python -m benchmarks"],
         ["station", "bench"],
-        {"--audit": ["audit"], "--bridge": ["backend"]},
+        {"--audit": ["audit"], "--bridge": ["backend"], "--web": ["backend", "test"]},
     ),
     "simulate": Command("run the protocol simulator or one of its studies", ["roamcast-simulate"]),
     "soak": Command(

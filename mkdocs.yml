@@ -50,6 +50,7 @@ nav:
       - applications/frameworks.md
       - applications/topics.md
       - applications/live.md
+      - applications/rooms.md
       - applications/web.md
       - applications/exactly-once-web.md
       - applications/react-native.md

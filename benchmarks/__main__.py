@@ -109,6 +109,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         "--clusters": "load per station in a flat group and in composite clusters",
         "--startup": "CPU time of importing the agent and creating the first one, against paho-mqtt",
         "--kotlin": "CPU per message and shrunk size of the Kotlin agent, against Paho's Java client",
+        "--web": "the time in which a chat in Chromium shows 1,000 waiting lines, with and without batches",
         "--restart": "the return of 3,000 hosts to a restarted station that gets little CPU time",
         "--sleeping": "memory and start-up CPU of a station with 20,000 absent, revoked or erased hosts",
         "--erasure": "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure",
@@ -259,6 +260,11 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
             writers.report,
             writers.passed,
         )
+    if args.web:
+        from benchmarks.browser import run as browser
+
+        rounds = 1 if args.quick else browser.ROUNDS
+        return lambda workdir, plan: browser.measure(workdir, browser.LINES, rounds), browser.report, lambda _: True
     if args.kotlin:
         workload = kotlin.QUICK if args.quick else kotlin.FULL
         return lambda workdir, plan: kotlin.measure(workdir, plan, workload), kotlin_tables.report, kotlin.passed

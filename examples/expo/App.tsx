@@ -1,39 +1,38 @@
 /** The two screens: signing in, and a chat with the office. */
 
-import { useCallback, useEffect, useMemo, useState } from "react";
+import { randomUUID } from "expo-crypto";
+import { useCallback, useEffect, useState } from "react";
 import { ActivityIndicator, Button, ScrollView, StyleSheet, Text, TextInput, View } from "react-native";
-import { useEvents, useObserver, useStatus } from "roamcast/react";
+import { useAuth, useEvents, useObserver, useStatus, useUnsent } from "roamcast/react";
+import type { Client } from "roamcast/react-native";
+import { auth } from "./auth";
 import { addUnsent, type Line, linesOf, save, sendUnsent } from "./chat";
-import { clientOf } from "./client";
-import { signIn, signOut, userAtStart } from "./session";
 
 type Fail = (error: Error) => void;
 
 export function App() {
-  const [user, setUser] = useState<string | null>();
+  const { state, login, client, discarded, problem } = useAuth(auth);
   const [error, fail] = useState<Error>();
-  useEffect(() => void userAtStart.then(setUser, fail), []);
 
-  const enter = async (name: string) => {
-    setUser(await signIn(name));
+  async function signIn(name: string) {
+    const user = name.toLowerCase();
+    if (!/^[a-z0-9]{1,40}$/.test(user)) throw new Error("A name has up to 40 letters from a to z and digits.");
+    await auth.signIn({ user, id: randomUUID() }); // a real app gets both from its backend
     fail(undefined);
-  };
-  const leave = (name: string) => {
-    setUser(undefined);
-    signOut(name).then(setUser, fail);
-  };
+  }
+
   return (
     <View style={styles.screen}>
-      {error && <Text role="alert">{error.message}</Text>}
-      {user === undefined && !error && <ActivityIndicator />}
-      {user === null && <Entry label="Name" action="Sign in" submit={enter} fail={fail} />}
-      {user && <Chat key={user} user={user} leave={() => leave(user)} fail={fail} />}
+      {(problem || error) && <Text role="alert">{problem ?? error?.message}</Text>}
+      {discarded > 0 && <Text>{`Unsent messages that the sign-out has discarded: ${discarded}`}</Text>}
+      {(state === "starting" || state === "signing-out") && <ActivityIndicator />}
+      {state === "signed-out" && <Entry label="Name" action="Sign in" submit={signIn} fail={fail} />}
+      {state === "signed-in" && <Chat key={login.id} client={client} fail={fail} />}
     </View>
   );
 }
 
-function Chat({ user, leave, fail }: { user: string; leave(): void; fail: Fail }) {
-  const client = useMemo(() => clientOf(user), [user]);
+function Chat({ client, fail }: { client: Client; fail: Fail }) {
   const { state, outbox, problem } = useStatus(client);
   const [lines, setLines] = useState<Line[]>([]);
   const show = useCallback(() => void linesOf(client).then(setLines, fail), [client, fail]);
@@ -44,14 +43,22 @@ function Chat({ user, leave, fail }: { user: string; leave(): void; fail: Fail }
   useEvents(client, (event) => save(client, event));
   useObserver(client, show);
   useEffect(showAndSend, [showAndSend]);
+  const failed = useUnsent(client).filter(({ state }) => state !== "pending");
+  const signOut = () => auth.signOut({ leave: true }).catch(fail);
 
   return (
     <>
       <View style={styles.row}>
-        <Text role="status" style={styles.wide}>{`${user}: ${problem ?? state}, ${outbox} unsent`}</Text>
-        <Button title="Sign out" onPress={leave} />
+        <Text role="status" style={styles.wide}>{`${client.user}: ${problem ?? state}, ${outbox} unsent`}</Text>
+        <Button title="Sign out" onPress={signOut} />
       </View>
       <Entry label="Message" action="Send" submit={(text) => addUnsent(client, text).then(showAndSend)} fail={fail} />
+      {failed.map(({ key, state, reason, text }) => (
+        <View key={key.join("/")} style={styles.row}>
+          <Text style={styles.wide}>{`Not sent (${reason || state}): ${text}`}</Text>
+          <Button title="Dismiss" onPress={() => client.dismiss(key).catch(fail)} />
+        </View>
+      ))}
       <ScrollView role="list">
         {lines.map(({ key, sender, text }) => (
           <Text key={key} role="listitem" style={styles.line}>{`${sender}: ${text}`}</Text>

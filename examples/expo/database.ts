@@ -1,4 +1,4 @@
-/** The app's own database: who is signed in, and the messages. The client keeps its state in another. */
+/** The app's own database of messages. The login and the client's state are in others. */
 
 import { deleteDatabaseAsync, openDatabaseAsync } from "expo-sqlite";
 import { Platform } from "react-native";
@@ -8,7 +8,6 @@ const opened = openDatabaseAsync("app.db").then(async (database) => {
     PRAGMA synchronous = EXTRA;
     PRAGMA fullfsync = ON;
     PRAGMA secure_delete = ON;
-    CREATE TABLE IF NOT EXISTS session (user TEXT PRIMARY KEY, leaving INTEGER);
     CREATE TABLE IF NOT EXISTS messages (
       id INTEGER PRIMARY KEY, user TEXT, key TEXT, sender TEXT, text TEXT, unsent INTEGER, UNIQUE (user, key)
     );`);
@@ -23,12 +22,13 @@ export async function sql<Row>(statement: string, ...values: string[]): Promise<
 const clientDatabases = new Set<string>();
 
 export function openClientDatabase(name: string) {
-  clientDatabases.add(name);
+  if (name !== "roamcast-auth.db") clientDatabases.add(name);
   return openDatabaseAsync(name);
 }
 
-/** On the web, expo-sqlite has room for only six files. The emptied database of a user who has left would keep one. */
-export async function deleteClientDatabases() {
+export async function eraseUser(user: string) {
+  await sql("DELETE FROM messages WHERE user = ?", user);
+  // On the web, expo-sqlite has room for only six files. The emptied database of a user who has left would keep one.
   if (Platform.OS === "web") for (const name of clientDatabases) await deleteDatabaseAsync(name);
   clientDatabases.clear();
 }

@@ -78,6 +78,8 @@ def add_parsers(commands: Commands) -> None:
         metavar="TOPIC",
         help="Add these topics, which every host may use.",
     )
+    # Released programs may abbreviate --topic so, which --take-over would make ambiguous.
+    parser.add_argument("--t", nargs="+", action="extend", dest="topic", help=argparse.SUPPRESS)
     setup.add_profile(parser)
     parser.add_argument("--port", type=_port_argument, help="Port for hosts, at the first run (default: a free one).")
     parser.add_argument(

@@ -16,7 +16,8 @@ import chat
 import hosts
 import psycopg
 from fastapi import Body, FastAPI, Header, HTTPException, Request, Response
-from fastapi.responses import PlainTextResponse
+from fastapi.exceptions import RequestValidationError
+from fastapi.responses import JSONResponse, PlainTextResponse
 from fastapi.staticfiles import StaticFiles
 from starlette.middleware.base import RequestResponseEndpoint
 
@@ -121,6 +122,12 @@ def delete_account(authorization: Authorization = "") -> None:
         db.execute("UPDATE chat.devices SET due = 'erase' WHERE account = %s", [account])
         chat.erase_lines(db, account)
         db.execute("DELETE FROM chat.accounts WHERE id = %s", [account])
+
+
+@app.exception_handler(RequestValidationError)
+def refuse_invalid(_request: Request, _error: RequestValidationError) -> Response:
+    """Answer without the request's content, which may be a password."""
+    return JSONResponse({"detail": "A field is missing, too long, or not text."}, 422)
 
 
 @app.middleware("http")

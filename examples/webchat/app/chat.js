@@ -14,10 +14,12 @@ function clientOf({ user, token }) {
   return createClient({ user, enrol });
 }
 
-function signOut(session) {
+function signOut(session, options = { leave: true }) {
   return endSession(session, async () => {
-    await clientOf(session).signOut({ leave: true });
+    const client = clientOf(session);
+    await client.signOut(options);
     await openHistory(`history ${session.user}`, () => {}).erase();
+    if (client.status.discarded) notify(`Unsent messages that the sign-out has discarded: ${client.status.discarded}`);
   });
 }
 
@@ -103,7 +105,8 @@ function askForName() {
 
 navigator.serviceWorker?.register("worker.js");
 $("#join").onsubmit = handler(async () => chat(await beginSession($("#name").value.trim())));
-for (const session of endingSessions()) signOut(session).catch(showError); // its tab was closed too early
+// The tab of such a sign-out was closed too early. Its key must not be used again, so nothing is sent.
+for (const session of endingSessions()) signOut(session, { timeout: 0 }).catch(showError);
 const saved = savedSession();
 if (saved) chat(saved);
 else askForName();

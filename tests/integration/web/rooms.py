@@ -66,7 +66,7 @@ class Rooms:
     def sql(self, statement: str, *values: object) -> list[tuple]:
         with self.connect() as db:
             cursor = db.execute(statement, values or None)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.description is not None else []
 
     def connect(self) -> psycopg.Connection:
         return psycopg.connect(self.variables["ROAMCAST_DATABASE"])
