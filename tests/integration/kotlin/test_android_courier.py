@@ -16,6 +16,7 @@ from tests.support.waiting import until
 
 KILLED = 9
 SIGNED_OUT = {"lock", "keystore", "roamcast.records.lock"}
+DISCARDED_ONE = "No account is open\nSigned out. Unsent replies discarded: 1"
 
 pytestmark = pytest.mark.long
 
@@ -231,6 +232,41 @@ def test_a_kill_during_the_sign_out_leaves_no_notification(office, phone, name):
     assert "account" not in phone.files() and phone.showing() == []
 
 
+def test_a_sign_out_that_is_killed_on_a_silent_link_is_finished_and_counted_by_a_push(office, phone, name):
+    office.assign(name, "private")
+    phone.lists("private (new)")
+    office.group.cut(name, silent=True)
+    phone.type("accepted 1", "sign-out")
+    until(lambda: "account" not in phone.files(), "the intent is saved")
+    phone.kill()
+    [proxy] = office.group.links.select(name, "s1")
+    proxy.cut()  # or the link would deliver what it holds
+    office.group.restore(name)
+    assert "orders.json" in phone.files()
+    phone.start()
+    assert phone.push()
+    assert phone.files() == SIGNED_OUT | {"discarded"}
+    phone.start("show")
+    phone.shows(DISCARDED_ONE)
+    assert office.call(office.dispatcher._agent.catch_up, 60)
+    assert office.replies[name] == []
+
+
+@pytest.mark.parametrize("is_restarted", [False, True], ids=["suspended", "not-open"])
+def test_signing_out_attaches_to_send_the_last_reply(office, phone, name, is_restarted):
+    office.assign(name, "one")
+    phone.lists("one (new)")
+    phone.hide()
+    phone.type("accepted 1")
+    phone.shows(": off, 1 unsent")
+    if is_restarted:
+        phone.start()
+    phone.type("sign-out")
+    until(lambda: phone.files() == SIGNED_OUT, "all is erased")
+    assert office.call(office.dispatcher._agent.catch_up, 60)
+    assert office.replies[name] == ["one accepted"]
+
+
 @pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
 def test_the_next_user_inherits_nothing(office, phone, name, is_online):
     office.assign(name, "private")
@@ -238,9 +274,11 @@ def test_the_next_user_inherits_nothing(office, phone, name, is_online):
     if not is_online:
         office.group.cut(name)
     phone.type("accepted 1", "push", "sign-out")
-    until(lambda: phone.files() == SIGNED_OUT, "all is erased")
+    until(lambda: phone.files() == SIGNED_OUT | (set() if is_online else {"discarded"}), "all is erased")
+    phone.shows("No account is open" if is_online else DISCARDED_ONE)
     office.group.restore(name)
     successor = phone.sign_in()
+    assert "discarded" not in phone.files()
     office.assign(successor, "next")
     phone.lists("next (new)")
     phone.type("declined 1")

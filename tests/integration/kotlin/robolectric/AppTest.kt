@@ -15,6 +15,7 @@ import org.robolectric.RobolectricTestRunner
 import org.robolectric.Shadows.shadowOf
 import org.robolectric.annotation.Config
 import org.robolectric.shadows.ShadowNetwork
+import java.io.File
 
 /** The tests that both the example and the guide's app must pass. */
 @RunWith(RobolectricTestRunner::class)
@@ -185,5 +186,50 @@ class AppTest {
         phone.shows("next (new)")
         assertFalse(phone.texts.any { "secret" in it })
         phone.until("the reply") { Office.replies(name) == listOf("first secret accepted") }
+    }
+
+    @Test
+    fun `signing out offline counts the discarded answer, and nothing signs in again`() {
+        val name = phone.signIn()
+        Office.assign(name, "one")
+        phone.shows("one (new)")
+        Office.cut(name)
+        phone.accept()
+        phone.signOut()
+        phone.activity.recreate()
+        phone.push() // This waits until the sign-out has ended.
+        Office.restore(name)
+        val dials = Office.dials(name)
+        phone.push()
+        assertTrue(phone.runJob())
+        phone.activity.recreate()
+        phone.shows("Signed out. Unsent replies discarded: 1")
+        assertEquals(dials, Office.dials(name))
+        assertEquals(emptyList<String>(), Office.replies(name))
+    }
+
+    @Test
+    fun `signing out sends the last answer although the connection has silently died`() {
+        val name = phone.signIn()
+        Office.assign(name, "one")
+        phone.shows("one (new)")
+        phone.push()
+        Office.silence(name)
+        phone.accept()
+        phone.signOut()
+        phone.leave()
+        phone.until("the reply") { Office.replies(name) == listOf("one accepted") }
+    }
+
+    @Test
+    fun `no file has the credential or an order after signing out`() {
+        val name = phone.signIn()
+        Office.assign(name, "private order")
+        phone.shows("private order (new)")
+        phone.signOut()
+        phone.until("the host leaves") { Office.hasLeft(name) }
+        phone.push()
+        val files = phone.app.noBackupFilesDir.walk().filter { it.isFile }.toList()
+        assertEquals(emptyList<File>(), files.filter { it.readText().run { "private order" in this || name in this } })
     }
 }

@@ -31,6 +31,9 @@ import kotlin.time.Duration.Companion.seconds
 /** The time for which the agent stays attached without a viewer, so that a rotation keeps the connection. */
 private val LINGER = 3.seconds
 
+/** The longest wait of a sign-out. It lets `catchUp` replace a connection that has silently died. */
+private val SIGN_OUT_TIMEOUT = 8.seconds
+
 /** The owner of the process's one agent. Any thread may call it. Failures appear in [screens] and are not thrown. */
 class Courier(
     private val storage: Storage,
@@ -39,6 +42,7 @@ class Courier(
     private val clock: (() -> Long)? = null,
 ) {
     private val stateFolder = File(storage.folder, "agent")
+    private val discards = Discards(storage)
     private val content = MutableStateFlow(Screen())
     private val problem = MutableStateFlow<String?>(null)
 
@@ -98,19 +102,28 @@ class Courier(
         shift?.agent?.networkChanged()
     }
 
+    /** Ask a backend to revoke the host only after this, because a revocation discards the unsent replies. */
     suspend fun signOut() = perform {
+        val last = shift ?: runCatching { open() }.getOrNull()
+        last?.let { discards.note(it.unsent) } // This count remains if the app is killed while it sends.
         notifier.cancelAll()
         account.erase() // After a kill from here on, the next start erases the rest.
-        runCatching {
-            withTimeoutOrNull(5.seconds) { shift?.agent?.run { if (flush()) leave() } }
-        }
+        last?.let { finish(it) }
         eraseData()
+    }
+
+    /** Sends what it can, and counts the rest once the agent is closed. */
+    private suspend fun finish(last: Shift) {
+        runCatching { withTimeoutOrNull(SIGN_OUT_TIMEOUT) { if (last.agent.catchUp()) last.agent.leave() } }
+        work?.cancel()
+        runCatching { last.agent.close(Duration.ZERO) }
+        discards.note(last.unsent)
     }
 
     private suspend fun eraseData() {
         work?.cancelAndJoin()
         shift = null
-        content.value = Screen()
+        content.value = Screen(discarded = discards.count())
         notifier.cancelAll()
         Agent.erase(stateFolder)
         OrderBook.erase(storage)
@@ -127,6 +140,7 @@ class Courier(
     }
 
     private suspend fun start(login: Login) {
+        discards.note(0)
         val book = OrderBook(storage)
         val options = Options(secretKey = login.secretKey, clock = clock, suspended = true)
         val agent = Agent.open(login.credential, stateFolder, options)
