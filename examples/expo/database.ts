@@ -21,7 +21,8 @@ export async function sql<Row>(statement: string, ...values: string[]): Promise<
 
 const clientDatabases = new Set<string>();
 
-export function openClientDatabase(name: string) {
+export async function openClientDatabase(name: string) {
+  await opened; // on the web, expo-sqlite fails if two databases are the first to be opened
   if (name !== "roamcast-auth.db") clientDatabases.add(name);
   return openDatabaseAsync(name);
 }
