@@ -1,6 +1,6 @@
 """Rooms and their lines. Each function runs in its caller's transaction, which also holds the messages that it sends.
 
-A transaction locks the account first, and then any rooms in the order of their names, so there is no deadlock.
+A transaction locks the account first, and then at most one room, so there is no deadlock.
 """
 
 import json
@@ -20,10 +20,10 @@ ROOMS_MAX = 50
 PAGE_LINES = 50
 PAGE_BYTES = 32_000
 
-# Each request makes its account busy for a while, and so does each message that it makes the backend send. An account
-# that is busy for more than `BURST` ahead is refused. That allows five lines a second in a small room, and one every
-# five seconds to 500 devices, after a burst.
-BURST = timedelta(minutes=1)
+# Each request adds to its account's debt, and so does each message that it makes the backend send. The debt shrinks as
+# time passes, and an account that owes more than `DEBT_MAX` is refused. That allows five lines a second in a small room,
+# and one every five seconds to 500 devices, after a burst.
+DEBT_MAX = timedelta(minutes=1)
 REQUEST_COST = timedelta(milliseconds=200)
 KILOBYTE_COST = timedelta(milliseconds=10)
 
@@ -47,7 +47,7 @@ class Request:
         """Send an event to devices, at the expense of the account."""
         body = encode(event)
         send(self.db, body, to=hosts, in_reply_to=self.key)
-        spend(self.db, self.account, self.time, len(hosts) * (1 + len(body) // 1000) * KILOBYTE_COST)
+        spend(self.db, self.account, len(hosts) * (1 + len(body) // 1000) * KILOBYTE_COST)
 
 
 def encode(event: object) -> bytes:
@@ -56,18 +56,20 @@ def encode(event: object) -> bytes:
 
 
 def admit(db: Connection[Any], account: str, time: datetime) -> None:
-    """Count a request that was made at `time`. Raises Refused if the account has made too many."""
-    [(busy_until,)] = db.execute("SELECT busy_until FROM chat.accounts WHERE id = %s", [account])
-    if busy_until > time + BURST:
+    """Count a request that was made at `time`, however late it is handled. Raises Refused if there are too many."""
+    query = """
+        UPDATE chat.accounts
+        SET debt = greatest(debt - greatest(%(time)s - debt_at, '0'), '0'), debt_at = greatest(debt_at, %(time)s)
+        WHERE id = %(account)s RETURNING debt"""
+    [(debt,)] = db.execute(query, {"account": account, "time": time})
+    if debt > DEBT_MAX:
         raise Refused("You are sending too fast. Wait a moment.")
-    spend(db, account, time, REQUEST_COST)
+    spend(db, account, REQUEST_COST)
 
 
-def spend(db: Connection[Any], account: str, time: datetime, cost: timedelta) -> None:
-    """Make an account busy for `cost` longer."""
-    db.execute(
-        "UPDATE chat.accounts SET busy_until = greatest(busy_until, %s) + %s WHERE id = %s", [time, cost, account]
-    )
+def spend(db: Connection[Any], account: str, cost: timedelta) -> None:
+    """Add to an account's debt."""
+    db.execute("UPDATE chat.accounts SET debt = debt + %s WHERE id = %s", [cost, account])
 
 
 def say(request: Request, room: str, text: str) -> None:
@@ -125,13 +127,12 @@ def send_rooms(request: Request, hosts: list[str]) -> None:
     request.answer(hosts, {"type": "rooms", "rooms": rooms_of(request.db, request.account)})
 
 
-def erase_lines(db: Connection[Any], account: str) -> None:
-    """Delete an account's lines, and make the devices in their rooms forget their copies."""
-    rooms = db.execute("SELECT DISTINCT room FROM chat.lines WHERE author = %s ORDER BY room", [account]).fetchall()
-    for (room,) in rooms:
+def update_next_outdated_room(db: Connection[Any]) -> None:
+    """Make the devices in one room forget their copies of its lines, because some were deleted."""
+    query = "DELETE FROM chat.outdated_rooms WHERE room = (SELECT min(room) FROM chat.outdated_rooms) RETURNING room"
+    for (room,) in db.execute(query).fetchall():
         lock(db, room)
         send(db, encode({"type": "forget", "room": room}), to=hosts_in(db, room))
-    db.execute("DELETE FROM chat.lines WHERE author = %s", [account])
 
 
 def is_name(text: str) -> bool:

@@ -8,6 +8,7 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
 
+import chat
 import psycopg
 
 SWEEP_S = 1
@@ -41,9 +42,11 @@ def run_janitor(stopped: threading.Event) -> None:
     while not stopped.wait(SWEEP_S):
         try:
             with psycopg.connect(os.environ["ROAMCAST_DATABASE"], autocommit=True) as db:
+                drop_absent_devices(db)
+                with db.transaction():  # one room a second, so that deleting an account causes no burst
+                    chat.update_next_outdated_room(db)
                 while end_next_host(db):
                     pass
-                drop_absent_devices(db)
         except (psycopg.Error, OSError) as error:
             logging.warning("the janitor has failed, and will try again: %s", error)
 
@@ -51,8 +54,8 @@ def run_janitor(stopped: threading.Event) -> None:
 def end_next_host(db: psycopg.Connection[Any]) -> bool:
     """Revoke or erase one host for which that is due. Return whether there was one."""
     with db.transaction():
-        # A device whose enrolment is under way is locked, and gets its turn afterwards.
-        query = "SELECT host, due FROM chat.devices WHERE due NOTNULL LIMIT 1 FOR UPDATE SKIP LOCKED"
+        # A device whose enrolment is under way is locked. The order keeps one failing host from holding up the rest.
+        query = "SELECT host, due FROM chat.devices WHERE due NOTNULL ORDER BY random() LIMIT 1 FOR UPDATE SKIP LOCKED"
         if (found := db.execute(query).fetchone()) is None:
             return False
         host, due = found

@@ -23,6 +23,7 @@ from starlette.middleware.base import RequestResponseEndpoint
 
 HERE = Path(__file__).resolve().parent
 DEVICES_MAX = 5
+SIGN_INS_PER_DAY = 50
 PASSWORD_MIN = 8
 ENROLMENT_COST = timedelta(seconds=2)
 """An enrolment changes the configuration of every station, so it counts as ten requests."""
@@ -120,7 +121,11 @@ def delete_account(authorization: Authorization = "") -> None:
         db.execute("SELECT FROM chat.accounts WHERE id = %s FOR UPDATE", [account])
         db.execute(f"{hosts.SIGN_OUT} WHERE account = %s", [account])
         db.execute("UPDATE chat.devices SET due = 'erase' WHERE account = %s", [account])
-        chat.erase_lines(db, account)
+        # Deleting the account deletes its lines. The janitor then tells the other members.
+        rooms = "SELECT DISTINCT room FROM chat.lines WHERE author = %s ORDER BY room"
+        db.execute(
+            f"INSERT INTO chat.outdated_rooms {rooms} ON CONFLICT (room) DO UPDATE SET room = excluded.room", [account]
+        )
         db.execute("DELETE FROM chat.accounts WHERE id = %s", [account])
 
 
@@ -145,6 +150,9 @@ app.mount("/", StaticFiles(directory=HERE.parent / "app/dist", html=True))
 def add_device(db: psycopg.Connection[Any], account: str, name: str) -> dict[str, str]:
     """Return a new login. If the account has too many devices, the one that was seen least recently is signed out."""
     db.execute("SELECT FROM chat.accounts WHERE id = %s FOR UPDATE", [account])
+    recent = "SELECT FROM chat.devices WHERE account = %s AND seen_at > now() - interval '1 day'"
+    if db.execute(recent, [account]).rowcount >= SIGN_INS_PER_DAY:
+        raise HTTPException(429, "This account has signed in too often. Try again tomorrow.")
     db.execute(
         f"""{hosts.SIGN_OUT} WHERE id IN (
             SELECT id FROM chat.devices WHERE account = %s AND token_hash NOTNULL ORDER BY seen_at DESC OFFSET %s)""",
@@ -172,12 +180,11 @@ def device_of(db: psycopg.Connection[Any], authorization: str) -> tuple[str, str
 
 def charge_enrolment(db: psycopg.Connection[Any], account: str) -> None:
     """Count an enrolment against the account's rate limit."""
-    now = datetime.now(UTC)
     try:
-        chat.admit(db, account, now)
+        chat.admit(db, account, datetime.now(UTC))
     except chat.Refused as refusal:
         raise HTTPException(429, str(refusal)) from None
-    chat.spend(db, account, now, ENROLMENT_COST)
+    chat.spend(db, account, ENROLMENT_COST)
 
 
 def folded(name: str) -> str:

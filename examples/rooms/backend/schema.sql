@@ -7,7 +7,8 @@ CREATE TABLE IF NOT EXISTS chat.accounts (
     folded_name text NOT NULL UNIQUE,  -- so that "ada" cannot pose as "Ada"
     salt bytea NOT NULL,
     password_hash bytea NOT NULL,
-    busy_until timestamptz NOT NULL DEFAULT now()  -- the rate limit; see chat.py
+    debt interval NOT NULL DEFAULT '0',  -- the rate limit; see chat.py
+    debt_at timestamptz NOT NULL DEFAULT now()
 );
 
 -- Each sign-in is a device, with a host of its own. The row outlasts the sign-out, because lines that the device has
@@ -25,6 +26,9 @@ CREATE INDEX IF NOT EXISTS devices_account ON chat.devices (account);
 CREATE INDEX IF NOT EXISTS devices_due ON chat.devices (due) WHERE due IS NOT NULL;
 
 CREATE TABLE IF NOT EXISTS chat.rooms (name text PRIMARY KEY);
+
+-- The rooms whose members have yet to hear that lines were deleted.
+CREATE TABLE IF NOT EXISTS chat.outdated_rooms (room text PRIMARY KEY REFERENCES chat.rooms);
 
 CREATE TABLE IF NOT EXISTS chat.members (
     room text REFERENCES chat.rooms,

@@ -3,7 +3,6 @@
 import logging
 import os
 import signal
-from datetime import UTC, datetime
 from typing import Any
 
 import chat
@@ -17,7 +16,8 @@ def handle(db: Connection[Any], row: InboxRow) -> None:
     account = account_of(db, row.sender) if row.kind in ("message", "live") else None
     if account is None:
         return
-    request = chat.Request(db, account, row.sender, row.key, row.time or datetime.now(UTC))
+    [(time,)] = db.execute("SELECT coalesce(time, received_at) FROM roamcast.inbox WHERE id = %s", [row.id])
+    request = chat.Request(db, account, row.sender, row.key, time)
     room, before = row.headers.get("room", ""), row.headers.get("before", "")
     try:
         chat.admit(db, account, request.time)
@@ -49,7 +49,7 @@ def account_of(db: Connection[Any], host: str) -> str | None:
 def mark_reachable(request: chat.Request) -> None:
     """Send to this device from now on. If it was left out until now, its copies of lines may be outdated."""
     db, host = request.db, request.host
-    db.execute("UPDATE chat.devices SET seen_at = now() WHERE host = %s", [host])
+    db.execute("UPDATE chat.devices SET seen_at = now() WHERE host = %s AND token_hash NOTNULL", [host])
     query = "UPDATE chat.devices SET is_reachable = true WHERE host = %s AND NOT is_reachable AND token_hash NOTNULL"
     if db.execute(query, [host]).rowcount:
         send(db, chat.encode({"type": "forget", "room": None}), to=host)

@@ -22,6 +22,8 @@ export class Station {
   acknowledged = 0;
   sessions = 0;
   isSilent = false;
+  /** Whether the next HELLO is answered with RESET. */
+  resetsNext = false;
   /** The number up to which a PONG reports the host's messages as replicated. */
   safe = 0;
   /** The items of the host's stream, without their ids. */
@@ -73,7 +75,10 @@ export class Station {
 
   private answer(socket: ScriptedSocket, frame: Frame): void {
     const { received, mails } = this;
-    if (frame[0] === HELLO) {
+    if (frame[0] === HELLO && this.resetsNext) {
+      this.resetsNext = false;
+      void socket.say([13, frame[5], received.splice(0).length]);
+    } else if (frame[0] === HELLO) {
       const [epoch, at] = [frame[5], frame[8]];
       this.sessions++;
       this.session = { socket, epoch, sent: at };

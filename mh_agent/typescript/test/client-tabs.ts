@@ -127,7 +127,7 @@ export class Origin {
   }
 
   /** Return the `Auth` of a new tab. After `kill`, that tab writes nothing and calls none of the options. */
-  openAuth<L extends Login>(options: Partial<AuthOptions<L>> = {}) {
+  openAuth<L extends Login>(options: Partial<AuthOptions<L>> = {}, isServiceWorker = false) {
     const page = this.newPage();
     let isKilled = false;
     const alive =
@@ -138,8 +138,8 @@ export class Origin {
     const { enrol = OPTIONS.enrol, erase = () => {}, revoke = () => {} } = options;
     const auth = new Auth<L>(
       { enrol: alive(enrol), erase: alive(erase), revoke: alive(revoke) },
-      { ...environment, openStore: alive(environment.openStore) },
-      (own) => newClient({ ...OPTIONS, ...own }, this.environment(own.user, page)).client,
+      { ...environment, isServiceWorker, openStore: alive(environment.openStore) },
+      (own) => newClient({ ...OPTIONS, ...own }, { ...this.environment(own.user, page), isServiceWorker }).client,
     );
     const kill = () => {
       isKilled = true;

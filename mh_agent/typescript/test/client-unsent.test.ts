@@ -8,6 +8,9 @@ import { Origin, textOf } from "./client-tabs.js";
 import { CREDENTIAL, ScriptedPlatform } from "./scripted.js";
 
 const [RESET, REPLACED, FATES] = [13, 15, 23];
+/** Unlike that of `OPTIONS`, this gives each incarnation another number. */
+const randomBytes = (size: number) =>
+  size === 4 ? crypto.getRandomValues(new Uint8Array(4)) : (OPTIONS.randomBytes?.(size) as Uint8Array);
 const listOf = async (client: Client) => (await client.unsent()).map(({ state, text }) => `${state} ${text}`);
 
 test("every tab and the next run list pending and failed messages, until they are dismissed", async (t) => {
@@ -75,9 +78,7 @@ test("the list follows a new incarnation, and includes what an agent has queued 
   const agent = await openAgent(CREDENTIAL, new ScriptedPlatform(origin.former), { suspended: true });
   await agent.send("bob", "earlier").then(() => agent.close());
   origin.station.isSilent = true;
-  const randomBytes = (size: number) =>
-    size === 4 ? crypto.getRandomValues(new Uint8Array(4)) : OPTIONS.randomBytes?.(size);
-  const client = origin.open({ adopt: { host: "ada", credential: CREDENTIAL }, randomBytes: randomBytes as never });
+  const client = origin.open({ adopt: { host: "ada", credential: CREDENTIAL }, randomBytes });
   assert.deepEqual(await listOf(client), ["pending earlier"]);
 
   origin.station.isSilent = false;
@@ -186,4 +187,35 @@ test("every tab is catching up from a connection until the backlog is saved, and
   first.networkChanged();
   await origin.pass(1);
   assert.deepEqual([second.status.state, second.status.catchingUp], ["open", false]);
+});
+
+test("a new incarnation keeps a stored request in the list, and lists a renumbered one once", async (t) => {
+  const origin = new Origin(t);
+  const client = origin.open({ randomBytes });
+  client.onEvent(() => {});
+  await client.send("bob", "same", { expectsReply: true }).then(() => client.flush());
+  origin.station.isSilent = true;
+  client.networkChanged();
+  await client.send("bob", "same", { expectsReply: true });
+  await origin.pass();
+  origin.station.resetsNext = true;
+  origin.station.isSilent = false;
+  client.networkChanged();
+  await client.flush();
+  assert.deepEqual(await listOf(client), ["unknown same", "stored same"]);
+  origin.station.reply("bob", (await client.unsent())[1]?.key ?? null, "answer");
+  await origin.pass(1);
+  assert.deepEqual(await listOf(client), ["unknown same"]);
+});
+
+test("a failure and a request stay in the list, however many later failures are dismissed", async (t) => {
+  const origin = new Origin(t);
+  const client = origin.open();
+  await Promise.all([client.send("bob", "refuse first"), client.send("bob", "asked", { expectsReply: true })]);
+  for (let round = 0; round < 2; round++) {
+    const receipts = await client.sendMany("bob", Array(510).fill("refuse"));
+    await client.flush();
+    await Promise.all(receipts.map(({ key }) => client.dismiss(key as MessageKey)));
+  }
+  assert.deepEqual(await listOf(client), ["refused refuse first", "unknown asked"]);
 });

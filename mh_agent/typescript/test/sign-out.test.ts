@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import type { AuthOptions, Client, EnrolRequest } from "../src/index.js";
+import type { AuthOptions, Client, EnrolRequest, MessageKey } from "../src/index.js";
 import { OPTIONS } from "./client-station.js";
 import { Origin } from "./client-tabs.js";
 
@@ -257,4 +257,83 @@ test("when the browser clears its storage, no new key is enrolled and the login 
   client.networkChanged();
   await origin.pass(5);
   assert.deepEqual([auth.status.state, log, options.enrol.mock.callCount()], ["signed-out", ["revoke login-1"], 1]);
+});
+
+test("a service worker does not end a login that is not enrolled yet, and completes its sign-out", async (t) => {
+  const origin = new Origin(t);
+  const { log, options } = application(t);
+  options.enrol.mock.mockImplementation(() => Promise.reject(new Error("unavailable")));
+  const page = origin.openAuth(options);
+  await page.signIn(ADA);
+  await origin.pass(1);
+  page.become("frozen");
+  const worker = origin.openAuth(options, true);
+  await assert.rejects((await worker.load()).client?.sync() ?? Promise.resolve(), { code: "signed-out" });
+  await origin.pass(5);
+  assert.deepEqual([worker.status.state, log], ["signed-in", []]);
+  await worker.signOut();
+  assert.doesNotMatch(origin.content, TRACES);
+});
+
+test("a tab that opens late in a sign-out and is frozen leaves the user's next login alone", async (t) => {
+  for (let count = 0; count < 6; count++) {
+    const origin = new Origin(t);
+    const { options } = application(t);
+    const auth = origin.openAuth(options);
+    await auth.signIn(ADA).then((client) => client.flush());
+    let finishErasure = () => {};
+    options.erase.mock.mockImplementationOnce(
+      () => new Promise((resolve) => (finishErasure = () => resolve(undefined))),
+    );
+    const signedOut = auth.signOut();
+    await origin.pass(1);
+    const late = origin.openAuth(options);
+    await new Promise((resolve) => late.onStatus(resolve));
+    for (let step = 0; step < count; step++) await Promise.resolve();
+    late.become("frozen");
+    finishErasure();
+    await signedOut;
+    await origin.pass(1);
+    const client = await auth.signIn({ ...ADA, id: "login-3" });
+    await client.flush();
+    late.become("visible");
+    await origin.pass(5);
+    assert.deepEqual([client.status.state, late.status.login?.id], ["open", "login-3"]);
+    for (const tab of [auth, late]) tab.kill();
+  }
+});
+
+test("a tab that wakes after only the intent was saved does not use the key", async (t) => {
+  const origin = new Origin(t);
+  const { options } = application(t);
+  const [auth, frozen] = [origin.openAuth(options), origin.openAuth(options)];
+  const client = await auth.signIn(ADA);
+  client.onEvent(() => {});
+  await queueOnSilentLink(origin, client);
+  await frozen.load();
+  frozen.become("frozen");
+  origin.committed = t.mock.fn(() => {}, auth.kill, { times: 1 });
+  void auth.signOut().catch(() => {});
+  await origin.pass(60);
+  origin.station.isSilent = false;
+  const { sessions } = origin.station;
+  const { store } = origin.storage("auth");
+  const load = store.load.bind(store);
+  store.load = () => new Promise((resolve) => setTimeout(resolve, 100)).then(load);
+  frozen.become("visible");
+  await origin.pass(5);
+  assert.deepEqual(
+    [frozen.status.state, frozen.status.discarded, origin.station.sessions],
+    ["signed-out", 2, sessions],
+  );
+});
+
+test("messages that fail before or during a sign-out count as discarded, unless they were dismissed", async (t) => {
+  const origin = new Origin(t);
+  const auth = origin.openAuth();
+  const client = await auth.signIn(ADA);
+  const [dismissed] = await client.sendMany("bob", ["refuse 1", "refuse 2", "fine"]);
+  await client.flush().then(() => client.dismiss(dismissed?.key as MessageKey));
+  await client.send("bob", "refuse 3");
+  assert.deepEqual(await auth.signOut(), { discarded: 2 });
 });

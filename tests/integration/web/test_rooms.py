@@ -149,7 +149,7 @@ def test_a_browser_that_is_killed_during_a_sign_out_on_a_silent_link_leaves_noth
 
     with browser() as chromium:
         app = App(chromium, origin)
-        app.shows_sign_in("1 message was still waiting")
+        app.shows_sign_in("1 message was still unsent")
         assert [trace for trace in [*traces, "after the sign-out"] if trace in app.stored()] == []
         assert link.bytes_up == bytes_sent
         until(lambda: rooms.host(host).revoked, "the host is revoked")
@@ -220,6 +220,11 @@ def test_a_killed_browser_sends_its_lines_once_and_catches_up_in_batches(rooms, 
         app.say("still here?")
         app.shows([], {"still here?": "You are not in this room."})
         assert "missed" not in app.stored()
+        app.click("Join")
+        app.tab.expect("document.querySelector('header button').textContent", "Leave")
+        app.tab.run("for (const _ of 'ab') document.querySelector('.failed button').click()")  # try again, twice
+        app.say("last")
+        app.shows([*said, "from the tablet", "still here?", "last"][-50:])
 
 
 def test_deleting_an_account_erases_its_lines_and_devices_everywhere(rooms, chromium):
@@ -276,6 +281,21 @@ def test_a_flooding_user_is_refused_and_makes_the_backend_send_little(rooms, chr
     assert largest <= 33_000 and total < 6_000_000
     assert rooms.sql("SELECT error FROM roamcast.inbox WHERE attempts > 0 AND sender = %s", eve.agent.name) == []
     assert rooms.texts_in(quiet) == ["unhindered"]
+
+
+def test_lines_that_have_waited_for_the_workers_are_not_taken_for_a_flood(rooms, device):
+    ada, room = unique("Ada"), unique("room")
+    phone = device(ada).join(room)
+    with rooms.connect() as db:
+        db.execute("SELECT FROM chat.accounts WHERE name = %s FOR UPDATE", [ada])
+        phone.send("rooms")
+        for text in (said := ["one", "two", "three"]):
+            phone.send("say", room, text)
+        waiting = "SELECT FROM roamcast.inbox WHERE sender = %s AND state = 'waiting'"
+        until(lambda: len(rooms.sql(waiting, phone.agent.name)) == 4, "the requests are in the inbox")
+        age = "UPDATE roamcast.inbox SET time = time - interval '1 hour' WHERE sender = %s AND body <> ''"
+        rooms.sql(age, phone.agent.name)
+    until(lambda: rooms.texts_in(room) == said, "the lines are in the room")
 
 
 def test_devices_that_have_left_are_removed(rooms, device):

@@ -25,6 +25,7 @@ function useGreeting(client: Client) {
   const isOpen = useStatus(client).state === "open";
   const [isAnswered, setAnswered] = useState(false);
   useObserver(client, (event) => {
+    if (client.status.catchingUp) return; // an answer in the backlog is from an earlier connection
     if (event.type === "message" && JSON.parse(event.text).type === "rooms") setAnswered(true);
   });
   if (isAnswered && !isOpen) setAnswered(false);

@@ -1,6 +1,7 @@
 import type { Client, UnsentMessage } from "roamcast/browser";
-import { request } from "./requests";
-import type { Line, Refusal } from "./store";
+import type { Login } from "./auth";
+import { repeat } from "./requests";
+import { deleteRefusal, type Line, type Refusal } from "./store";
 
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
 const DAY = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
@@ -22,20 +23,20 @@ export function SavedLine({ line, before, isOwn }: { line: Line; before: Line | 
 }
 
 interface Props {
+  login: Login;
   client: Client;
   message: UnsentMessage;
   refusals: Refusal[] | undefined;
 }
 
 /** A request that is on its way, or that a station or the backend has refused. */
-export function UnsentLine({ client, message, refusals }: Props) {
+export function UnsentLine({ login, client, message, refusals }: Props) {
   const { key, state, text, headers } = message;
-  const type = headers.type as "say" | "join" | "leave";
+  const { type } = headers;
   const failure = refusals?.find((refusal) => refusal.request === key.join("/"))?.reason ?? failureOf(message);
 
-  async function retry() {
-    await request(client, type, headers.room, text);
-    await client.dismiss(key);
+  async function discard() {
+    if (await client.dismiss(key)) await deleteRefusal(login.id, key.join("/"));
   }
 
   return (
@@ -44,10 +45,10 @@ export function UnsentLine({ client, message, refusals }: Props) {
       <small>{failure ?? (state === "pending" ? "Waiting to send" : "Sending…")}</small>
       {failure && (
         <div>
-          <button type="button" className="quiet" onClick={() => retry().catch(alert)}>
+          <button type="button" className="quiet" onClick={() => repeat(client, message).then(discard).catch(alert)}>
             Try again
           </button>
-          <button type="button" className="quiet" onClick={() => client.dismiss(key).catch(alert)}>
+          <button type="button" className="quiet" onClick={() => discard().catch(alert)}>
             Discard
           </button>
         </div>

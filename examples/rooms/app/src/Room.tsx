@@ -57,7 +57,13 @@ export function Room({ login, client, room, isMember }: Props) {
             <SavedLine key={line.id} line={line} before={lines[at - 1]} isOwn={line.author === login.user} />
           ))}
           {unsent.map((message) => (
-            <UnsentLine key={message.key.join("/")} client={client} message={message} refusals={refusals} />
+            <UnsentLine
+              key={message.key.join("/")}
+              login={login}
+              client={client}
+              message={message}
+              refusals={refusals}
+            />
           ))}
         </ol>
         {hasEarlier && (

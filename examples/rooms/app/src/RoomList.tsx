@@ -25,8 +25,7 @@ export function RoomList({ login, client, rooms }: Props) {
   }
 
   async function signOut() {
-    const isOffline = client.status.state !== "open" && client.status.outbox > 0;
-    if (isOffline && !confirm("Signing out now discards the messages that are still waiting.")) return;
+    if (unsent.length && !confirm("Some messages have not arrived yet. Signing out may discard them.")) return;
     await auth.signOut();
   }
 

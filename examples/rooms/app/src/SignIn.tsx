@@ -26,8 +26,7 @@ export function SignIn({ discarded }: { discarded: number }) {
       <p className="tagline">Chat that keeps working in a tunnel.</p>
       {discarded > 0 && (
         <p role="status" className="notice">
-          {discarded === 1 ? "1 message was" : `${discarded} messages were`} still waiting when you signed out, and may
-          not have been sent.
+          {discarded === 1 ? "1 message was" : `${discarded} messages were`} still unsent when you signed out.
         </p>
       )}
       <label>

@@ -1,7 +1,7 @@
 /** The app's messages to the backend. */
 
 import { useEffect } from "react";
-import type { Client } from "roamcast/browser";
+import type { Client, UnsentMessage } from "roamcast/browser";
 import { useStatus } from "roamcast/react";
 
 const REPEAT_MS = 5000;
@@ -9,6 +9,11 @@ const REPEAT_MS = 5000;
 /** Ask for a change. It is saved on the device, also offline, and `useUnsent` lists it until the backend has replied. */
 export function request(client: Client, type: "say" | "join" | "leave", room: string, text = "") {
   return client.send("backend", text, { headers: { type, room }, expectsReply: true });
+}
+
+/** Send a failed request again. The key makes a second click harmless, also in another tab. */
+export function repeat(client: Client, { key, text, headers }: UnsentMessage) {
+  return client.send("backend", text, { headers, expectsReply: true, idempotencyKey: key.join("/") });
 }
 
 /**

@@ -55,6 +55,10 @@ export function loadRefusals(login: string): Promise<Refusal[]> {
   return transact((store) => store.getAll(startingWith(login, "refusal")));
 }
 
+export function deleteRefusal(login: string, request: string) {
+  return transact((store) => store.delete([login, "refusal", request]));
+}
+
 function updatesOf(event: ClientEvent): Update[] {
   if (event.type === "message" && event.sender === "backend") return [JSON.parse(event.text)];
   // Messages may be missing, so the rooms load their lines again.

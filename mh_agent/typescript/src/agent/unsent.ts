@@ -7,9 +7,10 @@
  */
 
 import type { Numbered, ReceiptState } from "../core/context.js";
-import type { Outgoing } from "../core/outbox.js";
-import type { Table } from "../core/state.js";
-import { decodeText } from "../wire/bytes.js";
+import { isPlaceholder, type Outgoing } from "../core/outbox.js";
+import type { Records, Table } from "../core/state.js";
+import { decodeText, equal } from "../wire/bytes.js";
+import { decode } from "../wire/cbor.js";
 import { countedSize } from "../wire/encode.js";
 import { isSubscription, Kind, type MessageKey } from "../wire/frames.js";
 import type { Driver } from "./driver.js";
@@ -42,6 +43,8 @@ export interface UnsentMessage {
 interface Kept extends Outgoing {
   message: Numbered;
   expectsReply: boolean;
+  /** A copy, because the core remembers only its newest failures, including those that were dismissed. */
+  failure?: { state: ReceiptState; reason: string };
 }
 
 export class Unsent {
@@ -79,8 +82,8 @@ export class Unsent {
   async list(): Promise<UnsentMessage[]> {
     const { core } = this.driver;
     this.followOutbox();
-    const listed = this.listed().map(({ message, kind, to, body, properties }) => {
-      const { state, reason = "" } = core.host.outcomes.find(message);
+    const listed = this.listed().map(({ message, kind, to, body, properties, failure }) => {
+      const { state, reason = "" } = failure ?? core.host.outcomes.find(message);
       return {
         key: [core.context.name, ...message] as const,
         state,
@@ -115,10 +118,13 @@ export class Unsent {
   }
 
   private listed(): Kept[] {
-    const { outcomes } = this.driver.core.host;
-    const notStored = new Set(outcomes.notStored().map(nameOf));
-    const isAwaited = ({ message, expectsReply }: Kept) => expectsReply && outcomes.find(message).state === "stored";
-    return this.kept.entries().flatMap(([name, record]) => (notStored.has(name) || isAwaited(record) ? [record] : []));
+    const notStored = this.notStored();
+    const isListed = ([name, record]: [string, Kept]) => record.expectsReply || record.failure || notStored.has(name);
+    return this.kept.entries().flatMap((entry) => (isListed(entry) ? [entry[1]] : []));
+  }
+
+  private notStored(): Set<string> {
+    return new Set(this.driver.core.host.outcomes.notStored().map(nameOf));
   }
 
   private inOutbox(): Set<string> {
@@ -136,19 +142,28 @@ export class Unsent {
     const { outbox, outcomes, identity } = this.driver.core.host;
     if (this.incarnation32 === identity.incarnation32) return;
     this.incarnation32 = identity.incarnation32;
-    const requests = this.kept.entries().filter(([, record]) => record.expectsReply);
-    const awaited = new Set(requests.map(([, { message }]) => nameOf(outcomes.find(message).message)));
-    for (const number of outbox.pending) {
-      const [message, entry] = [outcomes.numbered(number), outbox.queued.get(number)];
-      if (entry && !this.kept.get(nameOf(message))) this.add(message, entry, awaited.has(nameOf(message)));
-    }
+    const notStored = this.notStored();
+    // The core does not always remember a message's former number. Those that moved are the last of their incarnation.
+    const formers = this.kept.entries().filter(([name, record]) => !notStored.has(name) && !record.failure);
+    const missing = outbox.pending.filter((number) => !this.kept.get(nameOf(outcomes.numbered(number))));
+    const added = missing.reverse().map((number) => {
+      const entry = outbox.queued.get(number) as Outgoing;
+      const former = formers[formers.length - 1]?.[1];
+      const hasMoved = former && former.message[0] !== this.incarnation32 && equal(former.body, entry.body);
+      if (hasMoved) this.remove(formers.pop()?.[1].message as Numbered);
+      return { number, entry, expectsReply: !!hasMoved && former.expectsReply };
+    });
+    for (const { number, entry, expectsReply } of added.reverse())
+      this.add(outcomes.numbered(number), entry, expectsReply);
   }
 
   /** Delete the records that nobody can ask for any more, and then the oldest ones beyond the limits. */
   private prune(): void {
     const { host, context } = this.driver.core;
     const { outcomes } = host;
-    const [inOutbox, listed] = [this.inOutbox(), new Set(this.listed())];
+    const inOutbox = this.inOutbox();
+    for (const name of this.notStored()) if (!inOutbox.has(name)) this.copyFailure(name);
+    const listed = new Set(this.listed());
     const unreplicated = new Set(outcomes.unreplicated.map((number) => nameOf(outcomes.numbered(number))));
     const settled = this.kept.entries().filter(([name]) => !inOutbox.has(name));
     const shown = settled.filter(([, record]) => listed.has(record));
@@ -161,6 +176,13 @@ export class Unsent {
     }
     this.addedBytes = 0;
     if (this.hasAllRefusals) this.prunedAt = outcomes.unreplicated;
+  }
+
+  private copyFailure(name: string): void {
+    const record = this.kept.get(name);
+    if (!record || record.failure) return;
+    const { state, reason = "" } = this.driver.core.host.outcomes.find(record.message);
+    this.driver.run(() => this.kept.set(name, { ...record, failure: { state, reason } }));
   }
 
   private remove(message: Numbered): void {
@@ -177,6 +199,22 @@ export class Unsent {
     };
     this.driver.durable().then(emit, emit);
   }
+}
+
+/** Return the number of the application's messages in a stored state that are pending, or have failed and are listed. */
+export function countUnsent(records: Records): number {
+  const isUnsent = ([name, row]: [string, Uint8Array]) => {
+    const [table, ...key] = name.split("/");
+    if (table !== "outbox" && table !== "unsent") return false;
+    try {
+      const [, , message] = decode(row) as [number, unknown, Kept];
+      if (table === "unsent") return !!message.failure || records.has(["failed", ...key].join("/"));
+      return !isPlaceholder(message) && !isSubscription(message.kind);
+    } catch {
+      return true; // a damaged message is discarded too
+    }
+  };
+  return [...records].filter(isUnsent).length;
 }
 
 function nameOf(message: Numbered): string {

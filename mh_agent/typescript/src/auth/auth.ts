@@ -54,7 +54,7 @@ export class Auth<L extends Login = Login> {
   constructor(
     private readonly options: AuthOptions<L>,
     private readonly environment: Environment,
-    private readonly createClient: (options: Pick<ClientOptions, "user" | "enrol">) => Client,
+    private readonly createClient: (options: Pick<ClientOptions, "user" | "enrol" | "checkLogin">) => Client,
   ) {
     for (const name of ["enrol", "erase", "revoke"] as const) {
       const isOmitted = name !== "enrol" && options?.[name] === undefined;
@@ -158,8 +158,10 @@ export class Auth<L extends Login = Login> {
       } else if (login && saved.ending) {
         saved = await this.finishSignOut(login, saved.ending);
       } else if (login && held?.client.status.state === "signed-out") {
-        // The application has called the client's own `signOut`.
-        saved = await this.record.update((latest) => (isLogin(latest, login) ? endingOf(latest) : null));
+        // A service worker's client ends so if no page has enrolled the device yet. In a page, the application has
+        // called the client's own `signOut`.
+        if (this.environment.isServiceWorker) this.held = null;
+        else saved = await this.record.update((latest) => (isLogin(latest, login) ? endingOf(latest) : null));
       } else {
         break;
       }
@@ -171,15 +173,13 @@ export class Auth<L extends Login = Login> {
     if (!unrevoked.length) this.failures = 0;
   }
 
-  private async finishSignOut(login: L, { since, until, leave }: NonNullable<Saved<L>["ending"]>): Promise<Saved<L>> {
-    // Only a tab that was running when the sign-out began uses the key to send the outbox.
-    const now = Date.now();
-    const maySend = this.createdAt <= since && since <= now && now < until;
-    const options = maySend ? { timeout: (until - now) / 1000, leave } : { timeout: 0, joins: true };
+  private async finishSignOut(login: L, ending: NonNullable<Saved<L>["ending"]>): Promise<Saved<L>> {
+    const timeout = this.secondsToSend(ending);
+    const options = timeout ? { timeout, leave: ending.leave } : { timeout, joins: true };
     this.publish({ ...UNKNOWN, state: "signing-out", problem: this.current.problem });
     const client = this.clientOf(login);
     try {
-      await client.signOut(options);
+      await client.signOut({ ...options, reference: ending.since });
     } catch (error) {
       if (hasEnded(client)) this.held = null; // the next attempt needs a new client
       throw error;
@@ -197,6 +197,12 @@ export class Auth<L extends Login = Login> {
     }
     this.held = null;
     return saved;
+  }
+
+  /** Only a tab that was running when the sign-out began may use the key, to send the outbox. */
+  private secondsToSend({ since, until }: { since: number; until: number }): number {
+    const now = Date.now();
+    return this.createdAt <= since && since <= now ? Math.max(0, until - now) / 1000 : 0;
   }
 
   /**
@@ -217,17 +223,21 @@ export class Auth<L extends Login = Login> {
 
   private clientOf(login: L): Client {
     if (this.held && this.held.client.status.state !== "closed") return this.held.client;
-    const client = this.createClient({ user: login.user, enrol: (request) => this.enrol(request, login) });
+    const client = this.createClient({
+      user: login.user,
+      enrol: async (request) => this.options.enrol(request, await this.check(login)),
+      checkLogin: () => this.check(login),
+    });
     this.held = { login, client };
-    client.onStatus(({ state }) => state === "signed-out" && this.refresh());
+    client.onStatus(({ state }) => state === "signed-out" && client === this.current.client && this.refresh());
     return client;
   }
 
-  /** A tab can make its client just after another has signed out, so the record decides whether a key is enrolled. */
-  private async enrol(request: EnrolRequest, login: L): ReturnType<ClientOptions["enrol"]> {
+  /** Return the login as it is saved, or throw if it has ended. A tab that was frozen may not have heard of that. */
+  private async check(login: L): Promise<L> {
     const saved = await this.record.read();
-    if (saved.login && isLogin(saved, login) && !saved.ending) return this.options.enrol(request, saved.login);
-    this.refresh();
+    if (saved.login && isLogin(saved, login) && (!saved.ending || this.secondsToSend(saved.ending))) return saved.login;
+    if (this.current.state === "signed-in") this.refresh();
     throw new RoamcastError("signed-out", "the user has signed out");
   }
 

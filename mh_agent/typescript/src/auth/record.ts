@@ -18,7 +18,7 @@ export interface Saved<L extends Login> {
   format: number;
   login: L | null;
   /** Set from the start of the sign-out of `login`. */
-  ending: Omit<SignOutIntent, "erase"> | null;
+  ending: Pick<SignOutIntent, "since" | "until" | "leave"> | null;
   /** The messages that the latest sign-out has discarded. */
   discarded: number;
   /** The ids of the ended logins that the backend has yet to revoke. */

@@ -13,7 +13,7 @@ export interface Login {
 interface Common {
   /** Why the storage cannot be read, or the sign-out has not been completed yet. It is tried again. */
   readonly problem: string | null;
-  /** In the state `signed-out`, the number of erased messages that no station had confirmed. Otherwise 0. */
+  /** In the state `signed-out`, the number of erased messages that were pending or had failed. Otherwise 0. */
   readonly discarded: number;
 }
 

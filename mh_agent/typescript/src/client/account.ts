@@ -5,12 +5,10 @@
 
 import { generateKeys } from "../agent/credential.js";
 import type { Store } from "../agent/platform.js";
-import { isPlaceholder, type Outgoing } from "../core/outbox.js";
+import { countUnsent } from "../agent/unsent.js";
 import { type Changes, damaged, type Records } from "../core/state.js";
 import { RoamcastError } from "../errors.js";
 import { decodeText, encodeText } from "../wire/bytes.js";
-import { decode } from "../wire/cbor.js";
-import { isSubscription } from "../wire/frames.js";
 import type { ErasableStore, Setup } from "./environment.js";
 import type { SignOut, SignOutIntent } from "./protocol.js";
 
@@ -94,14 +92,14 @@ export class Account {
   }
 
   /** Record a sign-out at `time`. The agent must not have had this account's records. */
-  async signOut(isErased: boolean, time: number): Promise<void> {
+  async signOut({ erase: isErased, reference }: SignOutIntent, time: number): Promise<void> {
     const { signOut: before, isSignedIn } = this.profile;
     // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
     const serial = Math.max(time, before.serial + 1);
     if (!isErased) return this.update({ signOut: { serial, isErased }, isSignedIn: false, intent: undefined });
     // A call that only repeats the last sign-out reports what that one has discarded.
     const discarded = countUnsent(this.records) || (isSignedIn ? 0 : (before.discarded ?? 0));
-    const signOut = { serial, isErased, discarded };
+    const signOut = { serial, isErased, discarded, reference };
     await replaceAll(this.store, new Map([[PROFILE, recordOf({ ...NEW, signOut })]]));
     this.profile = { ...NEW, signOut };
     this.records.clear();
@@ -136,19 +134,6 @@ export class Account {
     this.idle = written.catch(() => {});
     return written;
   }
-}
-
-/** Return the number of the application's messages in a stored outbox. */
-function countUnsent(records: Records): number {
-  const isMessage = (row: Uint8Array) => {
-    try {
-      const [, , entry] = decode(row) as [number, number, Outgoing];
-      return !isPlaceholder(entry) && !isSubscription(entry.kind);
-    } catch {
-      return true; // a damaged message is discarded too
-    }
-  };
-  return [...records].filter(([name, row]) => name.startsWith("outbox/") && isMessage(row)).length;
 }
 
 export function isUnreadable(error: unknown): boolean {

@@ -24,6 +24,8 @@ export interface SignOutOptions {
   timeout?: number | undefined;
   /** @internal If a sign-out is under way, wait for that instead of applying `timeout`. */
   joins?: boolean | undefined;
+  /** @internal If a sign-out with this number has been completed, the call leaves any later sign-in alone. */
+  reference?: number | undefined;
 }
 
 export interface RequestOptions {
@@ -283,11 +285,11 @@ export class Client {
 
 /** @internal Check the options of a sign-out, and apply their defaults. */
 export function signOutRequest(options: SignOutOptions = {}): SignOutRequest {
-  const { erase = true, leave = false, timeout = CLOSE_TIMEOUT, joins } = options;
+  const { erase = true, leave = false, timeout = CLOSE_TIMEOUT, joins, reference } = options;
   checkSeconds("timeout", timeout);
   if (typeof erase !== "boolean" || typeof leave !== "boolean") throw new TypeError("erase and leave must be booleans");
   if (leave && !erase) throw new RangeError("leave requires erase, because the host cannot be used afterwards");
-  return { type: "signOut", erase, leave, timeout, joins };
+  return { type: "signOut", erase, leave, timeout, joins, reference };
 }
 
 function allOf(...removers: (() => void)[]): () => void {

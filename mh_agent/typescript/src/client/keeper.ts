@@ -30,6 +30,7 @@ export interface Home {
   readonly handlers: Handlers;
   readonly activity: Activity;
   readonly isSending: boolean;
+  readonly isSigningOut: boolean;
   /** The device id that the tab has last heard of. */
   readonly device: string | null;
   /** Return false, and end the client, if the user has signed out since it started or `isAllowed` is false. */
@@ -124,12 +125,13 @@ export class Keeper {
   }
 
   /** Save the intent, so that any later owner completes the sign-out, and stop once the outbox is sent. */
-  beginSignOut({ erase, leave, timeout, joins }: Omit<SignOutRequest, "type">): void {
+  beginSignOut({ erase, leave, timeout, joins, reference }: Omit<SignOutRequest, "type">): void {
     const now = Date.now();
     const asked = { since: now, until: now + 1000 * timeout, erase, leave };
     const begun = this.intent ?? asked;
     const until = joins ? begun.until : Math.min(begun.until, asked.until);
-    const intent = { since: begun.since, until, erase: erase || begun.erase, leave: leave || begun.leave };
+    const flags = { erase: erase || begun.erase, leave: leave || begun.leave };
+    const intent = { since: begun.since, until, ...flags, reference: reference ?? this.intent?.reference };
     if (isSame(intent, this.intent)) return;
     this.intent = intent;
     this.writable?.update({ intent }).catch(() => {}); // `completeSignOut` reports a store that cannot be written
@@ -141,9 +143,9 @@ export class Keeper {
     try {
       // Another call can ask for erasure while a sign-out without it is being written.
       for (let isErased: boolean | undefined; isErased !== this.intent?.erase; ) {
-        const erase = !!this.intent?.erase;
-        this.account = await this.withStore((store) => this.signOut(store, erase, Date.now()));
-        isErased = erase;
+        const intent = this.intent as SignOutIntent;
+        this.account = await this.withStore((store) => this.signOut(store, intent, Date.now()));
+        isErased = intent.erase;
       }
     } catch (error) {
       throw asRoamcastError(error);
@@ -157,8 +159,9 @@ export class Keeper {
     if (timeout <= 0) this.overdue.abort(); // before a timer could fire, the agent would dial
   }
 
-  private async signOut(store: ErasableStore, erase: boolean, time: number): Promise<Account> {
+  private async signOut(store: ErasableStore, intent: SignOutIntent, time: number): Promise<Account> {
     const { setup } = this.home;
+    const { erase } = intent;
     let account = new Account(setup, store, new Map());
     try {
       account = new Account(setup, store, await store.load());
@@ -168,7 +171,7 @@ export class Keeper {
       const erased = this.awaitFormer((signal) => eraseFormer(setup, signal));
       await erased.catch((refusal) => isUnreadable(refusal) || Promise.reject(refusal));
     }
-    await account.signOut(erase, time);
+    await account.signOut(intent, time);
     return account;
   }
 
@@ -178,7 +181,7 @@ export class Keeper {
     await account.finishErasure();
     const { intent } = account.profile;
     // The sign-out keeps its time, so that it ends the clients that it would have ended, and not those created since.
-    return intent && !this.home.continues(intent) ? this.signOut(store, intent.erase, intent.since) : account;
+    return intent && !this.home.continues(intent) ? this.signOut(store, intent, intent.since) : account;
   }
 
   private async stopWriting(): Promise<void> {
@@ -208,7 +211,8 @@ export class Keeper {
     const { signal } = this.stopping;
     const account = await this.load(store);
     const { signOut, isSignedIn, identity, intent } = account.profile;
-    const isAllowed = !setup.environment.isServiceWorker || (isSignedIn && !!identity?.credential);
+    const isEnrolled = isSignedIn && !!identity?.credential;
+    const isAllowed = isEnrolled || !setup.environment.isServiceWorker || this.home.isSigningOut;
     throwIfAborted(signal);
     if (!this.home.admit(signOut, isAllowed)) return this.stop();
     this.account = this.writable = account;
@@ -219,6 +223,7 @@ export class Keeper {
     this.report.changed();
     // A client that was made only to sign out neither enrols nor attaches, unless its host has to say goodbye.
     if (!identity?.credential) throwIfAborted(signal);
+    await setup.options.checkLogin?.();
     if (!isSignedIn) await account.update({ isSignedIn: true });
     await adopt(setup, account, signal);
     const credential = account.profile.identity?.credential ?? (await this.enrol(account));

@@ -28,6 +28,8 @@ export interface ClientOptions
   /** Ask the backend to enrol the key, and return the credential as text or a response. A failure is retried. */
   enrol(request: EnrolRequest): Promise<string | { ok: boolean; status: number; text(): Promise<string> }>;
   adopt?: Adoption | undefined;
+  /** @internal Called before each use of the key. It rejects if the user has signed out. */
+  checkLogin?: (() => Promise<unknown>) | undefined;
 }
 
 export function checkOptions(options: ClientOptions): void {

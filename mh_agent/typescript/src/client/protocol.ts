@@ -28,6 +28,8 @@ export interface SignOutRequest {
   timeout: number;
   /** Whether a sign-out that is under way keeps its own timeout. */
   joins?: boolean | undefined;
+  /** Names one sign-out of `Auth`, which several tabs may ask for. */
+  reference?: number | undefined;
 }
 
 export type Request =
@@ -55,8 +57,9 @@ export interface Call {
 export interface SignOut {
   serial: number;
   isErased: boolean;
-  /** The messages that were still in the outbox at the erasure. */
+  /** The erased messages that were pending or had failed. */
   discarded?: number | undefined;
+  reference?: number | undefined;
 }
 
 /** A sign-out that has begun. Times are Unix milliseconds. The outbox may be sent from `since` to `until`. */
@@ -65,6 +68,7 @@ export interface SignOutIntent {
   until: number;
   erase: boolean;
   leave: boolean;
+  reference?: number | undefined;
 }
 
 /** The owner sends this at every change, and in answer to `hello`. */

@@ -26,7 +26,7 @@ export function newClient(options: ClientOptions, environment: Environment, reti
 export function sharedClient(name: string, options: ClientOptions, environment: Environment): Client {
   const retire = () => void (clients.get(name) === entry && clients.delete(name));
   const entry: ReturnType<typeof newClient> = clients.get(name) ?? newClient(options, environment, retire);
-  entry.setup.options = { ...entry.setup.options, enrol: options.enrol };
+  entry.setup.options = { ...entry.setup.options, enrol: options.enrol, checkLogin: options.checkLogin };
   clients.set(name, entry);
   return entry.client;
 }

@@ -74,6 +74,10 @@ export class Tab implements Candidate {
     return [...this.calls.values()].some(({ request }) => request.type === "send");
   }
 
+  get isSigningOut(): boolean {
+    return [...this.calls.values()].some(({ request }) => request.type === "signOut");
+  }
+
   start(): void {
     if (this.isStarted || this.isClosing) return;
     this.isStarted = true;
@@ -223,6 +227,7 @@ export class Tab implements Candidate {
     this.announcement = announcement;
     this.device = account?.device ?? this.device;
     if (term !== before?.term) for (const call of [...this.calls.values()]) this.forward(call);
+    if (this.ended) return;
     const { name, stations, outbox } = run ? status : this.status;
     this.setStatus({ ...STARTING, ...status, name, stations, outbox, owner: !!this.election?.owner });
     if (run && run !== before?.run) this.runs.emit();
@@ -233,6 +238,9 @@ export class Tab implements Candidate {
     if (!this.announcement) return;
     const { term, account } = this.announcement;
     const { id, request, triedAt } = call;
+    const isRepeated =
+      request.type === "signOut" && request.reference && request.reference === account?.signOut.reference;
+    if (isRepeated && account) return void this.admit(account.signOut, false);
     call.triedAt ??= account?.sends ?? Number.POSITIVE_INFINITY;
     const sent = { id, request, triedAt, newest: this.newestCall, serial: this.signOut?.serial };
     this.election?.tellOwner({ type: "call", term, call: sent });
@@ -277,7 +285,9 @@ export class Tab implements Candidate {
     this.calls.clear();
     const { code, message } = error;
     const problem = code === "platform" ? { problem: message, problemCode: code } : {};
-    const signedOut = code === "signed-out" ? { state: code, discarded: this.signOut?.discarded ?? 0 } : {};
+    // An owner of release 0.4.0 does not count the messages that it erases.
+    const discarded = this.signOut?.isErased ? (this.signOut.discarded ?? this.status.outbox) : 0;
+    const signedOut = code === "signed-out" ? { state: code, discarded } : {};
     this.setStatus({ ...STARTING, state: "closed", ...signedOut, ...problem });
     this.changes.emit();
   }
