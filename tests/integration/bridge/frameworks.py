@@ -79,7 +79,8 @@ def act(row):
 
 
 def reply(row):
-    return {"body": row.body, "in_reply_to": row.key, "headers": row.headers, "ttl": 60}
+    to = row.headers["to"].split() if "to" in row.headers else None
+    return {"body": row.body, "to": to, "in_reply_to": row.key, "headers": row.headers, "ttl": 60}
 
 
 def handle_blocking(book, execute, db, row):

@@ -79,6 +79,17 @@ def site(database, tmp_path):
         print(site.log.read_text()[-6000:])
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_handler_sends_to_a_list(site, kind):
+    site.add("a-raises a1", headers={"to": "zoe ada zoe"})
+    site.add("a2", headers={"to": ""})
+    site.start(kind, attempts_max=1)
+    site.wait_finished()
+    assert site.all("SELECT recipient, body FROM roamcast.outbox ORDER BY id") == [("zoe", b"a1"), ("ada", b"a1")]
+    assert site.booked() == "a1 a2"
+
+
 @pytest.mark.long("django-psycopg2", "sqlalchemy-psycopg", "async-sqlalchemy-psycopg")
 @pytest.mark.parametrize("kind", KINDS)
 def test_writes_and_replies_commit_with_the_claim_or_not_at_all(site, kind):

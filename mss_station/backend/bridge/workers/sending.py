@@ -39,7 +39,7 @@ _started: Final[ContextVar[list[Sending] | None]] = ContextVar("roamcast_sending
 
 
 @overload
-def send(  # type: ignore[overload-overlap]  # a str is an iterable too, but names one host
+def send(
     db: Any,
     body: bytes | str,
     *,
@@ -121,7 +121,7 @@ def send(
 
 
 @overload
-def send_async(  # type: ignore[overload-overlap]  # a str is an iterable too, but names one host
+def send_async(
     db: Any,
     body: bytes | str,
     *,
