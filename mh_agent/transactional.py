@@ -22,7 +22,9 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge
 from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.mobile_host.settings import ttl_of
+from roamcast.middleware.mobile_host.state import Stations
 from roamcast.middleware.model.rows import Kind
+from roamcast.transport.identity.credential import StationAddress
 from roamcast.transport.wire.properties import MessageKey
 
 
@@ -35,21 +37,17 @@ class Outgoing(NamedTuple):
     payload: bytes
 
 
-def outgoing(
-    body: bytes,
-    host: str | None,
-    topic: str | None,
-    retain: bool = False,
-    headers: Headers | None = None,
-    in_reply_to: MessageKey | None = None,
-    ttl_s: float | None = None,
-) -> Outgoing:
-    """Return a message for a topic, else for a host, else for every host. Raises BadHeaders, TypeError, ValueError."""
-    payload = payload_of(body, headers, in_reply_to and checked_key(in_reply_to))
+def payload(body: bytes, headers: Headers | None, in_reply_to: MessageKey | None) -> bytes:
+    """Return the content of a message, which is the same for all recipients. Raises BadHeaders, ValueError."""
+    return payload_of(body, headers, in_reply_to and checked_key(in_reply_to))
+
+
+def outgoing(content: bytes, host: str | None, topic: str | None, retain: bool, ttl_s: float | None) -> Outgoing:
+    """Return a message for a topic, else for a host, else for every host. Raises ValueError."""
     ttl = None if ttl_s is None else ttl_of(ttl_s)
     if topic is not None or retain:
-        return Outgoing(topic, topic_kind(retain), ttl, payload)
-    return Outgoing(host, Kind.BROADCAST if host is None else Kind.MAIL, ttl, payload)
+        return Outgoing(topic, topic_kind(retain), ttl, content)
+    return Outgoing(host, Kind.BROADCAST if host is None else Kind.MAIL, ttl, content)
 
 
 class TransactionalAgent(Agent):
@@ -70,6 +68,16 @@ class TransactionalAgent(Agent):
     def keep_subscriptions(self) -> None:
         """Keep the subscriptions and their waiting messages after a rollback. Stations up to 0.3.0 ignore this."""
         self._driver.tick(AgentCore.keep_subscriptions)
+
+    def save_stations(self, listed: Sequence[StationAddress]) -> None:
+        """Save the credential's stations during a session, unless the state has a list.
+
+        The agent saves a station's list only if it differs from the credential's. The store's exceptions propagate.
+        """
+        with self.lock:
+            if not self._driver.state.has_stations:
+                stations = tuple((each.id, each.slot, each.endpoint, each.key.encode()) for each in listed)
+                self._driver.state.save((Stations(stations),))
 
     def compact(self) -> None:
         """Rewrite the state without the messages that stations have confirmed. The store's exceptions propagate."""

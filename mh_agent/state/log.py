@@ -161,6 +161,11 @@ class StateLog:
         """The saved vector `past` of the resume token; () without a token or a store."""
         return self._current.token.past
 
+    @property
+    def has_stations(self) -> bool:
+        """Whether a list of stations is saved."""
+        return bool(self._current.stations)
+
     def save(self, facts: tuple[Fact, ...]) -> None:
         """Append one record; `sync` makes it durable. While `error` is set the facts are kept in memory only."""
         if self._store is None:

@@ -13,10 +13,11 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any, Final
 
 from roamcast.mh_agent import AgentSettings, MessageKey, Receipt
-from roamcast.mh_agent.transactional import Outgoing, TransactionalAgent, outgoing
+from roamcast.mh_agent.transactional import Outgoing, TransactionalAgent, outgoing, payload
 from roamcast.mss_station.backend.bridge.keys import EVERY_HOST, key_text, read_key, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
 
@@ -248,9 +249,14 @@ def _message_of(
         if ttl_s is not None and ttl_s > 0 and (ttl_s := ttl_s - max(0.0, age_s or 0.0)) <= 0:
             return Receipt(state="expired")
         host = None if recipient == EVERY_HOST else recipient
-        return outgoing(body, host, topic, retain, None if headers is None else _read_headers(headers), key, ttl_s)
+        return outgoing(_payload(body, headers, key), host, topic, retain, ttl_s)
     except ValueError as error:
         return Receipt(state="refused", reason=str(error))
+
+
+@lru_cache(maxsize=1)  # the rows for a list of recipients follow one another
+def _payload(body: bytes, headers: str | None, in_reply_to: MessageKey | None) -> bytes:
+    return payload(body, None if headers is None else _read_headers(headers), in_reply_to)
 
 
 def _read_headers(text: str) -> dict[str, str]:

@@ -11,6 +11,7 @@ from typing import Final
 from roamcast.mh_agent import AgentClosed, AgentEnded, AgentSettings, Discontinuity, StateError, StateLost, Status
 from roamcast.mh_agent.transactional import TransactionalAgent
 from roamcast.mss_station.backend.bridge import inbox
+from roamcast.mss_station.backend.bridge.affiliation import UNKNOWN_SESSION
 from roamcast.mss_station.backend.bridge.capacity import Capacity
 from roamcast.mss_station.backend.bridge.database import Connection, Unusable
 from roamcast.mss_station.backend.bridge.outbox import Outbox
@@ -91,6 +92,7 @@ class Owner:
         """The inbox rows of the current turn, by sender."""
         self._incumbent = Incumbent(session.run, options)
         self._must_yield = False
+        self._has_logged_refusal = False
         self._maybe_erased = agent.queued_numbers()
         """The messages that were on their way when `erase` last ran, or may have run."""
         with agent.lock, session.guard():
@@ -195,11 +197,21 @@ class Owner:
         if is_attached and not progress.is_attached:
             _log.info("attached: at the station %s", status["station"])
             self._session.run("UPDATE roamcast.bridge SET has_attached = true WHERE NOT has_attached")
+            self._agent.save_stations(self._options.credential.stations)  # their keys identify the group
             self._outbox.adopt_origin()
         progress.is_attached = is_attached
         progress.has_attached |= is_attached
         progress.subscriptions_missing = len(missing)
         if not is_attached:
             progress.problem = printable(f"not attached: {status['problem'] or 'connecting to a station'}")
+            self._log_refusal(status["problem"] or "")
         else:
             progress.problem = f"not subscribed to {', '.join(missing)}" if missing else None
+            self._has_logged_refusal = False
+
+    def _log_refusal(self, problem: str) -> None:
+        """Report once that a station does not know the last session. The agent goes on, because that can change."""
+        if problem.startswith(("refused: bad-claim", "refused: bad-last")) and not self._has_logged_refusal:
+            self._has_logged_refusal = True
+            schema = self._options.database.schema
+            _log.error("session_unknown: %s", UNKNOWN_SESSION.format(schema=schema, problem=printable(problem)))

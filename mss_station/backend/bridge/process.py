@@ -15,6 +15,7 @@ from typing import Final
 import psycopg
 
 from roamcast.mss_station.backend.bridge import holds, owner, ownership, pruning, schema
+from roamcast.mss_station.backend.bridge.affiliation import ASK_AGAIN_S, UNANSWERED, Affiliation
 from roamcast.mss_station.backend.bridge.database import Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
@@ -38,6 +39,8 @@ def migrate(options: Options) -> None:
     try:
         with closing(database.connect("bridge")) as connection:
             ownership.prepare(connection, options.session_pooler)
+            if not Affiliation(options).check(connection):
+                _log.warning("group_unconfirmed: %s; the bridge asks again when it starts", UNANSWERED)
             for pause_s in schema.migrate(connection, database, options.credential):
                 time.sleep(pause_s)
     except psycopg.Error as error:
@@ -88,9 +91,10 @@ def _in_thread(work: Callable[[Options, Progress], None], options: Options, prog
 
 
 def _work(options: Options, progress: Progress) -> None:
+    affiliation = Affiliation(options)
     while not progress.stop.is_set():
         try:
-            _run_session(options, progress)
+            _run_session(options, progress, affiliation)
         except (psycopg.Error, SessionOver) as error:
             problem = f"no database: {options.database.explain(error)}"
             if problem != progress.problem:
@@ -101,10 +105,16 @@ def _work(options: Options, progress: Progress) -> None:
             progress.stop.wait(RECONNECT_S)
 
 
-def _run_session(options: Options, progress: Progress) -> None:
+def _run_session(options: Options, progress: Progress, affiliation: Affiliation) -> None:
     database = options.database
     with closing(database.connect("bridge")) as connection:
         ownership.prepare(connection, options.session_pooler)
+        while not affiliation.check(connection):
+            if progress.problem != (problem := f"not attached: {UNANSWERED}"):
+                _log.warning("group_unconfirmed: %s; trying again", UNANSWERED)
+            progress.role, progress.problem, progress.turned_at = "starting", problem, time.monotonic()
+            if progress.stop.wait(ASK_AGAIN_S):
+                return
         for pause_s in schema.migrate(connection, database, options.credential):
             progress.problem, progress.turned_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
             if progress.stop.wait(pause_s):
@@ -119,7 +129,8 @@ def _run_session(options: Options, progress: Progress) -> None:
             if progress.stop.wait(STANDBY_POLL_S):
                 return
         candidate.withdraw()
-        schema.stored_revision(connection, database, options.credential)  # it may have changed during the wait
+        if not affiliation.check(connection):  # the schema may have changed during the wait
+            return
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1
         _log.info("active: this bridge owns the schema %s", database.schema)

@@ -40,7 +40,7 @@ class Progress:
 
     stop: threading.Event = field(default_factory=threading.Event)
     role: str = "starting"
-    """`starting` while it has no database, `standby` or `active`."""
+    """`starting` while it has no database that it may use, `standby` or `active`."""
     problem: str | None = "connecting to the database"
     """The reason why the bridge is not ready."""
     is_attached: bool = False

@@ -1,0 +1,68 @@
+"""Refuse a schema that belongs to another group of the same name.
+
+A group has no identifier that hosts know, and every key in a credential can change within one group. A station key that
+is both in the credential and in the agent's state therefore proves that the group is the same, but the lack of one
+proves nothing. The stations are then asked whether they know the state's incarnation.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from roamcast.mh_agent import StateError
+from roamcast.mh_agent.probe import Recognition, ask_stations, read_state
+from roamcast.mss_station.backend.bridge import schema
+from roamcast.mss_station.backend.bridge.database import Connection, Unusable
+from roamcast.mss_station.backend.bridge.progress import Options
+
+ASK_S: Final = 3.0
+"""The wait for the stations' answers. It is well below the silence after which the server ends the session."""
+ASK_AGAIN_S: Final = 2.0
+"""The pause after no answer, which keeps the questions within the stations' limit on attachments."""
+REMEDIES: Final = (
+    "pass the credential of the original group, choose another --schema, or start afresh with "
+    "DROP SCHEMA {schema} CASCADE, which discards its messages"
+)
+ANOTHER_GROUP: Final = (
+    "the schema {schema} belongs to another group named {group!r}, such as one whose directory was deleted: "
+    "the credential's stations have never had the session that the schema records; " + REMEDIES
+)
+UNKNOWN_SESSION: Final = (
+    "a station does not know the last session of the schema {schema} ({problem}); either the station runs on an old "
+    "copy of its store, or the schema belongs to another group of the same name; in that case, " + REMEDIES
+)
+UNANSWERED: Final = "no station has answered whether the schema belongs to its group"
+
+
+class Affiliation:
+    """The checks of one bridge. They change nothing in the schema or at a station."""
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._accepted = 0
+        """The incarnation about which the stations have answered."""
+
+    def check(self, connection: Connection) -> bool:
+        """Return True if the bridge may use the schema, and False if only a station can tell but none answers.
+
+        Raises:
+            Unusable: The schema belongs to another group or host, or has a newer version.
+        """
+        database, credential = self._options.database, self._options.credential
+        if not schema.stored_revision(connection, database, credential):
+            return True
+        records = connection.execute(database.sql("SELECT data FROM roamcast.state ORDER BY n"), binary=True)
+        try:
+            image = read_state(b"".join(data for (data,) in records))
+        except StateError:  # the agent reports that when it opens the state
+            return True
+        if not image.last_epoch or image.incarnation == self._accepted:
+            return True
+        if {key.decode() for *_, key in image.stations} & {station.key for station in credential.stations}:
+            return True
+        recognition = ask_stations(credential, image, ASK_S)
+        if recognition is Recognition.FOREIGN:
+            raise Unusable(ANOTHER_GROUP.format(schema=database.schema, group=credential.group))
+        if recognition is not None:
+            self._accepted = image.incarnation
+        return recognition is not None

@@ -1,0 +1,76 @@
+"""The schema of a release is refused for another group, although its state may name no station."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from examples.support.commands import station_command
+from roamcast.mss_station.testing import LocalGroup
+from tests.compat.bridge.backend import start_bridge
+from tests.compat.bridge.dump import sql
+from tests.compat.conftest import only
+from tests.compat.deployment import Deployment, request, wait
+from tests.compat.releases import SINCE_0_3
+from tests.integration.bridge.conftest import Backend
+from tests.integration.bridge.test_affiliation import REMEDIES, change_every_key, restore_station, use
+from tests.integration.bridge.test_recovery import exchange
+
+pytestmark = [only(*SINCE_0_3), pytest.mark.long]
+
+CONTENT = """
+SELECT array_agg(s ORDER BY n)::text, (SELECT count(*) FROM pg_proc WHERE pronamespace = 'roamcast'::regnamespace)
+FROM roamcast.state AS s
+"""
+
+
+@pytest.fixture
+def backend(released_code: Path, database: str, tmp_path: Path) -> Iterator[Backend]:
+    """A backend whose schema the release has used. The station's backup is older than its first session."""
+    with LocalGroup(proxies=False) as group, Deployment(tmp_path, released_code) as released:
+        backend = Backend(group, database, tmp_path, "office")
+        with backend.cleanup:
+            station_command("backup", group.station("s1").directory, tmp_path / "s1.backup")
+            released.admin(f"bridge {backend.credential} --database {database} --migrate")
+            port = released.serve("bridge", f"bridge {backend.credential} --database {database}")
+            wait(lambda: request(port, "GET", "/readyz")[1].strip() == "active", "the released bridge is active")
+            exchange(backend, backend.phone(), "released")
+            released.stop("bridge")
+            yield backend
+
+
+def test_another_group_is_refused_before_the_migration(backend: Backend) -> None:
+    before = backend.sql(CONTENT)
+    with LocalGroup(proxies=False) as other:
+        for options in (["--migrate"], []):
+            code, output = backend.command(*options, credential=other.credential("office"))
+            assert code == 3 and all(remedy in output for remedy in REMEDIES)
+    assert backend.sql(CONTENT) == before
+    change_every_key(backend)
+    use(backend)
+
+
+def test_a_restored_station_that_has_never_seen_the_bridge_is_accepted(backend: Backend, tmp_path: Path) -> None:
+    restore_station(backend, tmp_path / "s1.backup")
+    backend.bridge()
+
+
+def test_the_stations_of_a_release_give_the_same_answers(released_code: Path, database: str, tmp_path: Path) -> None:
+    homes = [tmp_path / "own", tmp_path / "other"]
+    for home in homes:
+        home.mkdir()
+    with Deployment(homes[0], released_code) as own, Deployment(homes[1], released_code) as other:
+        for group in (own, other):
+            group.create_group("office", stations=["north"])
+        start_bridge(own, database)
+        own.stop("bridge")
+        own.admin("keys rotate north --hosts")
+        own.admin("hosts rekey north office --out new.toml")
+        with Deployment(tmp_path) as current:
+            code, _, errors = current.run(f"mss-station bridge other/office.toml --database {database} --migrate")
+            assert code == 3 and REMEDIES[0] in errors
+            code, _, errors = current.run(f"mss-station bridge own/new.toml --database {database} --migrate")
+            assert code == 0 and "group_unconfirmed" not in errors
+    assert sql(database, "SELECT roamcast.revision()") == [(3,)]
