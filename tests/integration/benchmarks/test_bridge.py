@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from benchmarks.bridge import rooms, workers, writers
 from benchmarks.bridge import run as bridge
-from benchmarks.bridge import workers, writers
 from benchmarks.rig.plan import quick_plan
 from tests.support.tools import find_tool
 
@@ -30,6 +30,16 @@ def test_the_workers_are_measured_in_both_orders(monkeypatch, capsys):
     monkeypatch.setattr("sys.argv", ["workers", "--rows", "40", "--senders", "8", "--repeats", "1"])
     workers.main()
     assert re.findall(r"workers=(\d): default \d+, fair \d+", capsys.readouterr().out) == ["1", "2", "4"]
+
+
+def test_a_large_room_is_measured_in_both_ways(monkeypatch, capsys):
+    find_tool("postgres")
+    monkeypatch.setattr("sys.argv", ["rooms", "--devices", "8", "--seconds", "0", "--repeats", "1"])
+    rooms.main()
+    titles = re.findall(r"^(.+?): [\d.]+ s", capsys.readouterr().out, re.MULTILINE)
+    assert titles == [
+        f"{kind} devices, one call for {way}" for kind in ("absent", "attached") for way in ("all", "each")
+    ]
 
 
 def test_the_writers_are_measured_and_judged(tmp_path):
