@@ -21,8 +21,8 @@ PAGE_LINES = 50
 PAGE_BYTES = 32_000
 
 # Each request adds to its account's debt, and so does each message that it makes the backend send. The debt shrinks as
-# time passes, and an account that owes more than `DEBT_MAX` is refused. That allows five lines a second in a small room,
-# and one every five seconds to 500 devices, after a burst.
+# time passes, and an account that owes more than `DEBT_MAX` is refused. That allows five lines a second in a small
+# room, and one every five seconds to 500 devices, after a burst.
 DEBT_MAX = timedelta(minutes=1)
 REQUEST_COST = timedelta(milliseconds=200)
 KILOBYTE_COST = timedelta(milliseconds=10)
