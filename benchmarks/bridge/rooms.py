@@ -125,9 +125,11 @@ def main() -> None:
         parser.error(f"--devices must be above {WRITERS}, --seconds at least 0, and --repeats at least 1")
     rounds: dict[tuple[str, bool], list[Delays]] = {case: [] for case in CASES}
     with Postgres() as server:
-        for case in CASES * args.repeats:
+        for way, are_attached in CASES * args.repeats:
             with tempfile.TemporaryDirectory() as workdir:
-                rounds[case].append(measure(Path(workdir), server.create_database(), *case, args.devices, args.seconds))
+                url = server.create_database()
+                delays = measure(Path(workdir), url, way, are_attached, args.devices, args.seconds)
+                rounds[way, are_attached].append(delays)
     print(f"Another room's delay after {LINES} lines in {args.seconds:g} s to {args.devices} devices; medians")
     for (way, are_attached), results in rounds.items():
         idle, busy, inbox = map(statistics.median, zip(*results, strict=True))

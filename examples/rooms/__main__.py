@@ -15,7 +15,7 @@ from typing import Final, NoReturn
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from benchmarks.rig.child import ChildFailed
-from examples.rooms.processes import Process, own_database, state_folder
+from examples.rooms.processes import FOLDER_OF_ROOT, Process, own_database, state_folder
 from examples.support import interrupts, npm
 from examples.support.commands import CommandFailed, program
 from examples.support.ports import free_port
@@ -25,9 +25,10 @@ APP: Final = Path(__file__).resolve().with_name("app")
 BACKEND: Final = APP.with_name("backend")
 WORKERS: Final = 2
 STEP_S: Final = 0.2
-ABOUT = """\
-A chat with sign-in and rooms, for browsers on this machine. Accounts and lines are kept between runs. To start afresh,
-delete the folder that the command names; with --database, also drop the schemas chat and roamcast.
+AFRESH: Final = "To start afresh, delete the data's folder; with --database, also DROP SCHEMA chat, roamcast CASCADE."
+ABOUT = f"""\
+A chat with sign-in and rooms, for browsers on this machine. Accounts and lines are kept between runs.
+{AFRESH}
 
 Exit codes: 2 usage error; 3 could not run; 130, 143 ended by SIGINT, SIGTERM."""
 
@@ -39,7 +40,7 @@ def parse_options(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     parser.add_argument("--port", type=int, default=7070, help="port of the app on 127.0.0.1 (default: %(default)s)")
     parser.add_argument("--database", metavar="URL", help="use this PostgreSQL (default: run one in the folder)")
-    parser.add_argument("--dir", type=Path, help="folder for the station and the database (default: .rooms)")
+    parser.add_argument("--dir", type=Path, help=f"folder for the data (default: .rooms, or as root {FOLDER_OF_ROOT})")
     return parser.parse_args(arguments)
 
 
@@ -79,7 +80,10 @@ def serve(options: argparse.Namespace, cleanup: ExitStack) -> NoReturn:
 
     dev: list[object] = [program("mss-station"), "dev", folder / "station", "--profile", "open-signup", "--database"]
     station = start("mss-station dev", dev, {"ROAMCAST_DATABASE": database}, is_read=True)
-    station.wait_for_line("The station is running")
+    try:
+        station.wait_for_line("The station is running")
+    except CommandFailed as error:
+        raise CommandFailed(f"{error}. {AFRESH}") from None
     variables = read_variables(folder / "station/backend.env")
 
     uvicorn: list[object] = [program("uvicorn"), "login:app", "--app-dir", BACKEND, "--log-level", "warning"]

@@ -55,8 +55,8 @@ def add_parsers(commands: Commands) -> None:
         "as on any station. A second run keeps the port, keys and messages, and adds new hosts and topics; if the "
         "station is still running, it adds them and exits. A station that `init` or `join` created is refused.\n\n"
         "With --api or --database, the command also runs what an application's backend needs, and writes a login token "
-        "and the addresses to DIR/backend.env. These options need the `backend` extra. With one of them or with "
-        "--profile, the host `backend` is enrolled.",
+        "and the addresses to DIR/backend.env. These options need the `backend` extra. They enrol the host "
+        "`backend`.",
         example="demo --enrol ada bob --topic news",
         directory="Directory for the station and the credentials. It must be new or empty at the first run.",
         json=None,
@@ -161,8 +161,10 @@ def dev(options: argparse.Namespace) -> int | str:
         relay = None
         if (has_backend or options.relay is not None) and Admin(directory).health().reason is Reason.STOPPED:
             relay = _start_relay(directory, options.relay or 0, stack)
-        hosts = [*options.enrol, BACKEND] if has_backend or profile is not None else options.enrol
+        hosts = [*options.enrol, BACKEND] if has_backend else options.enrol
         warn(development.provide(directory, hosts, options.topic))
+        if profile is not None and not any(host.name == BACKEND for host in Admin(directory).hosts.list()):
+            warn([f"hosts may write only to {BACKEND}, which is not enrolled; add --enrol {BACKEND} or --api"])
         if Admin(directory).health().reason is not Reason.STOPPED:
             return _already_running(options, directory)
         if has_backend and relay is not None:

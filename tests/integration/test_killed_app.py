@@ -217,6 +217,15 @@ def test_a_sign_out_succeeds_although_something_else_has_failed(group, accounts,
 
 
 @pytest.mark.long
+def test_a_message_that_is_refused_during_the_sign_out_counts_as_discarded(accounts):
+    with accounts.sign_in("ada", accounts.enrol) as ada:
+        ada.suspend()
+        ada.send("nobody", "refused")
+        ada.send(ada.name, "stored")
+        assert accounts.sign_out("ada", ada, accounts.log_out, TIMEOUT_S) == 1
+
+
+@pytest.mark.long
 def test_a_push_during_the_sign_out_neither_opens_an_agent_nor_revokes_early(group, accounts):
     bob = group.agent(f"bob{next(_numbers)}")
     with accounts.sign_in("ada", accounts.enrol) as ada, ThreadPoolExecutor() as threads:

@@ -7,6 +7,7 @@ import json
 import signal
 from contextlib import closing
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from roamcast.mh_agent import generate_keys
@@ -40,6 +41,7 @@ INTERRUPTED_SIGN_OUT = """async () => {
 }"""
 
 expect.set_options(timeout=60_000)
+pytestmark = pytest.mark.long
 
 
 def join(page: Page, name: str) -> None:

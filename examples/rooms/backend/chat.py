@@ -98,7 +98,7 @@ def join(request: Request, room: str) -> None:
     """Make the account a member of a room, which is created if it is new."""
     db = request.db
     if not is_name(room):
-        raise Refused(f"A room's name has 1 to {NAME_MAX} characters.")
+        raise Refused(f"A room's name has 1 to {NAME_MAX} visible characters.")
     if room not in (rooms := rooms_of(db, request.account)):
         if len(rooms) >= ROOMS_MAX:
             raise Refused(f"You are in {ROOMS_MAX} rooms. Leave one first.")
@@ -137,7 +137,13 @@ def update_next_outdated_room(db: Connection[Any]) -> None:
 
 def is_name(text: str) -> bool:
     """Return whether a text can be the name of a room or of a user."""
-    return 0 < len(text) <= NAME_MAX and text == text.strip() and text.isprintable()
+    visible = without_joiners(text)
+    return 0 < len(visible) <= len(text) <= NAME_MAX and visible == visible.strip() and visible.isprintable()
+
+
+def without_joiners(text: str) -> str:
+    """Drop the invisible characters that Persian words and many emoji need."""
+    return text.replace("\N{ZERO WIDTH JOINER}", "").replace("\N{ZERO WIDTH NON-JOINER}", "")
 
 
 def lock(db: Connection[Any], room: str) -> None:

@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.error import HTTPError
+from urllib.parse import urlsplit
 
 import chat
 import hosts
@@ -27,8 +28,10 @@ SIGN_INS_PER_DAY = 50
 PASSWORD_MIN = 8
 ENROLMENT_COST = timedelta(seconds=2)
 """An enrolment changes the configuration of every station, so it counts as ten requests."""
-POLICY = f"default-src 'self'; connect-src 'self' {os.environ['ROAMCAST_RELAY']}; frame-ancestors 'none'"
-"""Any script in the page could read the device's key, so none from elsewhere may run."""
+RELAY = urlsplit(os.environ["ROAMCAST_RELAY"])
+POLICY = f"default-src 'self'; connect-src 'self' {RELAY.scheme}://{RELAY.hostname}:*; frame-ancestors 'none'"
+"""Any script in the page could read the device's key, so none from elsewhere may run. An open page must
+outlast a change of the relay's port."""
 
 Field = Annotated[str, Body(embed=True, max_length=200, pattern=r"^[^\x00]*$")]
 Authorization = Annotated[str, Header()]
@@ -57,8 +60,10 @@ app = FastAPI(lifespan=lifespan, openapi_url=None)
 def sign_up(name: Field, password: Field) -> dict[str, str]:
     """Create an account, and sign in."""
     name, salt = name.strip(), secrets.token_bytes(16)
-    if not chat.is_name(name) or len(password) < PASSWORD_MIN:
-        raise HTTPException(400, f"A name has 1 to {chat.NAME_MAX} characters, and a password {PASSWORD_MIN} or more.")
+    if not chat.is_name(name):
+        raise HTTPException(400, f"A name has 1 to {chat.NAME_MAX} visible characters.")
+    if len(password) < PASSWORD_MIN:
+        raise HTTPException(400, f"A password has at least {PASSWORD_MIN} characters.")
     query = (
         "INSERT INTO chat.accounts (name, folded_name, salt, password_hash) VALUES (%s, %s, %s, %s) "
         "ON CONFLICT DO NOTHING RETURNING id"
@@ -189,7 +194,7 @@ def charge_enrolment(db: psycopg.Connection[Any], account: str) -> None:
 
 def folded(name: str) -> str:
     """Return the form in which names are compared."""
-    return unicodedata.normalize("NFKC", name.strip()).casefold()
+    return unicodedata.normalize("NFKC", chat.without_joiners(name).strip()).casefold()
 
 
 def password_hash(password: str, salt: bytes) -> bytes:

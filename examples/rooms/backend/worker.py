@@ -33,6 +33,8 @@ def handle(db: Connection[Any], row: InboxRow) -> None:
                 chat.send_rooms(request, [request.host])
             case "history":
                 chat.history(request, room, int(before[:18]) if before.isdecimal() else None)
+            case _:
+                raise chat.Refused("The server does not know this kind of request.")
     except chat.Refused as refusal:
         # This is not sent as a reply, which would take the request and its text off the device's list.
         if row.key:
@@ -58,5 +60,6 @@ def mark_reachable(request: chat.Request) -> None:
 if __name__ == "__main__":
     logging.basicConfig()
     worker = Worker(os.environ["ROAMCAST_DATABASE"], handle, fair=True)
-    signal.signal(signal.SIGTERM, lambda *_: worker.stop())
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: worker.stop())
     worker.run()

@@ -7,6 +7,7 @@ proves nothing. The stations are then asked whether they know the state's incarn
 
 from __future__ import annotations
 
+import logging
 from typing import Final
 
 from roamcast.mh_agent import StateError
@@ -17,21 +18,21 @@ from roamcast.mss_station.backend.bridge.progress import Options
 
 ASK_S: Final = 3.0
 """The wait for the stations' answers. It is well below the silence after which the server ends the session."""
-ASK_AGAIN_S: Final = 2.0
-"""The pause after no answer, which keeps the questions within the stations' limit on attachments."""
 REMEDIES: Final = (
     "pass the credential of the original group, choose another --schema, or start afresh with "
     "DROP SCHEMA {schema} CASCADE, which discards its messages"
 )
 ANOTHER_GROUP: Final = (
-    "the schema {schema} belongs to another group named {group!r}, such as one whose directory was deleted: "
-    "the credential's stations have never had the session that the schema records; " + REMEDIES
+    "the credential's stations have never had the session that the schema {schema} records. If a station was started "
+    "from an old copy of its directory, stop it and run `mss-station recover`. Otherwise the schema belongs to another "
+    "group named {group!r}, such as one whose directory was deleted; " + REMEDIES
 )
 UNKNOWN_SESSION: Final = (
     "a station does not know the last session of the schema {schema} ({problem}); either the station runs on an old "
     "copy of its store, or the schema belongs to another group of the same name; in that case, " + REMEDIES
 )
-UNANSWERED: Final = "no station has answered whether the schema belongs to its group"
+
+_log = logging.getLogger("roamcast.bridge")
 
 
 class Affiliation:
@@ -39,30 +40,30 @@ class Affiliation:
 
     def __init__(self, options: Options) -> None:
         self._options = options
-        self._accepted = 0
-        """The incarnation about which the stations have answered."""
+        self._asked = 0
+        """The incarnation about which the stations have been asked."""
 
-    def check(self, connection: Connection) -> bool:
-        """Return True if the bridge may use the schema, and False if only a station can tell but none answers.
+    def check(self, connection: Connection) -> None:
+        """Check that the bridge may use the schema. Without an answer it may, or a slow link would keep it down.
 
         Raises:
             Unusable: The schema belongs to another group or host, or has a newer version.
         """
         database, credential = self._options.database, self._options.credential
         if not schema.stored_revision(connection, database, credential):
-            return True
+            return
         records = connection.execute(database.sql("SELECT data FROM roamcast.state ORDER BY n"), binary=True)
         try:
             image = read_state(b"".join(data for (data,) in records))
         except StateError:  # the agent reports that when it opens the state
-            return True
-        if not image.last_epoch or image.incarnation == self._accepted:
-            return True
+            return
+        if not image.last_epoch or image.incarnation == self._asked:
+            return
         if {key.decode() for *_, key in image.stations} & {station.key for station in credential.stations}:
-            return True
+            return
         recognition = ask_stations(credential, image, ASK_S)
         if recognition is Recognition.FOREIGN:
             raise Unusable(ANOTHER_GROUP.format(schema=database.schema, group=credential.group))
-        if recognition is not None:
-            self._accepted = image.incarnation
-        return recognition is not None
+        if recognition is None:
+            _log.warning("group_unconfirmed: no station has answered whether the schema belongs to its group")
+        self._asked = image.incarnation

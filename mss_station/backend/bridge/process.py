@@ -15,7 +15,7 @@ from typing import Final
 import psycopg
 
 from roamcast.mss_station.backend.bridge import holds, owner, ownership, pruning, schema
-from roamcast.mss_station.backend.bridge.affiliation import ASK_AGAIN_S, UNANSWERED, Affiliation
+from roamcast.mss_station.backend.bridge.affiliation import Affiliation
 from roamcast.mss_station.backend.bridge.database import Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
@@ -39,8 +39,7 @@ def migrate(options: Options) -> None:
     try:
         with closing(database.connect("bridge")) as connection:
             ownership.prepare(connection, options.session_pooler)
-            if not Affiliation(options).check(connection):
-                _log.warning("group_unconfirmed: %s; the bridge asks again when it starts", UNANSWERED)
+            Affiliation(options).check(connection)
             for pause_s in schema.migrate(connection, database, options.credential):
                 time.sleep(pause_s)
     except psycopg.Error as error:
@@ -109,12 +108,7 @@ def _run_session(options: Options, progress: Progress, affiliation: Affiliation)
     database = options.database
     with closing(database.connect("bridge")) as connection:
         ownership.prepare(connection, options.session_pooler)
-        while not affiliation.check(connection):
-            if progress.problem != (problem := f"not attached: {UNANSWERED}"):
-                _log.warning("group_unconfirmed: %s; trying again", UNANSWERED)
-            progress.role, progress.problem, progress.turned_at = "starting", problem, time.monotonic()
-            if progress.stop.wait(ASK_AGAIN_S):
-                return
+        affiliation.check(connection)
         for pause_s in schema.migrate(connection, database, options.credential):
             progress.problem, progress.turned_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
             if progress.stop.wait(pause_s):
@@ -129,8 +123,7 @@ def _run_session(options: Options, progress: Progress, affiliation: Affiliation)
             if progress.stop.wait(STANDBY_POLL_S):
                 return
         candidate.withdraw()
-        if not affiliation.check(connection):  # the schema may have changed during the wait
-            return
+        affiliation.check(connection)  # the schema may have changed during the wait
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1
         _log.info("active: this bridge owns the schema %s", database.schema)

@@ -21,7 +21,13 @@ CONTENT = """
 SELECT roamcast.revision(), (SELECT array_agg(s ORDER BY n)::text FROM roamcast.state AS s),
     (SELECT array_agg(o ORDER BY id)::text FROM roamcast.outbox AS o)
 """
-REMEDIES = ("belongs to another group", "original group", "another --schema", "DROP SCHEMA roamcast CASCADE")
+REMEDIES = (
+    "belongs to another group",
+    "mss-station recover",
+    "original group",
+    "another --schema",
+    "DROP SCHEMA roamcast CASCADE",
+)
 
 
 @pytest.fixture
@@ -85,17 +91,18 @@ def test_the_schema_of_another_group_is_refused_and_left_unchanged(found):
 
 
 @pytest.mark.long
-def test_a_bridge_leaves_the_schema_alone_until_a_station_answers(found):
-    old, new = found(), found()
-    use(old)
+def test_a_bridge_whose_station_answers_late_starts_and_then_names_the_remedy(found):
+    old, new = (found(LocalGroup(proxies=False, settings={"failover": True})) for _ in range(2))
+    for _ in range(10):  # more entries than the other group will have
+        use(old)
     new.group.station("s1").stop()
     code, output = new.command("--migrate")
     assert code == 0 and "group_unconfirmed" in output
-    before, bridge = new.sql(CONTENT), new.bridge(role=None)
-    until(lambda: "no station has answered" in bridge.get("/readyz")[1], "the bridge waits for a station")
+    bridge = new.bridge(role=None)
+    until(lambda: "active:" in bridge.output(), "the bridge starts without an answer")
     new.group.start()
-    assert bridge.process.wait(TIMEOUT_S) == 3 and REMEDIES[0] in bridge.output()
-    assert new.sql(CONTENT) == before
+    until(lambda: "session_unknown" in bridge.output(), "the error")
+    assert REMEDIES[-1] in bridge.output()
 
 
 def test_a_schema_outlives_every_key_of_its_group(found):

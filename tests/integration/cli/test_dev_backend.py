@@ -146,10 +146,10 @@ def test_a_phone_enrols_and_talks_to_the_database_until_ctrl_c(start, home, data
     assert run.process.wait(TIMEOUT_S) == 0 and not parts_in(home) and not run.errors.read_text()
 
 
-def test_the_profile_enrols_the_backend_and_the_variable_alone_adds_nothing(start, home):
+def test_the_profile_and_the_variable_alone_add_nothing_but_a_hint(start, home):
     run = start(*PROFILE, "--enrol", "ada", ROAMCAST_DATABASE="postgresql://nobody@127.0.0.1:1/none")
-    assert [host.name for host in Admin(home).hosts.list()] == ["ada", "backend"]
-    assert "--to backend" in run.output.read_text() and not (home / "backend.env").exists()
+    assert [host.name for host in Admin(home).hosts.list()] == ["ada"]  # a released script may enrol `backend` itself
+    assert "--enrol backend" in run.errors.read_text() and not (home / "backend.env").exists()
 
 
 @pytest.mark.long

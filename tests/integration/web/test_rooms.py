@@ -24,6 +24,7 @@ from tests.typescript import built, npm
 ROOT = Path(__file__).resolve().parents[3]
 EXAMPLE = ROOT / "examples/rooms"
 TOO_LONG = "A line has 1 to 2,000 characters."
+NO_NAME = "A room's name has 1 to 40 visible characters."
 
 pytestmark = pytest.mark.long
 
@@ -275,7 +276,12 @@ def test_a_flooding_user_is_refused_and_makes_the_backend_send_little(rooms, chr
     app.say("unhindered")
     app.shows(["unhindered"])
     while "too fast" not in (reason := eve.next("refused")["reason"]):
-        assert reason in (TOO_LONG, "You are not in this room.", "A room's name has 1 to 40 characters.")
+        assert reason in (
+            TOO_LONG,
+            "You are not in this room.",
+            NO_NAME,
+            "The server does not know this kind of request.",
+        )
     query = "SELECT max(length(body)), sum(length(body)) FROM roamcast.outbox WHERE recipient = %s"
     [(largest, total)] = rooms.sql(query, eve.agent.name)
     assert largest <= 33_000 and total < 6_000_000
@@ -338,6 +344,8 @@ def test_the_login_service_refuses_bad_requests(rooms, device):
         "\ud800": 422,
     }.items():
         assert status("sign-up", {"name": wrong, "password": PASSWORD}).status_code == code, ascii(wrong)
+    for joined, code in {unique("👩\u200d💻"): 200, f"{name[0]}\u200c{name[1:]}": 409, "\u200d": 400}.items():
+        assert status("sign-up", {"name": joined, "password": PASSWORD}).status_code == code, ascii(joined)
     assert status("sign-up", {"name": unique("Bob"), "password": "short"}).status_code == 400
     assert status("sign-in", {"name": name, "password": "wrong"}).status_code == 403
     for path in ("enrol", "check", "delete-account"):
@@ -404,7 +412,6 @@ def test_a_restart_keeps_everything_and_a_fresh_start_signs_the_browser_out(tmp_
         rooms.example.close()
         shutil.rmtree(rooms.home / "data")
         rooms.start()
-        app.reload()
         app.shows_sign_in()
         app.enter("Ada")
         rooms.stop()
@@ -417,7 +424,7 @@ def test_a_named_database_is_used_and_one_of_an_earlier_station_is_explained(dat
         rooms.stop()
         assert not (rooms.home / "data/postgres").exists()
         shutil.rmtree(rooms.home / "data")
-        with pytest.raises(AssertionError, match="DROP SCHEMA"):
+        with pytest.raises(AssertionError, match=r"(?s)another group.*DROP SCHEMA chat, roamcast"):
             rooms.start()
         assert rooms.example.finish() == 3
         rooms.example.assert_clean_exit()

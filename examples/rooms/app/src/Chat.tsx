@@ -5,8 +5,10 @@ import { post } from "./api";
 import { auth, type Login } from "./auth";
 import { Room } from "./Room";
 import { RoomList } from "./RoomList";
-import { useQuery } from "./requests";
-import { loadRooms, save } from "./store";
+import { useAskBackend } from "./requests";
+import { loadRooms, save, updateOf } from "./store";
+
+const CHECK_MS = 10_000;
 
 /** Everything that a user sees while signed in. */
 export function Chat({ login, client }: { login: Login; client: Client }) {
@@ -15,34 +17,43 @@ export function Chat({ login, client }: { login: Login; client: Client }) {
   useGreeting(client);
   useRemoteSignOut(client, login);
 
-  const room = useSyncExternalStore(onHashChange, () => new URLSearchParams(location.hash.slice(1)).get("room"));
+  const room = useSyncExternalStore(onHashChange, roomInAddress);
   if (!room) return <RoomList login={login} client={client} rooms={rooms} />;
   return <Room key={room} login={login} client={client} room={room} isMember={rooms?.includes(room)} />;
 }
 
 /** Ask for the list of rooms after each connection. That also tells the backend to send to this device. */
 function useGreeting(client: Client) {
-  const isOpen = useStatus(client).state === "open";
   const [isAnswered, setAnswered] = useState(false);
+  useEffect(() => client.onStatus(({ state }) => state !== "open" && setAnswered(false)), [client]);
   useObserver(client, (event) => {
-    if (client.status.catchingUp) return; // an answer in the backlog is from an earlier connection
-    if (event.type === "message" && JSON.parse(event.text).type === "rooms") setAnswered(true);
+    // An answer in the backlog is from an earlier connection.
+    if (updateOf(event)?.type === "rooms" && !client.status.catchingUp) setAnswered(true);
   });
-  if (isAnswered && !isOpen) setAnswered(false);
-  useQuery(client, isAnswered ? null : { type: "rooms" });
+  useAskBackend(client, isAnswered ? null : { type: "rooms" });
 }
 
 /** Sign out if the backend has ended the login. A station's refusal is not authenticated, so it is only a reason to ask. */
 function useRemoteSignOut(client: Client, { token }: Login) {
-  const { problemCode } = useStatus(client);
+  const hasProblem = useStatus(client).problemCode !== null;
   useEffect(() => {
-    if (!problemCode) return;
+    if (!hasProblem) return;
     const cancelled = new AbortController();
-    post("check", {}, { token, signal: cancelled.signal })
-      .then((response) => (response.status === 401 ? auth.signOut({ timeout: 0 }) : null))
-      .catch(() => {}); // offline; the next problem causes another check
-    return () => cancelled.abort();
-  }, [problemCode, token]);
+    const check = () =>
+      post("check", {}, { token, signal: cancelled.signal })
+        .then((response) => (response.status === 401 ? auth.signOut({ timeout: 0 }) : null))
+        .catch(() => {}); // offline
+    const timer = setInterval(check, CHECK_MS);
+    check();
+    return () => {
+      clearInterval(timer);
+      cancelled.abort();
+    };
+  }, [hasProblem, token]);
+}
+
+function roomInAddress() {
+  return new URLSearchParams(location.hash.slice(1)).get("room")?.toLowerCase();
 }
 
 function onHashChange(changed: () => void) {

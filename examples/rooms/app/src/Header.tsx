@@ -18,7 +18,7 @@ export function Header({ client, title, start, end }: Props) {
       <header>
         {start}
         <div>
-          <h1>{title}</h1>
+          <h1 dir="auto">{title}</h1>
           <p role="status" className={status.state === "open" ? "online" : "offline"}>
             {describe(status)}
           </p>

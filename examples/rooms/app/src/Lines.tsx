@@ -1,5 +1,6 @@
 import type { Client, UnsentMessage } from "roamcast/browser";
 import type { Login } from "./auth";
+import { showError } from "./errors";
 import { repeat } from "./requests";
 import { deleteRefusal, type Line, type Refusal } from "./store";
 
@@ -45,10 +46,14 @@ export function UnsentLine({ login, client, message, refusals }: Props) {
       <small>{failure ?? (state === "pending" ? "Waiting to send" : "Sending…")}</small>
       {failure && (
         <div>
-          <button type="button" className="quiet" onClick={() => repeat(client, message).then(discard).catch(alert)}>
+          <button
+            type="button"
+            className="quiet"
+            onClick={() => repeat(client, message).then(discard).catch(showError)}
+          >
             Try again
           </button>
-          <button type="button" className="quiet" onClick={() => discard().catch(alert)}>
+          <button type="button" className="quiet" onClick={() => discard().catch(showError)}>
             Discard
           </button>
         </div>

@@ -3,9 +3,10 @@ import type { Client } from "roamcast/browser";
 import { useSaved, useUnsent } from "roamcast/react";
 import type { Login } from "./auth";
 import { Composer } from "./Composer";
+import { showError } from "./errors";
 import { Header } from "./Header";
 import { SavedLine, UnsentLine } from "./Lines";
-import { request, useQuery } from "./requests";
+import { request, useAskBackend } from "./requests";
 import { type Line, loadLines, loadRefusals } from "./store";
 
 const PAGE = 50;
@@ -31,8 +32,8 @@ export function Room({ login, client, room, isMember }: Props) {
   }
 
   async function joinOrLeave() {
-    await request(client, isMember ? "leave" : "join", room);
-    if (isMember) location.hash = "";
+    if (!isMember) await request(client, "join", room);
+    else if (confirm(`Leave ${room}? You can join it again.`)) await request(client, "leave", room);
   }
 
   return (
@@ -46,7 +47,7 @@ export function Room({ login, client, room, isMember }: Props) {
           </a>
         }
         end={
-          <button type="button" className="quiet" onClick={() => joinOrLeave().catch(alert)}>
+          <button type="button" className="quiet" onClick={() => joinOrLeave().catch(showError)}>
             {isMember ? "Leave" : "Join"}
           </button>
         }
@@ -66,6 +67,7 @@ export function Room({ login, client, room, isMember }: Props) {
             />
           ))}
         </ol>
+        {isMember === false && !unsent.length && <p className="hint">Join this room to read and write in it.</p>}
         {hasEarlier && (
           <button type="button" className="quiet" onClick={showEarlier}>
             Show earlier lines
@@ -87,6 +89,6 @@ function useLines(login: Login, client: Client, room: string, isMember: boolean 
   const oldest = lines[0];
   const hasEarlier = Boolean(oldest?.previous);
   const isShort = loaded && (!oldest || (hasEarlier && lines.length < count));
-  useQuery(client, isMember && isShort ? { type: "history", room, before: String(oldest?.id ?? "") } : null);
+  useAskBackend(client, isMember && isShort ? { type: "history", room, before: String(oldest?.id ?? "") } : null);
   return { lines, hasEarlier, showEarlier: () => setCount(lines.length + PAGE) };
 }

@@ -3,6 +3,7 @@ import { useSaved, useUnsent } from "roamcast/react";
 import { contentOf, post } from "./api";
 import { auth, type Login } from "./auth";
 import { Composer } from "./Composer";
+import { showError } from "./errors";
 import { Header } from "./Header";
 import { request } from "./requests";
 import { loadLines } from "./store";
@@ -20,6 +21,7 @@ export function RoomList({ login, client, rooms }: Props) {
 
   async function join(name: string) {
     const room = name.replace(/^#\s*(?=.)/, "").toLowerCase();
+    if ([...room].length > 40) throw new Error("A room's name has at most 40 characters.");
     await request(client, "join", room);
     location.hash = hashOf(room);
   }
@@ -42,7 +44,7 @@ export function RoomList({ login, client, rooms }: Props) {
         title={login.name}
         start={<img src="/icon.svg" alt="" width={36} height={36} />}
         end={
-          <button type="button" className="quiet" onClick={() => signOut().catch(alert)}>
+          <button type="button" className="quiet" onClick={() => signOut().catch(showError)}>
             Sign out
           </button>
         }
@@ -57,9 +59,12 @@ export function RoomList({ login, client, rooms }: Props) {
         {rooms && !names.length && (
           <p className="hint">You are in no room yet. Type a name below to join or create one.</p>
         )}
-        <button type="button" className="quiet danger" onClick={() => deleteAccount().catch(alert)}>
-          Delete account
-        </button>
+        {rooms === null && <p className="hint">Loading your rooms…</p>}
+        {rooms && (
+          <button type="button" className="quiet danger" onClick={() => deleteAccount().catch(showError)}>
+            Delete account
+          </button>
+        )}
       </main>
       <Composer label="Room name" action="Join" onSubmit={join} />
     </>
@@ -74,7 +79,7 @@ function RoomLink({ login, client, room, unsent }: { login: Login; client: Clien
         #
       </span>
       <div>
-        <h2>{room}</h2>
+        <h2 dir="auto">{room}</h2>
         <p>{last?.author ? `${last.name}: ${last.text}` : last ? "No lines yet" : "Open to read"}</p>
       </div>
       {unsent > 0 && <span className="badge">{unsent} unsent</span>}

@@ -15,6 +15,9 @@ if (import.meta.env.PROD) installForOfflineUse().catch(console.warn);
 /** Put this version's files into the cache from which the service worker serves them. */
 async function installForOfflineUse() {
   const styles = Array.from(document.styleSheets, ({ href }) => href ?? "/");
-  await (await caches.open("app")).addAll(["/", "/icon.svg", import.meta.url, ...styles]);
+  const files = ["/", "/icon.svg", import.meta.url, ...styles].map((path) => new URL(path, location.origin).href);
+  const cache = await caches.open("app");
+  await cache.addAll(files);
+  for (const request of await cache.keys()) if (!files.includes(request.url)) await cache.delete(request);
   await navigator.serviceWorker.register(worker);
 }

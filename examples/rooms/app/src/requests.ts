@@ -21,7 +21,7 @@ export function repeat(client: Client, { key, text, headers }: UnsentMessage) {
  *
  * A query is a live message. Those are never queued, so they neither pile up offline nor count as unsent.
  */
-export function useQuery(client: Client, query: Record<string, string> | null) {
+export function useAskBackend(client: Client, query: Record<string, string> | null) {
   const { state, catchingUp } = useStatus(client);
   const headers = query && state === "open" && !catchingUp ? JSON.stringify(query) : null;
   useEffect(() => {

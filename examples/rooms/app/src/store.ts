@@ -30,8 +30,7 @@ type Update =
 export function save(login: string, events: readonly ClientEvent[], signal: AbortSignal) {
   return transact((store) => {
     signal.throwIfAborted(); // the user has signed out, or another tab has taken over
-    const updates = events.flatMap(updatesOf);
-    return Promise.all(updates.flatMap((update) => apply(store, login, update)));
+    return Promise.all(events.flatMap((event) => apply(store, login, updateOf(event))));
   });
 }
 
@@ -41,35 +40,39 @@ export function erase(login: string) {
 
 /** Return the names of the user's rooms, or null if the backend has not sent them yet. */
 export async function loadRooms(login: string): Promise<string[] | null> {
-  return (await transact((store) => store.get([login, "rooms"]))) ?? null;
+  return (await read((store) => store.get([login, "rooms"]))) ?? null;
 }
 
 /** Return up to `count` of a room's newest lines, oldest first. They stop at any gap in the device's copy. */
 export async function loadLines(login: string, room: string, count: number): Promise<Line[]> {
-  const newest: Line[] = await transact((store) => store.getAll(startingWith(login, "line", room), count));
+  const newest: Line[] = await read((store) => store.getAll(startingWith(login, "line", room), count));
   const last = newest.findIndex((line, at) => line.previous !== newest[at + 1]?.id);
   return newest.slice(0, last + 1).reverse();
 }
 
 export function loadRefusals(login: string): Promise<Refusal[]> {
-  return transact((store) => store.getAll(startingWith(login, "refusal")));
+  return read((store) => store.getAll(startingWith(login, "refusal")));
 }
 
 export function deleteRefusal(login: string, request: string) {
   return transact((store) => store.delete([login, "refusal", request]));
 }
 
-function updatesOf(event: ClientEvent): Update[] {
-  if (event.type === "message" && event.sender === "backend") return [JSON.parse(event.text)];
+/** Return what an event means for the device's copy. This must not throw, or the event would come again for ever. */
+export function updateOf(event: ClientEvent): Update | null {
   // Messages may be missing, so the rooms load their lines again.
-  if (event.type === "discontinuity" || event.type === "state-lost") return [{ type: "forget", room: null }];
-  return [];
+  if (event.type === "discontinuity" || event.type === "state-lost") return { type: "forget", room: null };
+  try {
+    return event.type === "message" && event.sender === "backend" ? JSON.parse(event.text) : null;
+  } catch {
+    return null;
+  }
 }
 
 type Store = IDBPObjectStore<unknown, ["records"], "records", "readwrite">;
 
-function apply(store: Store, login: string, update: Update): Promise<unknown>[] {
-  switch (update.type) {
+function apply(store: Store, login: string, update: Update | null): Promise<unknown>[] {
+  switch (update?.type) {
     case "rooms":
       return [store.put(update.rooms, [login, "rooms"])];
     case "lines": // the negative id puts the newest line first
@@ -80,7 +83,7 @@ function apply(store: Store, login: string, update: Update): Promise<unknown>[] 
       ];
     case "refused":
       return [store.put(update, [login, "refusal", update.request])];
-    default: // from a newer backend
+    default:
       return [];
   }
 }
@@ -89,12 +92,16 @@ function startingWith(...prefix: string[]) {
   return IDBKeyRange.bound(prefix, [...prefix, []]);
 }
 
+function read<T>(work: (store: Store) => Promise<T>) {
+  return transact(work, "readonly");
+}
+
 /** Each transaction has a connection of its own, because a browser can close one at any time. */
-async function transact<T>(work: (store: Store) => Promise<T>): Promise<T> {
+async function transact<T>(work: (store: Store) => Promise<T>, mode: "readonly" | "readwrite" = "readwrite") {
   const database = await openDB("rooms", 1, { upgrade: (created) => created.createObjectStore("records") });
   try {
-    const transaction = database.transaction("records", "readwrite", { durability: "strict" });
-    const result = work(transaction.store);
+    const transaction = database.transaction("records", mode, { durability: "strict" });
+    const result = work(transaction.store as Store);
     transaction.commit(); // at once, or a tab that is frozen now would block the others
     await Promise.all([result, transaction.done]);
     return await result;

@@ -6,9 +6,11 @@ import { save } from "./store";
 
 declare const self: ServiceWorkerGlobalScope;
 
+const PATIENCE_MS = 3000;
+
+self.addEventListener("activate", (event) => event.waitUntil(self.clients.claim()));
 self.addEventListener("fetch", (event) => {
-  const cached = async () => (await caches.match(event.request)) ?? Response.error();
-  if (event.request.method === "GET") event.respondWith(fetch(event.request).catch(cached));
+  if (event.request.method === "GET") event.respondWith(fromNetworkOrCache(event.request));
 });
 self.addEventListener("push", (event) => event.waitUntil(notify()));
 
@@ -18,4 +20,11 @@ async function notify() {
   const stopSaving = client.onBatch((events, { signal }) => save(login.id, events, signal));
   await client.sync().finally(stopSaving);
   await self.registration.showNotification("Rooms", { body: "You have new messages.", tag: "new" });
+}
+
+async function fromNetworkOrCache(request: Request) {
+  const cached = await caches.match(request);
+  if (!cached) return fetch(request);
+  const late = new Promise<Response>((resolve) => setTimeout(resolve, PATIENCE_MS, cached));
+  return Promise.race([fetch(request).catch(() => cached), late]);
 }
