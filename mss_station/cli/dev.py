@@ -32,7 +32,7 @@ from roamcast.transport.limits import PORT_MAX
 from roamcast.transport.values import choice_argument, count_argument, tidy
 
 if TYPE_CHECKING:
-    from roamcast.mss_station.cli.dev_database import CheckedDatabase
+    from roamcast.mss_station.backend.dev_database import CheckedDatabase
 
 RUNNING: Final = "The station is running; Ctrl-C stops it."
 AFTER_BRIDGE: Final = (
@@ -72,14 +72,13 @@ def add_parsers(commands: Commands) -> None:
     )
     parser.add_argument(
         "--topic",
+        "--t",  # released scripts may use this abbreviation, which --take-over would make ambiguous
         nargs="+",
         action="extend",
         default=[],
         metavar="TOPIC",
         help="Add these topics, which every host may use.",
     )
-    # Released programs may abbreviate --topic so, which --take-over would make ambiguous.
-    parser.add_argument("--t", nargs="+", action="extend", dest="topic", help=argparse.SUPPRESS)
     setup.add_profile(parser)
     parser.add_argument("--port", type=_port_argument, help="Port for hosts, at the first run (default: a free one).")
     parser.add_argument(
@@ -187,7 +186,7 @@ def _check_backend(options: argparse.Namespace, directory: Path) -> CheckedDatab
     if options.database is None:
         development_backend.check_directory(directory)
         return None
-    from roamcast.mss_station.cli.dev_database import check_database
+    from roamcast.mss_station.backend.dev_database import check_database
 
     url = os.fsdecode(options.database) or os.environ.get(bridge.VARIABLE, "")
     if not url.strip():

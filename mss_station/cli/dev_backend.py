@@ -22,7 +22,7 @@ from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.ports import LOOPBACK
 
 if TYPE_CHECKING:
-    from roamcast.mss_station.cli.dev_database import CheckedDatabase
+    from roamcast.mss_station.backend.dev_database import CheckedDatabase
 
 POLL_S: Final = 0.05
 START_S: Final = 60.0

@@ -48,7 +48,7 @@ export class Tab implements Candidate {
   private readonly createdAt = Date.now();
   private election: Election | null = null;
   private announcement: Announcement | null = null;
-  private readonly id: string;
+  private id: string | undefined;
   private newestCall = 0;
   /** The keys of the latest messages that the observers have had. */
   private readonly observedKeys = new Set<string>();
@@ -62,7 +62,6 @@ export class Tab implements Candidate {
     readonly setup: Setup,
     private readonly retire: () => void,
   ) {
-    this.id = setup.randomId();
     this.handlers.changes.add(() => this.update());
   }
 
@@ -99,6 +98,7 @@ export class Tab implements Candidate {
   async call<T>(request: Request, signal?: AbortSignal): Promise<T> {
     if (this.ended) throw this.ended;
     throwIfAborted(signal);
+    this.id ??= this.setup.randomId();
     const id = `${this.id}.${++this.newestCall}`;
     const answered = new Promise((resolve, reject) => {
       const call = { id, request, resolve, reject };

@@ -1,4 +1,4 @@
-"""The database of `mss-station dev --database`. This module needs the `backend` extra."""
+"""Check the database of `mss-station dev --database`."""
 
 from __future__ import annotations
 
