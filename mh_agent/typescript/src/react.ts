@@ -2,6 +2,7 @@
 
 import { useCallback, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from "react";
 import { UNKNOWN } from "./auth/status.js";
+import type { BasicClient } from "./client/client.js";
 import { SavedView } from "./client/saved-view.js";
 import { STARTING } from "./client/snapshots.js";
 import type {
@@ -11,7 +12,6 @@ import type {
   Client,
   ClientEvent,
   ClientReceipt,
-  ClientStatus,
   EventHandler,
   Login,
   MessageKey,
@@ -31,7 +31,7 @@ export function useAuth<L extends Login>(auth: Auth<L>): AuthStatus<L> {
 }
 
 /** Return the client's status, and render again when it changes. */
-export function useStatus(client: Client): ClientStatus {
+export function useStatus<C extends BasicClient>(client: C): C["status"] {
   const subscribe = useCallback((changed: () => void) => client.onStatus(changed), [client]);
   return useSyncExternalStore(
     subscribe,
@@ -41,7 +41,7 @@ export function useStatus(client: Client): ClientStatus {
 }
 
 /** Save events while the component is mounted, as with `client.onEvent`. The handler runs in only one tab. */
-export function useEvents(client: Client, handler: EventHandler): void {
+export function useEvents(client: BasicClient, handler: EventHandler): void {
   const latest = useLatest(client, handler);
   useEffect(() => client.onEvent((event, context) => latest.current(event, context)), [client, latest]);
 }
@@ -73,7 +73,7 @@ export function useUnsent(client: Client): readonly UnsentMessage[] {
  * The result is undefined until the first read for this client and these dependencies, and after a sign-out.
  */
 export function useSaved<T>(
-  client: Client,
+  client: BasicClient,
   load: () => T | Promise<T>,
   dependencies: readonly unknown[] = [],
 ): T | undefined {
@@ -83,15 +83,15 @@ export function useSaved<T>(
 }
 
 /** Be told of each saved event while the component is mounted, as with `client.observe`. This works in every tab. */
-export function useObserver(client: Client, listener: (event: ClientEvent) => void): void {
+export function useObserver(client: BasicClient, listener: (event: ClientEvent) => void): void {
   const latest = useLatest(client, listener);
   useEffect(() => client.observe((event) => latest.current(event)), [client, latest]);
 }
 
 /** Return the current receipt of the message with this key. It is null without a key, and until the agent answers. */
-export function useReceipt(client: Client, key: MessageKey | null | undefined): ClientReceipt | null {
+export function useReceipt(client: BasicClient, key: MessageKey | null | undefined): ClientReceipt | null {
   const text = key ? JSON.stringify(key) : null; // a key from a database is a new array at each render
-  const [known, setKnown] = useState<{ client: Client; text: string; receipt: ClientReceipt }>();
+  const [known, setKnown] = useState<{ client: BasicClient; text: string; receipt: ClientReceipt }>();
   useEffect(() => {
     if (text) return client.watchReceipt(JSON.parse(text), (receipt) => setKnown({ client, text, receipt }));
   }, [client, text]);
@@ -104,7 +104,7 @@ export function useReceipt(client: Client, key: MessageKey | null | undefined): 
  * When the user changes, the former client stays subscribed until the effects have run. It keeps its own box, so that
  * its events cannot reach the next user's handler.
  */
-function useLatest<T>(client: Client, value: T): { current: T } {
+function useLatest<T>(client: BasicClient, value: T): { current: T } {
   // biome-ignore lint/correctness/useExhaustiveDependencies: one box for each client, whatever its content
   const box = useMemo(() => ({ current: value }), [client]);
   useInsertionEffect(() => {

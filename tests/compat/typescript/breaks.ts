@@ -5,8 +5,6 @@
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 type Leaf = string | number | boolean | null | undefined | void | Uint8Array | ArrayBuffer | Map<any, any>;
-// Only the package can make an instance of a class with private members, so a new member is no duty of the application.
-type IsSupplied<T, IsInput> = { [K in keyof T]: T[K] } extends T ? IsInput : false;
 type RequiredKeys<T> = { [K in keyof T]-?: {} extends Pick<T, K> ? never : K }[keyof T] & string;
 
 export type Breaks<Old, New, Path extends string, IsInput = false, Depth extends 0[] = []> =
@@ -38,7 +36,7 @@ type Shape<Old, New, Path extends string, IsInput, Depth extends 0[]> =
     New extends readonly (infer B)[] ?
       Breaks<A, B, `${Path}[]`, IsInput, Depth> | Members<Old, New, Path, IsInput, Depth, `${number}`>
     : Path
-  : | Members<Old, New, Path, IsSupplied<Old, IsInput>, Depth>
+  : | Members<Old, New, Path, IsInput, Depth>
     | (Old extends AsyncIterable<unknown> ? (New extends AsyncIterable<unknown> ? never : Path) : never);
 
 type Members<Old, New, Path extends string, IsInput, Depth extends 0[], Keys extends string = string> =

@@ -1,4 +1,4 @@
-import type { Client } from "./client.js";
+import type { BasicClient } from "./client.js";
 
 /** Between the reads of a burst, the database is left to the handlers for this long. */
 const PAUSE_MS = 100;
@@ -11,7 +11,7 @@ export class SavedView<T> {
   private isReading = false;
 
   constructor(
-    private readonly client: Client,
+    private readonly client: BasicClient,
     private readonly load: () => T | Promise<T>,
     private readonly onChange = (listener: () => void) => client.onSaved(listener),
   ) {}
