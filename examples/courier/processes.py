@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
-import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -20,7 +19,7 @@ from psycopg import sql
 from examples.courier.dispatcher import Unavailable, prepare_group
 from examples.courier.shared import COURIERS, SharedDispatcher, bridge_schema
 from examples.support import interrupts
-from examples.support.ports import free_port
+from examples.support.ports import free_port, is_listening
 from roamcast.mh_agent import Presence
 from roamcast.mss_station import Admin
 
@@ -71,16 +70,13 @@ async def open_processes(
         ids = {f"http://127.0.0.1:{port}": start(port, *service, port) for port in (free_port(), free_port())}
         async with httpx.AsyncClient(base_url=api, trust_env=False) as client:
             dispatcher = SharedDispatcher(database, schema, client)
-            while not interrupts.caught() and not (all(map(_listens, processes)) and await _has_refreshed(dispatcher)):
+            while not interrupts.caught() and not (
+                all(map(is_listening, processes)) and await _has_refreshed(dispatcher)
+            ):
                 if any(process.poll() is not None for process in processes.values()):
                     raise Unavailable("a process has not started; its message is above")
                 await asyncio.sleep(0.2)
             yield dispatcher, ids
-
-
-def _listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 async def _has_refreshed(dispatcher: SharedDispatcher) -> bool:

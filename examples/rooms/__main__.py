@@ -18,7 +18,7 @@ from benchmarks.rig.child import ChildFailed
 from examples.rooms.processes import FOLDER_OF_ROOT, Process, own_database, state_folder
 from examples.support import interrupts, npm
 from examples.support.commands import CommandFailed, program
-from examples.support.ports import free_port
+from examples.support.ports import free_port, is_listening
 from roamcast.mss_station.system.ports import LOOPBACK
 
 APP: Final = Path(__file__).resolve().with_name("app")
@@ -53,12 +53,6 @@ def usable_port(port: int) -> int:
         raise CommandFailed(f"cannot listen on port {port} ({error}); choose another with --port") from None
 
 
-def listens(port: int) -> bool:
-    """Return whether a server accepts connections at the port."""
-    with socket.socket() as probe:
-        return probe.connect_ex((LOOPBACK, port)) == 0
-
-
 def read_variables(file: Path) -> dict[str, str]:
     """Return the variables that `mss-station dev` has written for the backend."""
     return dict(word.split("=", 1) for word in shlex.split(file.read_text()))
@@ -88,7 +82,7 @@ def serve(options: argparse.Namespace, cleanup: ExitStack) -> NoReturn:
 
     uvicorn: list[object] = [program("uvicorn"), "login:app", "--app-dir", BACKEND, "--log-level", "warning"]
     login = start("the login service", [*uvicorn, "--host", LOOPBACK, "--port", port], variables)
-    while not listens(port):  # by then, it has created the tables
+    while not is_listening(port):  # by then, it has created the tables
         time.sleep(STEP_S)
         login.check()
     workers = [start("a worker", [sys.executable, BACKEND / "worker.py"], variables) for _ in range(WORKERS)]

@@ -1,10 +1,11 @@
-"""Free ports for servers that run outside a `LocalGroup`."""
+"""Ports of servers that run outside a `LocalGroup`."""
 
 from __future__ import annotations
 
+import socket
 from collections import deque
 
-from roamcast.mss_station.system.ports import ReservedPort
+from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort
 
 RESERVED_MAX = 200
 
@@ -17,3 +18,9 @@ def free_port() -> int:
     if len(_reserved) > RESERVED_MAX:
         _reserved.popleft().close()
     return port.number
+
+
+def is_listening(port: int) -> bool:
+    """Return whether a server accepts connections at a port of 127.0.0.1."""
+    with socket.socket() as probe:
+        return probe.connect_ex((LOOPBACK, port)) == 0

@@ -16,9 +16,8 @@ import httpx
 import pytest
 from playwright.sync_api import expect
 
-from examples.support.ports import free_port
+from examples.support.ports import free_port, is_listening
 from tests.support.browser import open_page
-from tests.support.relays import is_listening
 from tests.support.tools import run_tool
 from tests.support.waiting import until
 from tests.typescript import built, npm

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from examples.support.ports import free_port
+from examples.support.ports import free_port, is_listening
 from roamcast.mh_agent import Agent
 from roamcast.mss_station import Admin
 from roamcast.mss_station.store import STORE_NAME
@@ -21,7 +21,6 @@ from tests.support.apis import ADMIN, LOGIN, ApiProcess, Command, write_tokens
 from tests.support.dying import die_at
 from tests.support.fetching import fetch
 from tests.support.forking import run_forked
-from tests.support.relays import is_listening
 from tests.support.starting import die_at_step, hurry
 from tests.support.waiting import TIMEOUT_S, until
 

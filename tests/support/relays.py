@@ -22,11 +22,6 @@ from tests.support.forking import ForkedProcess
 from tests.support.waiting import TIMEOUT_S, until
 
 
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 class RelayProcess:
     """The command with these arguments, on free ports. Further options are those of `ForkedProcess`."""
 

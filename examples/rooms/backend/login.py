@@ -164,9 +164,8 @@ def add_device(db: psycopg.Connection[Any], account: str, name: str) -> dict[str
         [account, DEVICES_MAX - 1],
     )
     id, token = secrets.token_hex(16), secrets.token_hex(32)
-    host = os.environ["ROAMCAST_HOST_PREFIX"] + secrets.token_hex(
-        12
-    )  # it stays in logs, so it says nothing of the user
+    # The host's name stays in logs, so it says nothing of the user.
+    host = os.environ["ROAMCAST_HOST_PREFIX"] + secrets.token_hex(12)
     db.execute(
         "INSERT INTO chat.devices (id, host, account, token_hash) VALUES (%s, %s, %s, sha256(%s))",
         [id, host, account, token.encode()],

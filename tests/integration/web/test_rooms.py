@@ -14,7 +14,6 @@ import pytest
 from roamcast.mh_agent import generate_keys
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.integration.web.rooms import PASSWORD, App, Device, run_rooms, unique
-from tests.support.databases import database, postgres  # noqa: F401 (fixtures)
 from tests.support.devtools import open_chromium
 from tests.support.programs import Example
 from tests.support.tools import run_tool
@@ -417,7 +416,7 @@ def test_a_restart_keeps_everything_and_a_fresh_start_signs_the_browser_out(tmp_
         rooms.stop()
 
 
-def test_a_named_database_is_used_and_one_of_an_earlier_station_is_explained(database):  # noqa: F811
+def test_a_named_database_is_used_and_one_of_an_earlier_station_is_explained(database):
     with run_rooms("--database", database) as rooms:
         with ExitStack() as cleanup:
             Device(rooms, cleanup, "Ada").join("general")

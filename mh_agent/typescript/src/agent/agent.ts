@@ -363,12 +363,12 @@ export class Agent implements AsyncIterable<AgentEvent> {
     const { ttl } = options;
     const lifetime = ttl === undefined ? 0 : durationOf("ttl", ttl, 3650 * DAY);
     const keys = callKeysOf(options);
-    const wasQueued = this.hasQueued(keys);
+    const unsent = this.unsent && !this.hasQueued(keys) ? this.unsent : null;
     const { queued, isRepeat } = driver.run((core) => core.submitOnce(messages, lifetime, keys));
     const receipts = queued.map((message) => driver.receipts.of(driver.core.host.outcomes.find(message)));
-    if (this.unsent && !wasQueued)
+    if (unsent)
       for (const [at, message] of queued.entries())
-        this.unsent.add(message, messages[at] as Outgoing, options.expectsReply === true);
+        unsent.add(message, messages[at] as Outgoing, options.expectsReply === true);
     await driver.durable(); // for a repeat too, because the first call's write may still be under way
     return isRepeat ? receipts.map(repeatOf) : receipts;
   }

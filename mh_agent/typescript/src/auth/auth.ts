@@ -16,6 +16,7 @@ import { Listeners } from "../agent/waiting.js";
 import { type Client, type SignOutOptions, signOutRequest } from "../client/client.js";
 import type { Activity, Channel, Environment } from "../client/environment.js";
 import type { ClientOptions, EnrolRequest } from "../client/options.js";
+import { secondsToSend } from "../client/protocol.js";
 import { isSame } from "../client/snapshots.js";
 import { retryDelay } from "../client/time-limits.js";
 import { messageOf, RoamcastError } from "../errors.js";
@@ -174,7 +175,7 @@ export class Auth<L extends Login = Login> {
   }
 
   private async finishSignOut(login: L, ending: NonNullable<Saved<L>["ending"]>): Promise<Saved<L>> {
-    const timeout = this.secondsToSend(ending);
+    const timeout = secondsToSend(ending, this.createdAt);
     const options = timeout ? { timeout, leave: ending.leave } : { timeout, joins: true };
     this.publish({ ...UNKNOWN, state: "signing-out", problem: this.current.problem });
     const client = this.clientOf(login);
@@ -197,12 +198,6 @@ export class Auth<L extends Login = Login> {
     }
     this.held = null;
     return saved;
-  }
-
-  /** Only a tab that was running when the sign-out began may use the key, to send the outbox. */
-  private secondsToSend({ since, until }: { since: number; until: number }): number {
-    const now = Date.now();
-    return this.createdAt <= since && since <= now ? Math.max(0, until - now) / 1000 : 0;
   }
 
   /**
@@ -236,7 +231,8 @@ export class Auth<L extends Login = Login> {
   /** Return the login as it is saved, or throw if it has ended. A tab that was frozen may not have heard of that. */
   private async check(login: L): Promise<L> {
     const saved = await this.record.read();
-    if (saved.login && isLogin(saved, login) && (!saved.ending || this.secondsToSend(saved.ending))) return saved.login;
+    const mayUseKey = !saved.ending || secondsToSend(saved.ending, this.createdAt) > 0;
+    if (saved.login && isLogin(saved, login) && mayUseKey) return saved.login;
     if (this.current.state === "signed-in") this.refresh();
     throw new RoamcastError("signed-out", "the user has signed out");
   }

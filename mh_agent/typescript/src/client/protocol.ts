@@ -71,6 +71,12 @@ export interface SignOutIntent {
   reference?: number | undefined;
 }
 
+/** Return the seconds for which a tab may still send the outbox. Only one that was running at `since` may do so. */
+export function secondsToSend({ since, until }: Pick<SignOutIntent, "since" | "until">, tabCreatedAt: number): number {
+  const now = Date.now();
+  return tabCreatedAt <= since && since <= now ? Math.max(0, until - now) / 1000 : 0;
+}
+
 /** The owner sends this at every change, and in answer to `hello`. */
 export interface Announcement {
   type: "announcement";

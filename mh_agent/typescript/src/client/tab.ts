@@ -12,6 +12,7 @@ import {
   type Request,
   type SignOut,
   type SignOutIntent,
+  secondsToSend,
   type TabMessage,
   unpackError,
 } from "./protocol.js";
@@ -141,9 +142,8 @@ export class Tab implements Candidate {
     return false;
   }
 
-  continues({ since, until }: SignOutIntent): boolean {
-    const now = Date.now();
-    if (this.hasContinuedSignOut || this.createdAt > since || now < since || now >= until) return false;
+  continues(intent: SignOutIntent): boolean {
+    if (this.hasContinuedSignOut || !secondsToSend(intent, this.createdAt)) return false;
     this.hasContinuedSignOut = true; // or an erasure that keeps failing would be repeated without a pause
     return true;
   }
