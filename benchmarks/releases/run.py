@@ -1,4 +1,4 @@
-"""Run cases of `--peers`, and restarts, with all versions in turn."""
+"""Run cases of `--peers`, and restarts, with all versions in turn. JetStream takes part in those with three servers."""
 
 from __future__ import annotations
 
@@ -9,10 +9,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from benchmarks.peers.cases import CASES, SYSTEMS, Case
+from benchmarks.peers.bodies import total
 from benchmarks.peers.series import Series, with_medians
-from benchmarks.releases.versions import CURRENT, RELEASES, Version
+from benchmarks.releases.versions import CURRENT, RELEASES, Contestant, JetStream, Version
 from benchmarks.rig.child import Json, ask_all
 from benchmarks.rig.plan import Plan
+from benchmarks.servers import nats_server
+from benchmarks.servers.debian_packages import nats_can_sync
 
 ROUNDS = 9
 QUICK_ROUNDS = 3
@@ -33,19 +36,57 @@ class Traffic:
     def measure(self, workdir: Path, versions: Sequence[Version], rounds: int) -> Json:
         """Return the faults and figures of each version."""
         case = self.case
+        contestants = _contestants(case, versions)
         with ExitStack() as stack:
             all_series = {
-                each.name: Series(case, each.deploy(stack, workdir / each.name, case, self.system)) for each in versions
+                each.name: Series(case, each.deploy(stack, workdir / each.name, case, self.system))
+                for each in contestants
             }
             for series in all_series.values():
                 series.warm_up()
-            for names in _turns(versions, min(rounds, case.rounds) if case.away_s else rounds):
+            for names in _turns(contestants, min(rounds, case.rounds) if case.away_s else rounds):
                 for name in names:
                     all_series[name].prepare()
                 time.sleep(case.away_s)
                 for name in names:
                     all_series[name].measure()
             return {name: series.finish() for name, series in all_series.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class Fleet:
+    """Hosts that send in turn. Their pings depend on an unbroken rhythm, so each round starts its contestant anew."""
+
+    case: Case
+
+    @property
+    def title(self) -> str:
+        """The name in tables."""
+        return self.case.title
+
+    def measure(self, workdir: Path, versions: Sequence[Version], rounds: int) -> Json:
+        """Return the faults and figures of each version."""
+        contestants = {each.name: each for each in _contestants(self.case, versions)}
+        results: dict[str, list[Json]] = {name: [] for name in contestants}
+        for turn, names in enumerate(_turns(list(contestants.values()), min(rounds, self.case.rounds))):
+            for name in names:
+                results[name].append(self._round(workdir / f"{name}-{turn}", contestants[name]))
+        return {
+            name: {
+                "faults": total([result["faults"] for result in each]),
+                "figures": _figures([result["figures"] for result in each]),
+            }
+            for name, each in results.items()
+        }
+
+    def _round(self, workdir: Path, contestant: Contestant) -> Json:
+        """Let every host send twice, and return the faults of both turns with the figures of the second."""
+        with ExitStack() as stack:
+            series = Series(self.case, contestant.deploy(stack, workdir, self.case, "batched"))
+            series.measure()
+            series.measure()
+            result = series.finish()
+        return {**result, "figures": {name: each["rounds"][-1] for name, each in result["figures"].items()}}
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +103,7 @@ class Restart:
     def measure(self, workdir: Path, versions: Sequence[Version], rounds: int) -> Json:
         """Return the figures of each version."""
         with ExitStack() as stack:
-            groups = {each.name: each.start_station(stack, workdir / each.name) for each in versions}
+            groups = {each.name: each.start_group(stack, workdir / each.name, 1) for each in versions}
             if self.hosts:
                 ask_all(list(groups.values()), "enrol", count=self.hosts)
             starts: dict[str, list[Json]] = {name: [] for name in groups}
@@ -72,7 +113,7 @@ class Restart:
         return {name: {"faults": {}, "figures": _figures(each)} for name, each in starts.items()}
 
 
-WORKLOADS: dict[str, Traffic | Restart] = {
+WORKLOADS: dict[str, Traffic | Fleet | Restart] = {
     "batches": Traffic(CASES["pipelined"], "batched"),
     "single-calls": Traffic(replace(CASES["pipelined"], messages=1_000), "plain"),
     "topic": Traffic(CASES["topic"], "batched"),
@@ -80,6 +121,21 @@ WORKLOADS: dict[str, Traffic | Restart] = {
     "drain-memory": Traffic(CASES["drain-memory"], "batched"),
     "drain": Traffic(CASES["drain"], "batched"),
     "round-trip": Traffic(replace(CASES["round-trip"], messages=200), "plain"),
+    "group-batches": Traffic(CASES["replicated"], "batched"),
+    "group-single-calls": Traffic(replace(CASES["replicated"], messages=1_000), "plain"),
+    "group-round-trip": Traffic(replace(CASES["replicated-round-trip"], messages=200), "plain"),
+    "group-fleet": Fleet(
+        Case(
+            "Three servers, 1,000 hosts that send every 10 s",
+            "fleet",
+            (),
+            1_000,
+            3,
+            rate=100,
+            replicated=True,
+            hosts=1_000,
+        )
+    ),
     "restart-empty": Restart(0),
     "restart": Restart(10_000),
 }
@@ -101,7 +157,15 @@ def passed(results: Json) -> bool:
     return not any(any(case["versions"][CURRENT]["faults"].values()) for case in results["cases"].values())
 
 
-def _turns(versions: Sequence[Version], rounds: int) -> Iterator[list[str]]:
+def _contestants(case: Case, versions: Sequence[Version]) -> Sequence[Contestant]:
+    """Return all versions, or for a replicated case the last release, the current code and, if possible, JetStream."""
+    if not case.replicated:
+        return versions
+    program = nats_server.find()
+    return [*versions[-2:], *([JetStream(program)] if program and nats_can_sync(program) else [])]
+
+
+def _turns(versions: Sequence[Contestant], rounds: int) -> Iterator[list[str]]:
     """Yield the names of the versions for each round, so that each takes every place in turn."""
     names = [version.name for version in versions]
     for _ in range(rounds):
