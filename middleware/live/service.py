@@ -38,7 +38,7 @@ from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX, LiveData, Live
 from roamcast.middleware.model.live_past import NOTHING, Id, Lists, Past
 from roamcast.middleware.model.payloads import counted_size
 from roamcast.middleware.model.rows import Kind, Row
-from roamcast.middleware.model.settings import MS, Settings
+from roamcast.middleware.model.settings import MS, Settings, earliest
 from roamcast.middleware.model.station_frames import DataBatch, LiveCast
 from roamcast.middleware.state.quotas import HELD, HOLD, Quotas
 from roamcast.middleware.state.session import HostSession
@@ -127,6 +127,7 @@ class Live:
         if self._peers is not self.station.fifo.peers:
             self._peers = self.station.fifo.peers
             self.core.follow(self._peers)
+        self.core.read(station.wall)
 
     def pause(self) -> None:
         """Pause the service, because a host arrives from a station that cannot report what its hosts received."""
@@ -372,6 +373,9 @@ class Live:
         host has lost a permission; that host then attaches again.
         """
         self._log.flush(self.counts)
+        if not self._early:
+            self._downlink.flush()
+            return
         self._collect_revoked()
         self._downlink.flush()
         early, self._early = self._early, []
@@ -472,8 +476,8 @@ class Live:
         if not self.station.wall:
             return None  # no tick yet
         own = self._own[0].expires_at if self._own else None
-        due = [at for at in (own, self._floors.next_deadline(), self.core.next_deadline()) if at is not None]
-        return self.station.now + max(0, min(due) - self.core.clock) if due else None
+        due = earliest(own, self._floors.next_deadline(), self.core.next_deadline())
+        return None if due is None else self.station.now + max(0, due - self.core.clock)
 
 
 def check_extensions(extensions: Mapping[str, bytes]) -> None:

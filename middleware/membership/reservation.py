@@ -96,7 +96,7 @@ class Reservation:
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` must run, or None."""
-        return min((proposal.due for proposal in self._open.values()), default=None)
+        return min(proposal.due for proposal in self._open.values()) if self._open else None
 
     def reserve(self, sender: int, frame: Reserve) -> None:
         """Handle RESERVE: grant or refuse a sponsor's proposal."""

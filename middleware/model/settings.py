@@ -13,6 +13,15 @@ AUTO_COPIES = 0
 """The value of `Settings.copies` that means two copies in a group of three or more stations, and otherwise one."""
 
 
+def earliest(*deadlines: int | None) -> int | None:
+    """Return the earliest of the deadlines that are not None, or None."""
+    first = None
+    for deadline in deadlines:
+        if deadline is not None and (first is None or deadline < first):
+            first = deadline
+    return first
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
     """The settings of a station core. Durations are in microseconds, and sizes in bytes.

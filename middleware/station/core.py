@@ -5,6 +5,9 @@
 effect leaves the process and before the next tick begins. The core reads its backlog through `image.backlog`.
 `station.delivery` states when log entries are delivered.
 
+Most ticks only pass on messages, acknowledgements and pings. A driver may omit `expire` in such a tick; see
+`StationCore.is_routine`.
+
 A core is in one of three phases. A joining station only fetches its sponsor's snapshot, and is then rebuilt from its
 store. A member runs every part. A retiring station that is handing over (`view.handing_over`) redirects hosts and
 freezes its custody records until its successor has adopted them.
@@ -44,7 +47,7 @@ from roamcast.middleware.model.effects import Channel, Effect, Halt
 from roamcast.middleware.model.host_frames import Hello, Move, Seen, UpFrame
 from roamcast.middleware.model.host_state import HostProgress, pack_progress
 from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem
-from roamcast.middleware.model.settings import SECOND, Settings
+from roamcast.middleware.model.settings import SECOND, Settings, earliest
 from roamcast.middleware.model.station_frames import LiveCast
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.view import GroupView, View
@@ -68,6 +71,7 @@ from roamcast.middleware.station.topology import Topology
 
 WALL_JUMP = 300 * SECOND
 """A change of the UTC clock against the monotonic clock by more than this counts as a clock jump."""
+ROUTINE_PEER_FRAMES = frozenset((sf.DataBatch, sf.Claims, LiveCast))
 
 
 class StationCore:
@@ -141,6 +145,8 @@ class StationCore:
         self._unused_items = [] if station.view.sponsor else station.spools.unused(image)
         self._closed_by_driver: str | None = None
         self._started = False
+        self._routine_view: View | None = None
+        """The view with which the tick began, for as long as its frames are routine; otherwise None."""
 
     def _on_own_row(self, row: Row) -> None:
         """Pass a new entry from the shared state to the live service, which is built on that state."""
@@ -151,6 +157,7 @@ class StationCore:
     def begin(self, now: int, wall: int) -> None:
         """Open a tick at the monotonic time `now` and the UTC time `wall`."""
         station = self.station
+        self._routine_view = station.view if self._started and not station.next_tick else None
         if not self._started:
             self._start(now, wall)
         elif abs((wall - now) - (station.wall - station.now)) > WALL_JUMP:
@@ -193,6 +200,18 @@ class StationCore:
         for slot in station.fifo.origins:
             self._delivery.run(slot)
 
+    @property
+    def is_routine(self) -> bool:
+        """Whether the tick's frames have left nothing for `expire` that `next_deadline` would not report.
+
+        A driver may then omit `expire`, provided that no deadline has passed and the tick has had no input but
+        `receive_host` and `receive_peer`. Nor have these frames changed the view, or what the core needs from the
+        configuration.
+        """
+        view, denials = self.station.view, self.subscriptions.denials
+        is_steady = view is self._routine_view and view.serving and not view.retiring
+        return is_steady and not (self.failover.is_isolated or denials.needs_check or denials.accepted_by)
+
     def flush(self) -> list[Effect]:
         """Close the tick, and return its effects in order."""
         station = self.station
@@ -200,7 +219,8 @@ class StationCore:
             self._advance_group()
             self._delivery.settle()
             self.watermark.announce()
-            station.out += self.live.tagged(station.fifo.pump(station.now))
+            if batches := station.fifo.pump(station.now):
+                station.out += self.live.tagged(batches)
             self.uplink.flush()
             self.live.flush()
             self.bodies.run_timers(declare_lost=False)
@@ -216,9 +236,11 @@ class StationCore:
         if self.joining_station is not None or station.view.handing_over or self.failover.redirects(frame):
             station.send_to_host(channel, Move(station.stations))
         elif isinstance(frame, Hello):
+            self._routine_view = None
             self.admission.hello(channel, host, frame)
             self._delivery.settle()
         elif isinstance(frame, Seen):
+            self._routine_view = None
             self.admission.seen(channel, frame)
         else:
             self.uplink.receive(channel, host, frame)
@@ -237,6 +259,8 @@ class StationCore:
             self.group.answer_non_member(slot)
             return
         self._note_alive(slot)
+        if type(frame) not in ROUTINE_PEER_FRAMES:
+            self._routine_view = None
         if isinstance(frame, LiveCast):
             self.live.receive(slot, frame)
         elif isinstance(frame, sf.DataBatch):
@@ -284,6 +308,7 @@ class StationCore:
 
     def _note_alive(self, slot: int) -> None:
         if self.station.fifo.hear(slot, self.station.now):
+            self._routine_view = None  # presence looks for peers that have returned
             self.admission.ask_again(slot)
 
     def _receive_group(self, slot: int, frame: sf.CustodyFrame | sf.GroupFrame) -> None:
@@ -513,7 +538,7 @@ class StationCore:
     def _advance_group(self) -> None:
         """Finalize the ended stations that can be finalized."""
         station, group = self.station, self.group
-        if len(station.view.members) > 1:
+        if len(station.view.members) > 1 and (station.view.closed or not station.view.serving):
             self.sessions.announce_loss()
             for slot in group.advance():
                 ending = station.view.final[slot]
@@ -615,21 +640,25 @@ class StationCore:
             return station.now
         if self.subscriptions.denials.needs_check:
             return station.now
-        candidates = [
+        return earliest(
             self.reservation.next_deadline(),
             self.live.next_deadline(),
             self.drain.next_deadline(),
             self.failover.next_deadline(),
-            *([] if station.view.handing_over else self._custody_deadlines()),
+            None if station.view.handing_over else self._custody_deadline(),
             station.fifo.next_deadline(station.now),
             self.uplink.slowed.next_deadline(),
             self.uplink.silence_at if station.channels else None,
-        ]
-        return min((due for due in candidates if due is not None), default=None)
+        )
 
-    def _custody_deadlines(self) -> list[int | None]:
-        parts = self.admission, self.progress, self.presence, self.bodies
-        return [*(part.next_deadline() for part in parts), self.retention.due()]
+    def _custody_deadline(self) -> int | None:
+        return earliest(
+            self.admission.next_deadline(),
+            self.progress.next_deadline(),
+            self.presence.next_deadline(),
+            self.bodies.next_deadline(),
+            self.retention.due(),
+        )
 
     # ---- queries: membership ----
 

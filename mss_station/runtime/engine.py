@@ -1,9 +1,12 @@
 """The engine: it drives the station's core in ticks of read, decide, commit, send (`Engine.run`).
 
 The first input opens a tick. The tick closes when it is full, or when the tick spacing has passed since the previous
-one. All its writes go into one transaction, and nothing is sent before that transaction is durable. If the commit
-or a read of the store fails, the core and the participants are rebuilt from the store. The tick's input was never
-acknowledged, so hosts and peers retransmit it. See docs/internals/station-runtime.md.
+one. All its writes go into one transaction, and nothing that depends on them is sent before it is durable. If the
+commit or a read of the store fails, the core and the participants are rebuilt from the store. The tick's input was
+never acknowledged, so hosts and peers retransmit it. See docs/internals/station-runtime.md.
+
+A *routine* tick has only frames for the core, such as messages, acknowledgements and pings, and no timer is due in it.
+It runs neither the core's timers nor the participants. `open_tick` makes any tick a *full* one.
 
 Times are monotonic microseconds unless named `wall` (UTC microseconds).
 """
@@ -18,7 +21,7 @@ from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Deliver, Effect, Persist, Renew
 from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
-from roamcast.middleware.model.settings import MS, SECOND, Settings
+from roamcast.middleware.model.settings import MS, SECOND, Settings, earliest
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.station.core import StationCore
@@ -64,6 +67,8 @@ class Batch:
     """The core's effects in order, followed by the participants' delivery log events."""
     callbacks: list[Callable[[bool], None]]
     """The tick's `after_commit` callbacks."""
+    participants: Sequence[Participant] = ()
+    """The participants that have taken part in the tick."""
 
 
 class Engine:
@@ -125,6 +130,8 @@ class Engine:
         self._on_reload: list[Callable[[DurableState], None]] = []
 
         self._tick_open = False
+        self._is_full = False
+        """Whether the open tick includes the participants and the timers."""
         self._opened_at = self._wall = 0
         self._inputs = 0
         self._acks = 0
@@ -132,6 +139,8 @@ class Engine:
         self._after_commit: list[Callable[[bool], None]] = []
         self._timer_at: int | None = 0
         """The next deadline of the core and the participants. Only a tick changes it."""
+        self._participants_at: int | None = 0
+        """That of the participants alone. Only a full tick changes it."""
         self._primed = False
         """Whether the current core has received the configuration."""
         self._reload_requested = False
@@ -170,6 +179,8 @@ class Engine:
                 callback(committed)
             if not sent or self._reload_requested:
                 self._reload(rolled_back=not sent)
+            if batch.participants:
+                self._participants_at = earliest(*[each.next_deadline() for each in self._participants])
             self._schedule_timers()
             self._live.tick_ended(self.clock.now(), has_committed=bool(batch.writes))
             if self._stop_at is not None and self._primed and self.core.has_flushed:
@@ -224,20 +235,31 @@ class Engine:
         return slot == self._current.slot or (self.peers.links.is_linked(slot) and is_live)
 
     def open_tick(self) -> None:
-        """Open a tick unless one is open. Call this before passing input to the core or a participant."""
-        if self._tick_open:
-            return
+        """Open a full tick, or make the open tick one. Call this before passing input to the core or a participant."""
+        if not self._tick_open:
+            self._begin(is_full=True)
+        elif not self._is_full:
+            self._include_participants()
+
+    def _begin(self, *, is_full: bool) -> None:
         self._tick_open = True
         core = self._current.core
         now, wall = self.clock.both()
         self._opened_at, self._wall = now, wall
         core.begin(now, wall)
         core.set_round_trips(self.peers.round_trips)
+        report_at = self.hosts.next_report(now)
+        is_due = (self._timer_at is not None and self._timer_at <= now) or (report_at is not None and report_at <= now)
+        if is_full or is_due or not self._primed:
+            self._include_participants()
+            if not self._primed:
+                self._prime(core)
+            self.hosts.report(core, now)
+
+    def _include_participants(self) -> None:
+        self._is_full = True
         for participant in self._participants:
-            participant.begin(now, wall)
-        if not self._primed:
-            self._prime(core)
-        self.hosts.report(core, now)
+            participant.begin(self._opened_at, self._wall)
 
     def after_commit(self, callback: Callable[[bool], None]) -> None:
         """Call `callback` with True once the open tick is durable, or with False if the tick is rolled back.
@@ -282,7 +304,7 @@ class Engine:
         self._on_first_tick.append(callback)
 
     def before_timers(self, callback: Callback) -> None:
-        """Call `callback` in every tick, after its input and before its timers. An idle call must be cheap."""
+        """Call `callback` in every tick, after its input. An idle call must be cheap; others begin with `open_tick`."""
         self._before_timers.append(callback)
 
     def on_commit(self, callback: Callable[[Sequence[StoreWrite]], None]) -> None:
@@ -313,8 +335,8 @@ class Engine:
             return False
         self._handle_links(now)
         if not self._tick_open:
-            due = (self._timer_at, self.hosts.next_report(now))
-            if self._primed and not any(at is not None and at <= now for at in due):
+            due = earliest(self._timer_at, self.hosts.next_report(now))
+            if self._primed and (due is None or now < due):
                 self._live.run(now, self._feed_host, self.feed_peer, is_idle=True)
                 return self._tick_open  # a tick of live messages has nothing to gain from waiting
             self.open_tick()
@@ -343,8 +365,8 @@ class Engine:
         if not self._primed:
             return 0
         hosts_at = self.hosts.next_report(self.clock.now())
-        due = (self._timer_at, hosts_at, self.peers.next_deadline(), self._log.next_deadline(), self._stop_at)
-        return min((at for at in (*due, self._live.next_deadline()) if at is not None), default=None)
+        others = self.peers.next_deadline(), self._log.next_deadline(), self._live.next_deadline()
+        return earliest(self._timer_at, hosts_at, self._stop_at, *others)
 
     def _read_peers(self) -> None:
         self.peers.drain(PEER_INPUTS_MAX, self.clock.now(), self.clock.wall(), self.feed_peer)
@@ -366,7 +388,8 @@ class Engine:
                 return
 
     def _feed_host(self, channel: bytes, number: int, frame: UpFrame) -> None:
-        self.open_tick()
+        if not self._tick_open:
+            self._begin(is_full=False)
         core = self._current.core
         core.receive_host(channel, number, frame)
         self._acks += type(frame) is Ack
@@ -384,14 +407,18 @@ class Engine:
         state = self.committer.state
         if state == CLOSED or (state == RESERVE and isinstance(frame, DataBatch | MailBatch)):
             return  # unacknowledged, so the peer retransmits it
-        self.open_tick()
+        if not self._tick_open:
+            self._begin(is_full=False)
         self._inputs += 1
         if (participant := self._receivers.get(type(frame))) is not None:
+            self.open_tick()
             participant.receive(slot, frame)
         elif type(frame) is ClockOffset:
+            self.open_tick()
             self._current.core.peer_clock(slot, frame.ahead)
             self.replicator.peer_clock(slot, frame.ahead)
         elif type(frame) is CastAfterGap:
+            self.open_tick()
             self._current.core.receive_after_gap(slot, frame.cast)
         else:
             self._current.core.receive_peer(slot, cast(PeerFrame, frame))
@@ -442,8 +469,31 @@ class Engine:
         """Close the tick: run the timers, and collect the writes and effects of the core and the participants."""
         core = self._current.core
         now = self.clock.now()
+        if self.peers.transferring or not core.is_routine:
+            self.open_tick()
         for callback in self._before_timers:
             callback()
+        participants = self._participants if self._is_full else ()
+        if self._is_full:
+            self._run_timers(core)
+        effects = core.flush()
+        writes: list[StoreWrite] = []
+        sends = 0
+        for effect in effects:
+            if type(effect) is Persist:
+                writes += effect.writes
+            elif type(effect) is Deliver:
+                sends += len(effect.channels)
+        for participant in participants:
+            more_writes, logged = participant.flush()
+            writes += more_writes
+            effects += logged
+        self._spacing.tick_closed(now, sends and min(sends, len(core.attached_channels)))
+        self._tick_open = self._is_full = False
+        self._inputs = self._acks = 0
+        return Batch(writes, effects, self._pop_callbacks(), participants)
+
+    def _run_timers(self, core: StationCore) -> None:
         while self.peers.transferring:
             core.peer_transferring(self.peers.transferring.pop())
         for participant in self._participants:
@@ -451,17 +501,6 @@ class Engine:
         core.expire()
         for participant in self._participants:
             participant.after_timers(self.peers)
-        effects = core.flush()
-        writes: list[StoreWrite] = [write for effect in effects if type(effect) is Persist for write in effect.writes]
-        for participant in self._participants:
-            more_writes, logged = participant.flush()
-            writes += more_writes
-            effects += logged
-        sends = sum([len(effect.channels) for effect in effects if type(effect) is Deliver])
-        self._spacing.tick_closed(now, min(sends, len(core.attached_channels)))
-        self._tick_open = False
-        self._inputs = self._acks = 0
-        return Batch(writes, effects, self._pop_callbacks())
 
     def _commit(self, batch: Batch) -> bool:
         """Write the batch and its delivery log events in one transaction. Return False if that is rolled back."""
@@ -476,7 +515,7 @@ class Engine:
 
     def _send(self, batch: Batch) -> bool:
         """Perform the effects of a durable batch. Return False if a payload could not be read back from the store."""
-        for participant in self._participants:
+        for participant in batch.participants:
             participant.committed(self.peers)
         try:
             self._dispatcher.perform(batch.effects, bool(batch.writes), self._opened_at, self._wall)
@@ -493,9 +532,7 @@ class Engine:
         return callbacks
 
     def _schedule_timers(self) -> None:
-        due = [participant.next_deadline() for participant in self._participants]
-        due.append(self._current.core.next_deadline())
-        self._timer_at = min((at for at in due if at is not None), default=None)
+        self._timer_at = earliest(self._participants_at, self._current.core.next_deadline())
 
     def _flush_output(self) -> None:
         if not self._tick_open:
@@ -527,7 +564,7 @@ class Engine:
         self._primed = False
         self._reload_requested = False
         # A handler may have opened the next tick already. Its input went to the discarded core.
-        self._tick_open = False
+        self._tick_open = self._is_full = False
         self._inputs = self._acks = 0
         for discarded in self._pop_callbacks():
             discarded(False)

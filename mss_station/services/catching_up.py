@@ -72,6 +72,7 @@ class CatchingUp:
     def _watch_links(self) -> None:
         if self._is_steady and not self._engine.peers.reasons:
             return
+        self._engine.open_tick()
         before, self._reach = self._reach, {}
         for peer in self._registry.stations():
             self._reach[peer.id] = self._reach_of(peer)

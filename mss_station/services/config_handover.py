@@ -40,6 +40,7 @@ class ConfigHandover:
         core, replicator = self._engine.core, self._engine.replicator
         if not core.view.retiring:
             return
+        self._engine.open_tick()
         present = (replicator.confirmations.writes, self._registry.stations())
         is_confirmed = self._offer is not None and not replicator.catch_up.lacking(self._offer)
         self._is_closed |= is_confirmed

@@ -128,6 +128,8 @@ class StationNode:
         self._forgetting: list[int] = []
         """The hosts whose record has left the configuration, and whose state may still be on the disk."""
         self._tick_at: int | None = None
+        self._timers_at: int | None = 0
+        """The core's next deadline, in the world's time."""
         self._channels: dict[Channel, Connection] = {}
         self._full: dict[Channel, None] = {}
         """Channels whose queue filled up in this tick. They get no further MSG frame in it."""
@@ -413,9 +415,12 @@ class StationNode:
         core.begin(self._world.now - self._zero, WALL_ZERO + self._world.now + self._skew)
         for method, arguments in inbox:
             getattr(core, method)(*arguments)
+        has_only_frames = not self._actions and all(method in ("receive_host", "receive_peer") for method, _ in inbox)
         while self._actions:
             self._actions.pop(0)(core)
-        core.expire()
+        is_due = self._timers_at is not None and self._timers_at <= self._world.now
+        if is_due or not (has_only_frames and core.is_routine):  # as in a real station
+            core.expire()
         effects = core.flush()
         self._full.clear()
         if self.faults.one_by_one:
@@ -453,6 +458,7 @@ class StationNode:
         if self._late is not None and core.begin_denial_check():
             self._late.begin_check()
         deadline = core.next_deadline()
+        self._timers_at = None if deadline is None else deadline + self._zero
         if deadline is not None:
             self._wake(max(deadline + self._zero, self._world.now + 1))
 
