@@ -49,7 +49,7 @@ from roamcast.middleware.model.host_frames import (
     UpFrame,
 )
 from roamcast.middleware.model.link_features import features_of
-from roamcast.middleware.model.settings import SECOND, Settings
+from roamcast.middleware.model.settings import SECOND, Settings, earliest
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.net.auth import Owner, has_chosen_id, user_id, user_of
 from roamcast.mss_station.net.guard import PortGuard
@@ -60,6 +60,7 @@ from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.sockets.accepted import wire_bytes
+from roamcast.transport.sockets.station import is_readable
 from roamcast.transport.wire.host import DOWN, UP, encode_down
 from roamcast.transport.wire.host_fast import decode_up
 
@@ -241,6 +242,9 @@ class HostPort:
         has_fragments = False
         channels: dict[bytes, None] = {}
         while count < limit:
+            if count == 1 and not is_readable(self.socket):  # most frames come alone, and `zmq.Again` is slow
+                self._is_behind = False
+                break
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:
@@ -601,8 +605,7 @@ class HostPort:
         """Return when `report` has work, or None."""
         if self.failed:
             return now
-        dues = self._full.next_deadline(), self._streams.next_retry()
-        return min((due for due in dues if due is not None), default=None)
+        return earliest(self._full.next_deadline(), self._streams.next_retry())
 
     def _not_failed(self, channels: Iterable[bytes], prev: int | None) -> Iterator[bytes]:
         for channel in channels:

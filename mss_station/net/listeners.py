@@ -17,6 +17,7 @@ from roamcast.mss_station.net.guard import CHECK_INTERVAL, GuardSchedule, PortGu
 from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import EventLoop
+from roamcast.mss_station.system.memory import resident_meter
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.mss_station.system.periodic import repeating
 from roamcast.transport.identity.curve import CurveKeys
@@ -131,7 +132,7 @@ def open_listeners(
             loop.add_reader(monitor.socket, monitor.count)
         loop.after_poll(lambda: admit_hosts(zap, hosts) if zap.waiting and not guards[HOSTS].is_full else None)
         loop.add_deadline(lambda: 0 if zap.waiting else None)
-        schedule = GuardSchedule(list(guards.values()), loop.clock.now)
+        schedule = GuardSchedule(list(guards.values()), loop.clock.now, stack.enter_context(resident_meter()))
         stack.enter_context(repeating(schedule.cover_stall, CHECK_INTERVAL / SECOND, "roamcast-guard"))
         loop.after_poll(schedule.check)
         loop.add_deadline(schedule.next_deadline)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import gc
 import mmap
+import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -31,6 +32,20 @@ def resident_bytes() -> int:
             return int(file.read(128).split()[1]) * mmap.PAGESIZE
     except OSError:
         return 0
+
+
+@contextmanager
+def resident_meter() -> Iterator[Callable[[], int]]:
+    """Yield `resident_bytes` for frequent calls. It keeps its file open, because opening costs more than reading."""
+    try:
+        descriptor = os.open("/proc/self/statm", os.O_RDONLY)
+    except OSError:
+        yield resident_bytes
+        return
+    try:
+        yield lambda: int(os.pread(descriptor, 128, 0).split()[1]) * mmap.PAGESIZE
+    finally:
+        os.close(descriptor)
 
 
 @contextmanager

@@ -19,7 +19,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from cbor2 import dumps
 
-from roamcast.middleware.errors import ensure
+from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
@@ -110,6 +110,8 @@ def optional(field: Field) -> Field:
 def _read_pairs(reader: Reader) -> tuple[tuple[int, int], ...]:
     """Read the flat array [slot, n, slot, n, ...] as pairs. Slots must be strictly ascending."""
     count = reader.count(2 * limits.STATIONS_MAX)
+    if not count:
+        return ()
     if count & 1:
         raise reader.error("slot without a number")
     values = reader.integers(count)
@@ -138,7 +140,7 @@ NATURAL = integer(0, limits.INT64_MAX)
 POSITION = integer(limits.INT64_MIN, limits.INT64_MAX)
 UINT64 = integer(0, limits.UINT64_MAX)
 NAME = text(1, limits.NAME_BYTES_MAX)
-PAIRS = Field(_read_pairs, lambda pairs: [number for pair in sorted(pairs) for number in pair])
+PAIRS = Field(_read_pairs, lambda pairs: [number for pair in sorted(pairs) for number in pair] if pairs else [])
 VECTOR = Field(read_vector)
 FLAG = Field(lambda reader: reader.simple((FALSE, TRUE)) == TRUE)
 VERSION = group(integer(0, limits.VERSION_MAX), integer(0, limits.VERSION_MAX))
@@ -208,7 +210,8 @@ class LinkSchema(Generic[F]):
     def encode(self, frame: F) -> bytes:
         """Return the encoded frame. Raises InvariantError if it exceeds the link's size limit."""
         data = self._encode(self._by_frame[type(frame)].plain(frame))
-        ensure(len(data) <= self._bytes_max, f"outgoing {type(frame).__name__} of {len(data)} bytes is too large")
+        if len(data) > self._bytes_max:
+            raise InvariantError(f"outgoing {type(frame).__name__} of {len(data)} bytes is too large")
         return data
 
     def decode(self, data: bytes) -> F:
