@@ -75,10 +75,14 @@ class RollbackEvidence:
         self._served.discard(host)
         self._claimed_at.pop(host, None)
 
-    def proof(self, session: HostSession) -> bytes:
-        """Return a proof for the next frame of a session; empty if the agent has the newest or cannot use one."""
-        position = self._station.table.last_position
-        if not session.features.proofs or position == session.proven or not self._key:
+    def proof(self, session: HostSession, *, precedes_commit: bool = False) -> bytes:
+        """Return a proof for the next frame of a session; empty if the agent has the newest or cannot use one.
+
+        A frame that `precedes_commit` must not name this tick's positions. If the station crashed before the commit,
+        the host would return with the proof of a longer log, and stop a station whose store is intact.
+        """
+        position = self._station.committed_position if precedes_commit else self._station.table.last_position
+        if not session.features.proofs or position <= session.proven or not self._key:
             return b""
         session.proven = position
         return self._sign(session.host_id[0], position.to_bytes(POSITION_BYTES))

@@ -2,6 +2,9 @@
 
 A message with the next sequence number always becomes a log entry, even if it is refused. The refusal then has a place
 in the host's stream, and a replay gives the same answer.
+
+With two copies, an entry is delivered in a later tick than it was stored: the one that learns of its second copy. The
+message is safe by then, and that tick's commit only adds its position, so the UACK goes ahead of the commit.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.catch_up import PROVISIONAL_PERMISSION
 from roamcast.middleware.model.delivery_log import ACK
-from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.effects import Channel, Effect, SendHost
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     EXPIRED,
@@ -126,6 +129,8 @@ class Uplink:
         self.quotas = quotas
         self._uack: dict[Channel, Record] = {}
         """The channels that get a UACK at the end of this tick, if they then still have a session of that stay."""
+        self._copied: dict[Channel, int] = {}
+        """Among those, the sequence number of each message that two stations had stored before this tick."""
         self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._owe_uack)
         self._progress: dict[Channel, None] = {}
         """Channels that get a PROGRESS at the end of this tick."""
@@ -220,6 +225,8 @@ class Uplink:
             if session.host_id[1] == row.incarnation:
                 session.last_id = (row.slot, row.n)
                 self._owe_uack(session)
+                if row.slot == self.station.own and self.station.fifo.has_two_copies(row.n):
+                    self._copied[session.channel] = row.number
 
     def _owe_uack(self, session: HostSession) -> None:
         self._uack[session.channel] = session.record
@@ -246,18 +253,31 @@ class Uplink:
 
     def flush(self) -> None:
         """Emit the tick's PROGRESS frames, and one cumulative UACK per sender for its delivered messages."""
-        station = self.station
         for channel in self._progress:
-            station.send_to_host(channel, Progress())
+            self.station.send_to_host(channel, Progress())
         self._progress.clear()
+        if self._uack:
+            self._send_uacks()
+
+    def _send_uacks(self) -> None:
+        station = self.station
+        copied, self._copied = self._copied, {}
+        if copied:
+            for effect in station.out:
+                if type(effect) is SendHost:  # a UACK must not overtake a WELCOME or a WAIT
+                    copied.pop(effect.channel, None)
+        first: list[Effect] = []
         for channel, record in self._uack.items():
             if (session := station.channels.get(channel)) is not None and session.record is record:
                 last_number = station.registry.delivered.get(session.host_id, 0)
-                proof = self.sessions.evidence.proof(session)
-                station.send_to_host(channel, Uack(session.epoch, last_number, *session.last_id, proof))
+                is_first = copied.get(channel) == last_number
+                proof = self.sessions.evidence.proof(session, precedes_commit=is_first)
+                uack = SendHost(channel, Uack(session.epoch, last_number, *session.last_id, proof))
+                (first if is_first else station.out).append(uack)
                 if session.wait_sent_at:  # the agent takes a UACK for the end of the WAIT
                     self.backpressure.send_wait(channel)
         self._uack.clear()
+        station.out[:0] = first
 
     def _first_frame(self, session: HostSession) -> bool:
         """Confirm the session if necessary. Return False if the frame must be ignored, to be retransmitted later."""

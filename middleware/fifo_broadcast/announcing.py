@@ -3,6 +3,9 @@
 A round of CLAIMS costs one frame for each pair of stations, far more than a lone message. Acknowledgements that
 nothing waits for are therefore collected for longer in a larger group (`routine_interval`).
 
+With two copies, an origin gets its acknowledgements at once, and a confirmed message is safe without any round. Rounds
+then wait longer still, for a tick in which the station writes to its peers anyway.
+
 CLAIMS normally go only to near stations. The membership rules wait for the view of every member, so CLAIMS go directly
 to all stations whenever the view changes, and at every heartbeat while a removal is unsettled. A far station that has
 reported a different view is polled, and answers only the poller. See docs/internals/clusters.md.
@@ -25,11 +28,14 @@ NO_MARK = 1
 """The `Beyond.mark` of a station that is not a gateway. It only reports silent stations. The wire has no mark 0."""
 ACKNOWLEDGEMENTS_PER_WINDOW = 4
 """The number of CLAIMS frames with which a station acknowledges one send window without delay."""
+INTERVALS_WITH_DATA = 2
+INTERVALS_ALONE = 4
+"""With two copies, the routine intervals after which CLAIMS leave together with other frames, and by themselves."""
 
 
-def routine_interval(settings: Settings, peers: int) -> int:
+def routine_interval(settings: Settings, peers: int, multiple: int = 1) -> int:
     """Return the shortest time between two CLAIMS frames without urgent content, for a station with `peers`."""
-    return settings.claims_tick * min(max(1, peers**2), settings.claims_ticks_max)
+    return settings.claims_tick * min(multiple * (peers * peers or 1), settings.claims_ticks_max)
 
 
 class Announcing:
@@ -46,6 +52,8 @@ class Announcing:
         self._announced: list[list[int]] = [[] for _ in range(6)]
         """The vectors last sent: stored, stable and GC watermark, followed by a gateway's three minima."""
         self._announced_view: GroupView | None = None
+        self._sent = 0
+        """The argument `sent` of the last tick."""
         self._claims_at = 0
         self._full_at = 0
 
@@ -72,7 +80,10 @@ class Announcing:
         if not state.peers:
             return []
         want = self._poll(now)
-        due = now >= self._claims_due(is_polling=bool(want))
+        has_data, self._sent = sent > self._sent or bool(self._copy_requests), sent
+        due = now >= self._claims_due(is_polling=bool(want), has_data=has_data)
+        if not due and not self._copy_requests:
+            return []
         out: list[Effect] = []
         for origin in sorted(self._copy_requests):
             if not due or origin in state.place.far:
@@ -108,13 +119,14 @@ class Announcing:
         """The time of the next heartbeat."""
         return self._full_at + self._state.settings.heartbeat
 
-    def _claims_due(self, is_polling: bool) -> int:
-        """Return when the next CLAIMS frame is due."""
+    def _claims_due(self, is_polling: bool, has_data: bool = False) -> int:
+        """Return when the next CLAIMS frame is due. `has_data` states that the tick sends entries or confirms some."""
         state = self._state
         if is_polling or self.full_pending or self._far_requests or (state.dirty and self._is_awaited()):
             interval = state.settings.claims_tick
         elif state.dirty:
-            interval = routine_interval(state.settings, len(state.place.near))
+            multiple = 1 if state.copies < 2 else INTERVALS_WITH_DATA if has_data else INTERVALS_ALONE
+            interval = routine_interval(state.settings, len(state.place.near), multiple)
         else:
             return self.full_due
         return min(self._claims_at + interval, self.full_due)
@@ -122,11 +134,12 @@ class Announcing:
     def _is_awaited(self) -> bool:
         """Return whether a send window, a change of membership or a repair may be waiting for this station's CLAIMS."""
         state = self._state
-        if state.view_exchange.report() != self._announced_view:
+        if (view := state.view_exchange.report()) is not self._announced_view and view != self._announced_view:
             return True
         stored, announced = state.accepted.claims[state.own], self._announced[0]
-        if any(stored[slot] > entry(announced, slot) for slot in state.peers if slot in state.disconnected):
-            return True  # other stations may lack these entries, and cannot learn of them from their origin
+        for slot in state.peers if state.disconnected else ():
+            if slot in state.disconnected and stored[slot] > entry(announced, slot):
+                return True  # other stations may lack these entries, and cannot learn of them from their origin
         return (sum(stored) - sum(announced)) * ACKNOWLEDGEMENTS_PER_WINDOW >= state.settings.send_window
 
     def _receivers(self, now: int, want: tuple[int, ...]) -> tuple[int, ...] | None:
@@ -171,7 +184,7 @@ class Announcing:
         state = self._state
         if self._want_all:
             return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
-        if now < self._overdue_at:
+        if now < state.progress + state.patience or now < self._overdue_at:
             return ()
         want = tuple(self._lagging(now))
         if not want or now < self._poll_due(want):
@@ -184,7 +197,9 @@ class Announcing:
     def _overdue_at(self) -> int:
         """The time at which acknowledgements are overdue on an instant link. A peer and a gateway may delay them."""
         state = self._state
-        delay = routine_interval(state.settings, len(state.peers)) - state.settings.claims_tick
+        is_relaxed = state.copies > 1 and state.copied >= state.table.origins[state.own].stored  # no receipt waits
+        interval = routine_interval(state.settings, len(state.peers), INTERVALS_ALONE if is_relaxed else 1)
+        delay = interval - state.settings.claims_tick
         return state.progress + state.patience + 2 * delay
 
     def _poll_due(self, lagging: Sequence[int]) -> int:
@@ -194,7 +209,8 @@ class Announcing:
     def next_deadline(self, now: int) -> int:
         """Return when `tick` must be called next."""
         due = self._claims_due(is_polling=self._want_all)
-        if self._overdue_at < due and (lagging := self._lagging(now)):
+        state = self._state
+        if state.progress + state.patience < due and self._overdue_at < due and (lagging := self._lagging(now)):
             return min(due, self._poll_due(lagging))
         return due
 

@@ -107,6 +107,10 @@ class FifoEntity(PeerState):
         """The highest number of this station's stream that has been transmitted."""
         return self._forwarding.sent
 
+    def has_two_copies(self, n: int) -> bool:
+        """Return whether this station has committed its entry `n` in an earlier tick, and a peer has stored it too."""
+        return self.copies > 1 and bool(self.peers) and n <= min(self.sent, self.copied)
+
     @property
     def body_to(self) -> Callable[[Row], frozenset[int] | None]:  # released name
         """The constructor's argument."""
@@ -288,7 +292,8 @@ class FifoEntity(PeerState):
     def tick(self, now: int, hlc: int) -> list[Effect]:
         """Return the pending notices, and the NACK and CLAIMS frames that are due. `hlc` is the hybrid clock."""
         out, self.notices = self.notices, []
-        out += self._repair.ask(now, self._early)
+        if self._repair.is_asking:
+            out += self._repair.ask(now, self._early)
         return out + self._announcing.tick(now, hlc, self.sent)
 
     def full_claims(self, hlc: int) -> Claims:
@@ -307,4 +312,5 @@ class FifoEntity(PeerState):
         """Return when `tick` must be called next; None without peers."""
         if not self.peers:
             return None
-        return min([self._announcing.next_deadline(now), *self._repair.deadlines()])
+        due = self._announcing.next_deadline(now)
+        return min(due, *self._repair.deadlines()) if self._repair.is_asking else due

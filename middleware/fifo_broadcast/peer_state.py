@@ -192,8 +192,8 @@ class PeerState:
         if self.copies < 2 or not self.peers:
             return origin.stored
         views = self.view_exchange.views
-        serving = (n for peer, n in self.copies_at.items() if peer in views and views[peer].serving)
-        return max(serving, default=origin.settled)
+        serving = [n for peer, n in self.copies_at.items() if peer in views and views[peer].serving]
+        return max(serving) if serving else origin.settled
 
     def claim(self, station: int, stream: int, value: int) -> None:
         """Record that `station` has stored `stream` up to `value`."""

@@ -44,6 +44,11 @@ class Repair:
         self._asked_third: dict[int, int] = {}
         """For each origin, the last station other than the origin that was asked."""
 
+    @property
+    def is_asking(self) -> bool:
+        """Whether any stream has missing entries."""
+        return bool(self._requests)
+
     def was_asked(self, station: int, origin: int) -> bool:
         """Return whether `station` is the last third party that was asked for entries of `origin`."""
         return self._asked_third.get(origin) == station

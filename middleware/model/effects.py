@@ -4,6 +4,8 @@ Effects form an ordered list, and the driver must keep one rule: a `Persist` mus
 leaves the process. Group commit satisfies it for a whole tick: commit every `Persist` of the list in one transaction,
 then perform the other effects in order. A `Logged` becomes durable with the next `Persist` after it, in this tick or a
 later one.
+
+A list may begin with UACKs of messages that are durable already. A driver should send those before it commits.
 """
 
 from __future__ import annotations

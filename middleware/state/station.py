@@ -173,6 +173,8 @@ class StationState:
         joining = bool(self.view.sponsor)  # the entries of an incomplete snapshot are not usable yet
         usable = DurableState() if joining else image
         self.table = MessageTable(self.view.members, usable)
+        self.committed_position = self.table.last_position
+        """The end of the log when the current tick began, and so in the store."""
         self.queues = Queues(image.backlog)
         self.duplicates = Duplicates(usable.duplicates.values())
         self.registry = Registry(own, usable, self.table)

@@ -164,6 +164,7 @@ class StationCore:
             station.clock_jumped_at = now
         station.now = now
         station.wall = wall
+        station.committed_position = station.table.last_position
         station.queues.committed()
         if station.next_tick:
             steps, station.next_tick = station.next_tick, []

@@ -21,6 +21,7 @@ from roamcast.middleware.model.effects import (
     SendLive,
     SendPeer,
 )
+from roamcast.middleware.model.host_frames import Uack
 from roamcast.middleware.model.payloads import has_properties, without_properties
 from roamcast.middleware.model.rows import MessageId, Row, SpoolItem
 from roamcast.middleware.model.station_frames import (
@@ -99,6 +100,16 @@ class Dispatcher:
         if effect_type in self._handlers:
             raise InvariantError(f"{effect_type.__name__} has a handler already")
         self._handlers[effect_type] = handler
+
+    def confirm(self, effects: list[Effect]) -> None:
+        """Send and remove the UACKs with which `effects` begins. They precede every `Persist`, and so the commit."""
+        count = 0
+        for effect in effects:
+            if type(effect) is not SendHost or type(effect.frame) is not Uack:
+                break
+            self._send_host(effect)
+            count += 1
+        del effects[:count]
 
     def perform(self, effects: Sequence[Effect], persisted: bool, opened_at: int = 0, wall: int = 0) -> None:
         """Perform all effects except `Persist` and `Logged`, which the caller has committed.

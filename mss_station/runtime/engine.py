@@ -173,6 +173,7 @@ class Engine:
             StoreWentBack, StationRetired, StoreUnusable, InvariantError: The station must stop.
         """
         while (batch := self._next_batch()) is not None:
+            self._dispatcher.confirm(batch.effects)  # of messages that were durable before this tick
             committed = self._commit(batch)  # messages become durable here
             sent = committed and self._send(batch)
             for callback in batch.callbacks:

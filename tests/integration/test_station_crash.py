@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import signal
+import sqlite3
 from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from roamcast.middleware.model.settings import SECOND
+from roamcast.mss_station.system.failpoints import VARIABLE
+from roamcast.mss_station.testing import LocalGroup, LocalStation
 from tests.support.harness import PROMPT_S, Bench, until
 
 PLACES = {"a": "s1", "b": "s1", "c": "s2", "d": "s3"}
@@ -28,6 +33,39 @@ def test_killed_at_a_named_point(make_bench: Callable[..., Bench], point: str) -
         victim.start()
         bench.run_for(0.5)
     bench.settle(more_than=30)
+
+
+def test_killed_between_a_confirmation_and_its_commit(tmp_path: Path) -> None:
+    """With two copies, every second commit follows a confirmation. The sender returns with that one's proof."""
+    with LocalGroup(3, hosts=["ada", "bob"], settings={"failover": "on"}, directory=tmp_path) as group:
+        for other in ("s2", "s3"):
+            group.cut("ada", other)
+        victim, ada, bob = group.station("s1"), group.agent("ada"), group.agent("bob")
+        receipts = []
+        for count in range(40, 50):
+            victim.kill()
+            victim.spawn(**{VARIABLE: f"before-commit:{count}"})
+            ada.network_changed()
+            while victim.running:
+                if receipts and receipts[-1].wait(0.01) == "pending":
+                    continue
+                receipts.append(ada.send("bob", b"%d" % len(receipts)))
+            assert victim.wait_end() == -signal.SIGKILL, victim.output()[-2000:]
+            confirmed = {receipt.number for receipt in receipts if receipt.wait(0.05) == "stored"}
+            if confirmed.intersection(stored_without_position(victim)):
+                break
+        else:
+            pytest.fail("the station never died after a confirmation")
+        victim.start()
+        ada.network_changed()
+        assert receipts[-1].wait(PROMPT_S) == "stored" and victim.running
+        assert [bob.receive(PROMPT_S).body for _ in receipts] == [b"%d" % number for number in range(len(receipts))]
+
+
+def stored_without_position(station: LocalStation) -> list[int]:
+    """Return the sequence numbers of the messages that a stopped station has stored and not delivered."""
+    with closing(sqlite3.connect(station.directory / "station.db")) as store:
+        return [number for (number,) in store.execute("SELECT number FROM message WHERE position IS NULL")]
 
 
 @pytest.mark.long

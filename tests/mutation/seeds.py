@@ -123,7 +123,7 @@ KILLS = (
     Kill("agent-late:Acked", "mixed", 21, "state lost", WHOLE),
     Kill("agent-disk:NewIncarnation", "mixed", 6, "twice", WHOLE),
     Kill("agent-disk:Welcomed", "few", 6, "state lost", WHOLE),
-    Kill("agent-late:Sent", "mixed", 10, "state lost", {**HOST_CRASHES, "hops_count": 60}),
+    Kill("agent-late:Sent", "mixed", 1, "state lost", {**HOST_CRASHES, "hops_count": 60}),
     Kill("agent-late:Welcomed", "few", 1, "state lost", {**HOST_CRASHES, "hops_count": 60}),
     Kill("agent-disk:LateAck", "mixed", 1, "twice", {**HANDOFFS, "lazy": 1.0, "kill_per_effect": 0.02}),
     # Subscriptions, retained messages and presence.
@@ -139,7 +139,7 @@ KILLS = (
     Kill("late:PutLast", "topics", 13, "no quiescence", {**WHOLE, "crashes_count": 10}),
     # These faults leave a stored reference to a missing payload, so the station cannot restart.
     Kill("disk:SpoolTrim", "failover", 1, "KeyError", REPLAYS, raised_in="spools.py"),
-    Kill("disk:PutItems", "topics", 3, "KeyError", WHOLE, raised_in="retained.py"),
+    Kill("disk:PutItems", "topics", 203, "KeyError", WHOLE, raised_in="retained.py"),
     # Stations that join, are drained or are lost.
     Kill("late_member", "group", 4, "logs do not drain", WHOLE),
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),

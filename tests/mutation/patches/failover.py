@@ -134,10 +134,35 @@ MUTANTS = (
         ),
         Edit(
             "middleware/custody/uplink.py",
-            "Uplink.flush",
+            "Uplink._send_uacks",
             "station.registry.delivered.get(session.host_id, 0)",
             "station.registry.accepted(session.host_id)",
         ),
+    ),
+    Mutant(
+        "proof_uncommitted",
+        "A confirmation that precedes the commit proves a position that the commit has yet to store.",
+        Edit(
+            "middleware/custody/uplink.py",
+            "Uplink._send_uacks",
+            "self.sessions.evidence.proof(session, precedes_commit=is_first)",
+            "self.sessions.evidence.proof(session)",
+        ),
+    ),
+    Mutant(
+        "peer_entry_confirmed_early",
+        "A host's message is confirmed before the commit that makes the second copy of a peer's entry.",
+        Edit(
+            "middleware/custody/uplink.py",
+            "Uplink.delivered",
+            "row.slot == self.station.own and self.station.fifo.has_two_copies(row.n)",
+            "self.station.fifo.copies > 1",
+        ),
+    ),
+    Mutant(
+        "confirmation_overtakes",
+        "A confirmation goes ahead of the frames that its tick has for the same host.",
+        Edit("middleware/custody/uplink.py", "Uplink._send_uacks", "copied.pop(effect.channel, None)", "pass"),
     ),
     Mutant(
         "copy_claim_delayed",
