@@ -1,10 +1,11 @@
-"""A meter that sees every SQLite connection."""
+"""A meter that sees every SQLite connection, and a clock for stations and agents."""
 
 import sqlite3
 
 import pytest
 
 from tests.unit.costs.meter import Meter
+from tests.unit.costs.stepped import VirtualClock
 
 
 @pytest.fixture
@@ -12,3 +13,11 @@ def meter(monkeypatch):
     meter, connect = Meter(), sqlite3.connect
     monkeypatch.setattr(sqlite3, "connect", lambda *args, **options: meter.trace(connect(*args, **options)))
     return meter
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = VirtualClock()
+    monkeypatch.setattr("roamcast.mh_agent.clock.now", clock.now)
+    monkeypatch.setattr("roamcast.mh_agent.clock.wall", clock.wall)
+    return clock

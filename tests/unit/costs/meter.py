@@ -32,6 +32,12 @@ class Meter:
         self._counts: Counter[str] = Counter()
         self._traces: list[list[str]] = []
 
+    def sibling(self) -> Meter:
+        """Return a meter with counts of its own, for the same connections."""
+        other = Meter()
+        other._traces = self._traces
+        return other
+
     def trace(self, connection: sqlite3.Connection) -> sqlite3.Connection:
         """Include the statements of a connection. Each row of `executemany` is one."""
         self._traces.append([])

@@ -40,8 +40,8 @@ class _Idle(Exception):
 class SteppedStation:
     """A station with its store, delivery log, services and sockets, until `stack` closes."""
 
-    def __init__(self, stack: ExitStack, directory: Path, clock: VirtualClock) -> None:
-        station = stack.enter_context(Station(directory, alone=True))
+    def __init__(self, stack: ExitStack, directory: Path, clock: VirtualClock, *, alone: bool = True) -> None:
+        station = stack.enter_context(Station(directory, alone=alone))
         station._clock = self._clock = clock
         self.engine = station._assemble(stack)
         self.engine.loop.add_deadline(lambda: 0)
@@ -51,6 +51,10 @@ class SteppedStation:
     def await_frame(self) -> None:
         """Wait until a frame from a host can be read."""
         assert self.engine.hosts.socket.poll(1_000 * PATIENCE_S)
+
+    def await_peer(self) -> None:
+        """Wait until a frame from a peer can be read."""
+        assert self.engine.peers.socket.poll(1_000 * PATIENCE_S)
 
     def step(self) -> None:
         """Poll once, and finish the tick that this opens."""
@@ -89,7 +93,7 @@ class SteppedAgent:
         pongs = session.pongs
         while session.pongs == pongs or not self._driver.core.drained:
             assert time.monotonic() < end, self.agent.status
-            self._driver.tick(lambda core: core.probe())
+            self.ping()
             station.engine.hosts.socket.poll(1)
             station.step()
             self.step()
@@ -97,6 +101,19 @@ class SteppedAgent:
     def await_frame(self) -> None:
         """Wait until a frame from the station can be read."""
         assert self._driver._link._dealer.poll(1_000 * PATIENCE_S)
+
+    def has_frame(self) -> bool:
+        """Return whether a frame from the station arrives within a moment."""
+        return bool(self._driver._link._dealer.poll(20))
+
+    @property
+    def awaits_pong(self) -> bool:
+        """Whether a PING is unanswered."""
+        return self._driver.core.session.liveness.awaits_pong
+
+    def ping(self) -> None:
+        """Send a PING, unless one is unanswered."""
+        self._driver.tick(lambda core: core.probe())
 
     def acknowledge(self) -> None:
         """Send the ACK that would otherwise follow after `ack_delay`."""

@@ -22,14 +22,6 @@ def group(tmp_path):
         yield group
 
 
-@pytest.fixture
-def clock(monkeypatch):
-    clock = VirtualClock()
-    monkeypatch.setattr("roamcast.mh_agent.clock.now", clock.now)
-    monkeypatch.setattr("roamcast.mh_agent.clock.wall", clock.wall)
-    return clock
-
-
 @pytest.mark.parametrize(("name", "size"), [("a lone message", 1), ("a batch of 20", 20)])
 def test_messages(group, clock, meter, name, size):
     group.enrol(["ada", "bob"])
