@@ -5,9 +5,10 @@ interval. At most one is outstanding. The session ends when a PING, DATA or LEAV
 plus the measured delay of the link.
 
 A *lone exchange*, a few messages after a quiet `active_period`, causes no PING, which would keep a phone's radio awake.
-DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. Only a PONG
-carries the station's clock and the safe marks, so a PING still leaves once per `active_period`. Both rules apply only
-while the timers have their defaults.
+DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. A host that
+only sends reports (`rhythm`) waits for the next one instead of pinging. Only a PONG carries the station's clock and the
+safe marks, so a PING still leaves once per `active_period`. These rules apply only while the timers have their
+defaults.
 
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
@@ -23,6 +24,7 @@ All times are monotonic microseconds.
 
 from __future__ import annotations
 
+from roamcast.middleware.mobile_host.rhythm import Rhythm
 from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND
@@ -145,6 +147,7 @@ class Liveness:
         self._exchange_at = -NEVER
         """The start of the last lone exchange."""
         self._expects_until = 0
+        self._rhythm = Rhythm(settings.active_period)
         is_asked_for = settings.active_period > 0 and not isinstance(settings.active_period, Default)
         self._may_rest = isinstance(settings.ping_active, Default) and not is_asked_for
         self._ping_timeout: int | None = None
@@ -210,24 +213,39 @@ class Liveness:
 
     def record_traffic(self, now: int) -> None:
         """Record traffic, which a PING follows soon."""
+        self._rhythm.interrupt(now)
+        self._prolong(now)
+
+    def _prolong(self, now: int) -> None:
         self._traffic_at = now
         if not self._active:
             self._active = True
             self.ping_at = min(self.ping_at, now + self._ping_active)
 
-    def record_message(self, now: int) -> None:
-        """Record a durable message in either direction. It counts as traffic unless it belongs to a lone exchange."""
+    def record_received(self, now: int) -> None:
+        """Record a durable message for this host."""
+        self._rhythm.interrupt(now)
+        self._record_message(now)
+
+    def record_sent(self, now: int) -> None:
+        """Record a durable message of this host."""
+        if self._may_rest:
+            self._rhythm.sent(now)
+        self._record_message(now)
+
+    def _record_message(self, now: int) -> None:
+        """Count a message as traffic, unless it belongs to a lone exchange."""
         if self._is_resting(now):
             if now >= self._exchange_at + self._settings.active_period:
                 self._exchange_at = now
             if now <= self._exchange_at + EXCHANGE:
                 return
-        self.record_traffic(now)
+        self._prolong(now)
 
     def record_answer(self, now: int) -> None:
         """Record an acknowledgement in either direction. It prolongs traffic, but starts none."""
         if not self._is_resting(now):
-            self.record_traffic(now)
+            self._prolong(now)
 
     def _is_resting(self, now: int) -> bool:
         return self._may_rest and now >= self._traffic_at + self._settings.active_period
@@ -235,6 +253,7 @@ class Liveness:
     def expect_messages(self, now: int, duration: int) -> None:
         """Ping as under steady traffic for `duration`, also in later sessions."""
         self._expects_until = max(self._expects_until, now + duration)
+        self._rhythm.interrupt(self._expects_until)
         self._active = True
         self.ping_at = min(self.ping_at, now + self._ping_active)
 
@@ -244,8 +263,12 @@ class Liveness:
         self._ponged_since_progress = False
         needs_pong = self._is_new or self._transferring or self._backoff or self.awaits_pong
         if self._may_rest and not needs_pong and now >= self._expects_until:
-            latest = self._ping_sent + min(self._settings.active_period, self.idle_ping.interval)
-            self.ping_at = max(self.ping_at, min(now + self._ping_active, latest))
+            self.ping_at = self._postponed(now + self._ping_active)
+
+    def _postponed(self, until: int) -> int:
+        """Return the time of the next PING if it may wait `until` then. One still leaves per `active_period`."""
+        latest = self._ping_sent + min(self._settings.active_period, self.idle_ping.interval)
+        return max(self.ping_at, min(until, latest))
 
     def fragment_passed(self, now: int, uplink: bool, continues: bool = False) -> None:
         """Restart all timeouts: a fragment arrived here or, if `uplink`, at the station.
@@ -358,7 +381,7 @@ class Liveness:
     def next_deadline(self) -> int:
         """Return when the next timer is due."""
         if self._silent_since == NEVER:  # no answer is outstanding
-            return min(self.ping_at, self.ack_at)
+            return min(self._next_ping, self.ack_at)
         return min(self._over_at, self._next_ping, self.ack_at)
 
     def next_status_change(self, now: int) -> int:
@@ -390,6 +413,8 @@ class Liveness:
     def _next_ping(self) -> int:
         if self.awaits_pong:
             return NEVER
+        if self._data_since == NEVER:
+            return self._postponed(self._rhythm.next_by) if self._rhythm.next_by else self.ping_at
         return min(self.ping_at, self._data_since + self._silence_timeout // 3) if self._is_probing else self.ping_at
 
     @property

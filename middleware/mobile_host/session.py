@@ -359,7 +359,7 @@ class Session:
         inbox.resume.end_frame(frame.last)
         inbox.advance()
         self.liveness.received(self.now, size)
-        (self.liveness.record_message if frame.entries else self.liveness.record_answer)(self.now)
+        (self.liveness.record_received if frame.entries else self.liveness.record_answer)(self.now)
         self.idle_pongs = 0
         self._check_clock(frame.entries)
         if inbox.unacknowledged > self._window * self._settings.window_excess:
@@ -681,7 +681,7 @@ class Session:
                 send(Data(epoch, number, entry.cursor, entry.to, entry.body, *times))
         if numbers:
             self._sent_data = True
-            self.liveness.record_message(self.now)
+            self.liveness.record_sent(self.now)
 
 
 def _refusal(number: int, refusal_id: tuple[int, int], reason: str) -> Receipt:

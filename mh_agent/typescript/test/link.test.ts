@@ -8,7 +8,7 @@ import { attached } from "./attached.js";
 import { type ScriptedSocket, settle } from "./scripted.js";
 import { Time } from "./time.js";
 
-const [PING, LIVE_FLOW] = [4, 91];
+const [PING, UACK, LIVE_FLOW] = [4, 10, 91];
 /** The station's clock in WELCOME. */
 const START = 1e15;
 
@@ -78,6 +78,25 @@ for (const isSleep of [false, true]) {
     assert.match(await received, isSleep ? /closed/ : /limited/);
   });
 }
+
+test("reports replace the pings between them, until the host asks something", async (t) => {
+  const { agent, socket, time } = await idle(t);
+  const pingsAfter = async (seconds: number) => {
+    const { number } = await agent.send("bob", "x");
+    await socket.say([UACK, agent.status.epoch, number, 1, number]);
+    const before = sent(socket, PING).length;
+    const passed = await time.pass(seconds, () => sent(socket, PING).length > before);
+    if (sent(socket, PING).length > before) await socket.say(pong(0));
+    await time.pass(seconds - passed);
+    return sent(socket, PING).length - before;
+  };
+  for (let report = 0; report < 6; report++) await pingsAfter(10);
+  let pings = 0;
+  for (let report = 0; report < 9; report++) pings += await pingsAfter(10);
+  assert.equal(pings, 3);
+  await pingsAfter(2);
+  assert.equal(await pingsAfter(6), 1);
+});
 
 test("the idle ping shortens behind a proxy that drops idle connections, until the network changes", async (t) => {
   const { agent, socket, platform, time } = await idle(t);

@@ -191,6 +191,7 @@ export class Liveness {
 
   get nextPing(): number {
     if (this.awaitsPong) return NEVER;
+    if (this.since.data === NEVER) return this.pings.whenConfirmed(this.lastPing.at);
     return Math.min(this.pings.at, this.isProbing ? this.since.data + this.silenceTimeout / 3 : NEVER);
   }
 

@@ -7,6 +7,7 @@
 
 import type { Context } from "./context.js";
 import { IdlePing } from "./idle-ping.js";
+import { Rhythm } from "./rhythm.js";
 import { NEVER, SECOND } from "./settings.js";
 
 const ACTIVE_PERIOD = 30 * SECOND;
@@ -14,6 +15,7 @@ const EXCHANGE = 3 * SECOND;
 
 export class PingSchedule {
   readonly idle: IdlePing;
+  private readonly rhythm = new Rhythm(ACTIVE_PERIOD);
   private dueAt = NEVER;
   private isActive = false;
   private trafficAt = -NEVER;
@@ -31,6 +33,11 @@ export class PingSchedule {
     return this.dueAt;
   }
 
+  /** The time of the next PING while no message is unconfirmed. The next report may come first. */
+  whenConfirmed(lastPingAt: number): number {
+    return this.postponed(this.rhythm.nextBy, lastPingAt);
+  }
+
   open(): void {
     this.isActive = false;
     this.postpone();
@@ -43,27 +50,28 @@ export class PingSchedule {
   }
 
   recordTraffic(): void {
-    this.trafficAt = this.context.now;
-    this.activate();
+    this.rhythm.interrupt(this.context.now);
+    this.prolong();
   }
 
-  /** Record a durable message in either direction. It counts as traffic unless it belongs to a lone exchange. */
-  recordMessage(): void {
-    const { now } = this.context;
-    if (this.isResting) {
-      if (now >= this.exchangeAt + ACTIVE_PERIOD) this.exchangeAt = now;
-      if (now <= this.exchangeAt + EXCHANGE) return;
-    }
-    this.recordTraffic();
+  recordReceived(): void {
+    this.rhythm.interrupt(this.context.now);
+    this.recordMessage();
+  }
+
+  recordSent(): void {
+    this.rhythm.sent(this.context.now);
+    this.recordMessage();
   }
 
   /** Record an acknowledgement in either direction. It prolongs traffic, but starts none. */
   recordAnswer(): void {
-    if (!this.isResting) this.recordTraffic();
+    if (!this.isResting) this.prolong();
   }
 
   expectMessages(duration: number): void {
     this.expectsUntil = Math.max(this.expectsUntil, this.context.now + duration);
+    this.rhythm.interrupt(this.expectsUntil);
     this.activate();
   }
 
@@ -72,17 +80,36 @@ export class PingSchedule {
     this.postpone();
   }
 
-  /** Restart the interval without a PING. One still leaves per active period, for the clock and marks in its PONG. */
+  /** Restart the interval without a PING. */
   skip(lastPingAt: number): void {
     const { now } = this.context;
-    if (now < this.expectsUntil) return;
-    const latest = lastPingAt + Math.min(ACTIVE_PERIOD, this.idle.interval);
-    this.dueAt = Math.max(this.dueAt, Math.min(now + this.activeInterval, latest));
+    if (now >= this.expectsUntil) this.dueAt = this.postponed(now + this.activeInterval, lastPingAt);
   }
 
   /** Set the next PING one interval from now. */
   postpone(): void {
     this.dueAt = this.context.now + Math.min(this.isActive ? this.activeInterval : NEVER, this.idle.interval);
+  }
+
+  /** One PING still leaves per active period, for the clock and marks in its PONG. */
+  private postponed(until: number, lastPingAt: number): number {
+    const latest = lastPingAt + Math.min(ACTIVE_PERIOD, this.idle.interval);
+    return Math.max(this.dueAt, Math.min(until, latest));
+  }
+
+  /** Count a durable message as traffic, unless it belongs to a lone exchange. */
+  private recordMessage(): void {
+    const { now } = this.context;
+    if (this.isResting) {
+      if (now >= this.exchangeAt + ACTIVE_PERIOD) this.exchangeAt = now;
+      if (now <= this.exchangeAt + EXCHANGE) return;
+    }
+    this.prolong();
+  }
+
+  private prolong(): void {
+    this.trafficAt = this.context.now;
+    this.activate();
   }
 
   private activate(): void {

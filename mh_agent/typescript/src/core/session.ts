@@ -135,7 +135,7 @@ export class Session {
     for (const [, item] of own) this.uplink.returned(item);
     this.uplink.timestamps?.follow(frame.clock);
     inbox.putFrame(frame);
-    if (frame.entries.length) liveness.pings.recordMessage();
+    if (frame.entries.length) liveness.pings.recordReceived();
     else liveness.pings.recordAnswer();
     this.itemsArrived(frame.entries.map(([, item]) => item));
     return inbox.unacknowledged > this.welcome.windowEntries * WINDOW_EXCESS ? "window exceeded" : null;

@@ -141,7 +141,7 @@ export class Uplink {
     }
     outbox.highestSent = Math.max(outbox.highestSent, number);
     context.send(this.frameOf(number, entry));
-    liveness.pings.recordMessage();
+    liveness.pings.recordSent();
     this.hasSent = true;
   }
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ping, Pong, Progress, Uack
+from roamcast.middleware.model.host_frames import Msg, Ping, Pong, Progress, Uack
 from roamcast.middleware.model.settings import MS, SECOND
-from tests.unit.middleware.mobile_host.conftest import Rig
+from tests.unit.middleware.mobile_host.conftest import Rig, item
 from tests.unit.middleware.mobile_host.test_failover import answer_ping, attach, send_and_confirm, silence
 
 TOKENS = pytest.mark.parametrize(("token", "interval"), [(False, 5 * SECOND), (True, 3 * SECOND)])
@@ -18,8 +18,8 @@ def settled(token, **settings):
     return rig
 
 
-def count_pings(rig, every, ping_max=0):
-    """Send at intervals of `every` seconds for five minutes, with confirmations after 2 ms."""
+def count_pings(rig, every, ping_max=0, seconds=300):
+    """Send at intervals of `every` seconds, with confirmations after 2 ms."""
     pings = 0
 
     def answer():
@@ -35,7 +35,7 @@ def count_pings(rig, every, ping_max=0):
             answer()
         rig.now = end
 
-    for _ in range(300 // every):
+    for _ in range(seconds // every):
         number = rig.submit()
         answer()
         wait(2 * MS)
@@ -47,10 +47,61 @@ def count_pings(rig, every, ping_max=0):
 
 @pytest.mark.parametrize(
     ("token", "every", "pings"),
-    [(False, 1, 10), (False, 5, 10), (False, 10, 30), (True, 1, 10), (True, 5, 60), (True, 10, 90)],
+    [(False, 1, 10), (False, 5, 10), (False, 10, 12), (True, 1, 10), (True, 5, 15), (True, 10, 20)],
 )
 def test_a_sender_pings_only_in_its_pauses_and_every_30_seconds(token, every, pings):
     assert count_pings(settled(token), every) == pings
+
+
+def reporting(token):
+    """Return a rig that has sent every 10 s for five minutes, and whose last report has just been confirmed."""
+    rig = settled(token)
+    count_pings(rig, 10)
+    rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
+    return rig
+
+
+@TOKENS
+def test_the_pings_return_when_a_report_is_overdue(token, interval):
+    rig = reporting(token)
+    assert interval < answer_ping(rig) <= 11_250 * MS
+    assert answer_ping(rig) <= (interval if token else 240 * SECOND)
+
+
+@TOKENS
+@pytest.mark.parametrize("event", ["a question", "a message", "an expectation"])
+def test_a_reporting_host_pings_as_any_other_after(token, interval, event):
+    rig = reporting(token)
+    rig.tick(after=SECOND)
+    if event == "a question":
+        rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
+    elif event == "a message":
+        rig.receive(Msg(-1, 1, ((1, item(1, 1)),)))
+    else:
+        rig.tick(lambda core: core.expect_messages(20 * SECOND))
+    assert answer_ping(rig) <= interval
+    if token:
+        assert [answer_ping(rig) for _ in range(5)] == [interval] * 5
+
+
+def test_reports_replace_no_pings_for_30_seconds_after_a_question():
+    rig = reporting(True)
+    rig.tick(after=SECOND)
+    rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
+    assert count_pings(rig, 10, seconds=30) == 9
+
+
+@pytest.mark.parametrize(("token", "seconds"), [(False, 10), (True, 3)])
+def test_an_unconfirmed_report_times_out_as_any_message(token, seconds):
+    rig = settled(token)
+    count_pings(rig, 10)
+    rig.submit()
+    assert seconds * SECOND <= silence(rig) < seconds * SECOND + 100 * MS
+
+
+@pytest.mark.parametrize("settings", [{"ping_active": 3 * SECOND}, {"active_period": 30 * SECOND}])
+def test_explicit_timers_keep_their_pings_between_reports(settings):
+    assert count_pings(settled(True, **settings), 10) == 100
 
 
 @pytest.mark.parametrize(

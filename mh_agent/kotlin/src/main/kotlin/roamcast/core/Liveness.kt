@@ -216,6 +216,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
     val nextPing: Long
         get() = when {
             awaitsPong -> NEVER
+            !data.isRunning -> pings.whenConfirmed(lastPingAt)
             isProbing -> minOf(pings.at, roundUp(data.since + silenceTimeout / 3))
             else -> pings.at
         }

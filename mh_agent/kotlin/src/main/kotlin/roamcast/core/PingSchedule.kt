@@ -13,10 +13,14 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
     val idle = IdlePing(context.settings.pingIdle.toDouble())
     var at = NEVER
         private set
+    private val rhythm = Rhythm(ACTIVE_PERIOD)
     private var isActive = false
     private var trafficAt = -NEVER
     private var exchangeAt = -NEVER
     private var expectsUntil = 0L
+
+    /** Returns the time of the next PING while no message is unconfirmed. The next report may come first. */
+    fun whenConfirmed(lastPingAt: Double) = postponed(rhythm.nextBy, lastPingAt)
 
     fun open() {
         isActive = false
@@ -31,26 +35,28 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
     }
 
     fun recordTraffic() {
-        trafficAt = context.now
-        activate()
+        rhythm.interrupt(context.now)
+        prolong()
     }
 
-    /** Records a durable message in either direction. It counts as traffic unless it belongs to a lone exchange. */
-    fun recordMessage() {
-        if (isResting) {
-            if (context.now >= exchangeAt + ACTIVE_PERIOD) exchangeAt = context.now
-            if (context.now <= exchangeAt + EXCHANGE) return
-        }
-        recordTraffic()
+    fun recordReceived() {
+        rhythm.interrupt(context.now)
+        recordMessage()
+    }
+
+    fun recordSent() {
+        rhythm.sent(context.now)
+        recordMessage()
     }
 
     /** Records an acknowledgement in either direction. It prolongs traffic, but starts none. */
     fun recordAnswer() {
-        if (!isResting) recordTraffic()
+        if (!isResting) prolong()
     }
 
     fun expectMessages(duration: Long) {
         expectsUntil = maxOf(expectsUntil, context.now.saturatingPlus(duration))
+        rhythm.interrupt(expectsUntil)
         activate()
     }
 
@@ -59,16 +65,34 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
         postpone()
     }
 
-    /** Restarts the interval without a PING. One still leaves per active period, for its PONG's clock and marks. */
+    /** Restarts the interval without a PING. */
     fun skip(lastPingAt: Double) {
-        if (context.now < expectsUntil) return
-        val latest = roundUp(lastPingAt + minOf(ACTIVE_PERIOD.toDouble(), idle.interval))
-        at = maxOf(at, minOf(nextActive, latest))
+        if (context.now >= expectsUntil) at = postponed(nextActive, lastPingAt)
     }
 
     /** Sets the next PING one interval from now. */
     fun postpone() {
         at = if (isActive) minOf(nextActive, nextIdle) else nextIdle
+    }
+
+    /** One PING still leaves per active period, for its PONG's clock and marks. */
+    private fun postponed(until: Long, lastPingAt: Double): Long {
+        val latest = roundUp(lastPingAt + minOf(ACTIVE_PERIOD.toDouble(), idle.interval))
+        return maxOf(at, minOf(until, latest))
+    }
+
+    /** Counts a durable message as traffic, unless it belongs to a lone exchange. */
+    private fun recordMessage() {
+        if (isResting) {
+            if (context.now >= exchangeAt + ACTIVE_PERIOD) exchangeAt = context.now
+            if (context.now <= exchangeAt + EXCHANGE) return
+        }
+        prolong()
+    }
+
+    private fun prolong() {
+        trafficAt = context.now
+        activate()
     }
 
     private fun activate() {

@@ -138,7 +138,7 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
         for ((_, item) in own) uplink.returned(item)
         uplink.timestamps?.follow(frame.clock)
         inbox.putFrame(frame)
-        if (frame.entries.isEmpty()) liveness.pings.recordAnswer() else liveness.pings.recordMessage()
+        if (frame.entries.isEmpty()) liveness.pings.recordAnswer() else liveness.pings.recordReceived()
         itemsArrived(frame.entries.map { (_, item) -> item })
         return if (inbox.unacknowledged > welcome.windowEntries.toDouble() * WINDOW_EXCESS) "window exceeded" else null
     }

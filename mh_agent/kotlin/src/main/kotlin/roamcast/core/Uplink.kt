@@ -132,7 +132,7 @@ internal class Uplink(private val host: Host, private val welcome: Welcome) {
         }
         outbox.highestSent = maxOf(outbox.highestSent, number)
         context.send(entry.message.toFrame(number, entry.timestamp))
-        liveness.pings.recordMessage()
+        liveness.pings.recordSent()
         hasSent = true
     }
 

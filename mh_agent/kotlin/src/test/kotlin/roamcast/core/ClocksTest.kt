@@ -49,6 +49,28 @@ class ClocksTest {
     }
 
     @Test
+    fun `reports replace the pings between them, until the host asks something`() {
+        var number = 0L
+        fun pingsAfterMessage(seconds: Int): Int {
+            device.send()
+            device.storeUpTo(++number)
+            return (1..seconds).count {
+                device.pass(SECOND)
+                val isPinged = device.flush().any { it is Ping }
+                if (isPinged) device.receive(Pong(sent = -1, safe = 0, passed = emptyList(), device.wall))
+                isPinged
+            }
+        }
+        device.settings = Settings(240 * SECOND)
+        device.restart()
+        device.attach()
+        repeat(6) { pingsAfterMessage(10) }
+        assertEquals(3, (1..9).sumOf { pingsAfterMessage(10) })
+        pingsAfterMessage(2)
+        assertEquals(3, pingsAfterMessage(10))
+    }
+
+    @Test
     fun `a lifetime runs while the process does not`() {
         device.send(ttl = 60 * SECOND)
         device.wall += 45 * SECOND

@@ -1,0 +1,41 @@
+package roamcast.core
+
+import kotlin.math.abs
+
+/** An interval counts as fixed if it differs from the previous one by at most this fraction of itself. */
+private const val TOLERANCE = 8
+
+/**
+ * The recognition of reports: messages that a host sends at a fixed interval, and that nobody answers.
+ *
+ * The next report will test the link, so the pings before it can wait. Any other message may be a question, and a host
+ * that has asked or received something must notice a dead station within seconds. No message is therefore a report
+ * within [pause] after any other traffic.
+ */
+internal class Rhythm(private val pause: Long) {
+    /** The time at which the next report is overdue; 0 if none is expected. */
+    var nextBy = 0L
+        private set
+    private var sentAt = 0L
+    private var lastInterval = 0L
+    private var pausedUntil = 0L
+
+    /** Records a durable message of this host. The messages of one tick count as one. */
+    fun sent(now: Long) {
+        val interval = now - sentAt
+        if (interval == 0L) return
+        val slack = interval / TOLERANCE
+        when {
+            abs(interval - lastInterval) > slack -> interrupt(now)
+            now >= pausedUntil -> nextBy = now + interval + slack
+        }
+        sentAt = now
+        lastInterval = interval
+    }
+
+    /** Records other traffic, which lasts until this time. */
+    fun interrupt(until: Long) {
+        nextBy = 0
+        pausedUntil = maxOf(pausedUntil, until.saturatingPlus(pause))
+    }
+}

@@ -1,0 +1,37 @@
+/**
+ * The recognition of reports: messages that a host sends at a fixed interval, and that nobody answers.
+ *
+ * The next report will test the link, so the pings before it can wait. Any other message may be a question, and a host
+ * that has asked or received something must notice a dead station within seconds.
+ */
+
+/** An interval counts as fixed if it differs from the previous one by at most this fraction of itself. */
+const TOLERANCE = 8;
+
+export class Rhythm {
+  /** The time at which the next report is overdue; 0 if none is expected. */
+  nextBy = 0;
+  private sentAt = 0;
+  private interval = 0;
+  private pausedUntil = 0;
+
+  /** No message is a report within `pause` after any other traffic. */
+  constructor(private readonly pause: number) {}
+
+  /** Record a durable message of this host. The messages of one tick count as one. */
+  sent(now: number): void {
+    const interval = now - this.sentAt;
+    if (!interval) return;
+    const slack = Math.floor(interval / TOLERANCE);
+    if (Math.abs(interval - this.interval) > slack) this.interrupt(now);
+    else if (now >= this.pausedUntil) this.nextBy = now + interval + slack;
+    this.sentAt = now;
+    this.interval = interval;
+  }
+
+  /** Record other traffic, which lasts until this time. */
+  interrupt(until: number): void {
+    this.nextBy = 0;
+    this.pausedUntil = Math.max(this.pausedUntil, until + this.pause);
+  }
+}
