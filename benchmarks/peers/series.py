@@ -37,13 +37,13 @@ class Series:
         self._faults = total([])
         self._values: dict[str, list[float]] = {}
 
-    def warm_up(self) -> None:
-        """Run a short round that is not recorded.
+    def warm_up(self, count: int = 0) -> None:
+        """Run a round that is not recorded: of `count` messages, or a short one.
 
         Pipelined rounds that would take long, as with one sync per message on a slow disk, are then cut to whole
         windows, and at least two.
         """
-        figures = self._run(max(1, self._count // WARM_UP_DIVISOR))
+        figures = self._run(count or max(1, self._count // WARM_UP_DIVISOR))
         if self._case.kind == "stream":
             windows = int(ROUND_S * figures["rate"] / self._case.pairs / WINDOW)
             self._count = min(self._count, max(2, windows) * WINDOW)

@@ -8,8 +8,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from benchmarks.peers.cases import CASES, SYSTEMS, Case
 from benchmarks.peers.bodies import total
+from benchmarks.peers.cases import CASES, SYSTEMS, Case
 from benchmarks.peers.series import Series, with_medians
 from benchmarks.releases.versions import CURRENT, RELEASES, Contestant, JetStream, Version
 from benchmarks.rig.child import Json, ask_all
@@ -58,6 +58,8 @@ class Fleet:
     """Hosts that send in turn. Their pings depend on an unbroken rhythm, so each round starts its contestant anew."""
 
     case: Case
+    settle_s: float = 50
+    """The time in which agents leave the pings after attaching behind, and recognise that they only report."""
 
     @property
     def title(self) -> str:
@@ -80,13 +82,16 @@ class Fleet:
         }
 
     def _round(self, workdir: Path, contestant: Contestant) -> Json:
-        """Let every host send twice, and return the faults of both turns with the figures of the second."""
+        """Return the faults, and the figures after the agents' pings have settled."""
         with ExitStack() as stack:
             series = Series(self.case, contestant.deploy(stack, workdir, self.case, "batched"))
-            series.measure()
+            if isinstance(contestant, Version):
+                series.warm_up(round(self.settle_s * self.case.rate))
+            else:
+                series.warm_up()
             series.measure()
             result = series.finish()
-        return {**result, "figures": {name: each["rounds"][-1] for name, each in result["figures"].items()}}
+        return {**result, "figures": {name: each["median"] for name, each in result["figures"].items()}}
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,8 +134,8 @@ WORKLOADS: dict[str, Traffic | Fleet | Restart] = {
             "Three servers, 1,000 hosts that send every 10 s",
             "fleet",
             (),
-            1_000,
-            3,
+            3_000,
+            rounds=3,
             rate=100,
             replicated=True,
             hosts=1_000,
