@@ -68,6 +68,8 @@ NO_ROOM: Final = (
 )
 _QUIET: Final = frozenset({Uack, Fragment})
 """The frames that give readers nothing new."""
+_NEEDS_NO_SYNC: Final = frozenset({do.Receipt, do.Report, do.SendLive})
+_OFFLINE: Final = (Phase.OFF, Phase.ENDED)
 _WARNINGS: Final = ("bad-frame", "replaced", "state-lost", "ended", "deadline-capped")
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
@@ -230,16 +232,16 @@ class Driver:
                 self._ticking = True
                 self.core.begin(now := clock.now())
                 if submits:
-                    self._repair()
-                    self.require_saved()
+                    if self.state.error is not None:
+                        self._repair()
+                        self.require_saved()
                     if self.state.is_short and not self.state.has_room(size):
                         raise StateWriteError(NO_ROOM)
-                has_unconfirmed = submits and bool(self.core.session.outbox)
+                has_unconfirmed = submits and bool(self.core.session.outbox.entries)
                 result = call(self.core)
                 if effects := self.core.flush():
-                    waiting = len(self._todo)
-                    self._perform(effects, submits)
-                    may_leave = len(self._todo) > waiting and not (self._todo.needs_thread or self._todo.syncing)
+                    has_added = self._perform(effects, submits)
+                    may_leave = has_added and not (self._todo.needs_thread or self._todo.syncing)
                     if is_nested:
                         self._wake()
                     elif may_leave and not (submits and self._todo.hold(now, has_unconfirmed)):
@@ -253,24 +255,25 @@ class Driver:
                 self._wake()
             return result
 
-    def _perform(self, effects: list[do.AgentEffect], submits: bool = False, sync: bool = False) -> None:
-        """Save a tick's facts, apply its receipts and reports, and add its network effects to `_todo`."""
+    def _perform(self, effects: list[do.AgentEffect], submits: bool = False, sync: bool = False) -> bool:
+        """Save a tick's facts, and apply its receipts and reports. Return whether it has added effects to `_todo`."""
         defer = submits and self._deferred
         error = self._save(effects, sync or submits, defer)
         is_saved = self.state.error is None
         self._todo.sync_due |= defer and is_saved
+        has_added = False
         for effect in effects:
             if type(effect) is do.Save:
                 continue
-            if isinstance(effect, (do.SendUp, do.Connect, do.Disconnect)):
-                if is_saved or isinstance(effect, do.Disconnect):
-                    self._todo.add(effect)
-            elif isinstance(effect, do.Receipt):
+            if type(effect) is do.Receipt:
                 self._settle(effect)
-            elif isinstance(effect, do.Report):
+            elif type(effect) is do.Report:
                 self._report(effect)
+            elif is_saved or isinstance(effect, do.Disconnect):
+                self._todo.add(effect)
+                has_added = True
         if error is None:
-            return
+            return has_added
         facts = [fact for effect in effects if isinstance(effect, do.Save) for fact in effect.facts]
         withdrawn = [fact.number for fact in facts if submits and isinstance(fact, Queued)]
         if withdrawn:
@@ -280,6 +283,7 @@ class Driver:
         if submits:
             self._repair()  # the store may hold the withdrawn messages
             raise StateWriteError(f"the message was not sent: {_write_problem(error)}") from error
+        return True  # `_go_offline` has added a Disconnect
 
     def _send(self, count: int | None = None) -> None:
         """Pass `_todo`, or its first `count` effects, to the link. Report the live messages that it has dropped."""
@@ -389,9 +393,9 @@ class Driver:
         past = self.state.past
         try:
             for effect in effects:
-                if isinstance(effect, do.Save):
+                if type(effect) is do.Save:
                     self.state.save(effect.facts)
-                elif sync or not isinstance(effect, (do.Receipt, do.Report, do.SendLive)):
+                elif sync or type(effect) not in _NEEDS_NO_SYNC:
                     sync = True
                     break  # a Save comes first
             if (sync and not defer) or self.state.past != past or self.state.boot_is_unsynced:
@@ -542,7 +546,7 @@ class Driver:
     @property
     def is_offline(self) -> bool:
         """Whether the agent is suspended or has ended."""
-        return self.core.phase in (Phase.OFF, Phase.ENDED)
+        return self.core.phase in _OFFLINE
 
     def _next_wakeup(self) -> int:
         core, link = self.core.next_wakeup(), self._link.next_wakeup()

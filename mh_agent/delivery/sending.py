@@ -111,8 +111,11 @@ class Sender:
                     core.keys.add(one.digest, numbers)
                 accepted.append((one, numbers))
 
+        size = 0
+        for one in group:
+            size += sum(map(len, one.payloads))
         try:
-            self._driver.tick(queue, submits=True, size=sum([sum(map(len, one.payloads)) for one in group]))
+            self._driver.tick(queue, submits=True, size=size)
         except AgentClosed as error:
             for one in group:
                 if one.outcome is None:
@@ -143,12 +146,12 @@ class Sender:
     def new_receipts(self, numbers: range) -> list[Receipt]:
         """Count messages that were just queued, and return their receipts. The caller holds the lock."""
         self._submitted += len(numbers)
-        return [self._new_receipt(number) for number in numbers]
-
-    def _new_receipt(self, number: int) -> Receipt:
-        receipt = Receipt(self.wait_for_station, number, "pending", "", self._driver.key_of(number), self._driver.watch)
-        self._driver.receipts.add(receipt)
-        return receipt
+        driver, receipts = self._driver, []
+        for number in numbers:
+            receipt = Receipt(self.wait_for_station, number, "pending", "", driver.key_of(number), driver.watch)
+            driver.receipts.add(receipt)
+            receipts.append(receipt)
+        return receipts
 
     def flush_condition(self) -> Callable[[], bool]:
         """Return a test for whether the messages queued so far have left. It counts, because numbers can change."""

@@ -17,6 +17,7 @@ ATTACH: Final = 24 * SECOND
 """Five more round trips, for the handshake and HELLO."""
 ANSWER: Final = 3 * SECOND
 SLOWEST_BYTES_PER_SECOND: Final = 1_000
+_SEEKING: Final = (Phase.ATTACHING, Phase.PAUSED)
 
 
 class Linger:
@@ -37,7 +38,7 @@ class Linger:
 
     def observe(self, now: int) -> None:
         """Record the agent's phase and the outbox's progress."""
-        if self._core.phase in (Phase.ATTACHING, Phase.PAUSED):
+        if self._core.phase in _SEEKING:
             if self._attaching_since is None:
                 self._attaching_since = now
         elif self._attaching_since is not None:
@@ -45,8 +46,8 @@ class Linger:
             self._attaching_since = None
             self._contacted = False
             self._progress_at = now
-        if self._core.session.outbox.first_unacked != self._oldest:
-            self._oldest = self._core.session.outbox.first_unacked
+        if (oldest := self._core.session.outbox.first_unacked) != self._oldest:
+            self._oldest = oldest
             self._progress_at = now
 
     def deadline(self, started: int) -> int:

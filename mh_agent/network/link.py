@@ -212,7 +212,7 @@ class Link:
 
     def _decode(self, data: bytes, frames: list[DownFrame]) -> None:
         """Append the frame and, after a last fragment, the frame that it completes. Raises DecodeError."""
-        with contextlib.suppress(UnknownKind):  # of a newer minor version
+        try:
             frame = decode_down(data)
             frames.append(frame)
             if isinstance(frame, LinkOptions):
@@ -224,6 +224,8 @@ class Link:
                     raise DecodeError(0, str(error)) from error
                 if whole is not None:
                     frames.append(decode_down(whole))
+        except UnknownKind:  # of a newer minor version
+            pass
 
     def _send_live(self, effect: SendLive) -> None:
         if self._dealer is None:

@@ -45,7 +45,10 @@ class StateFile:
         self.path = path.absolute()  # the program may change its working directory
         self.reserve_bytes = RESERVE_BYTES
         """The size of a full reserve."""
+        self._name = str(self.path)
         self._file: int | None = None
+        self._identity: os.stat_result | None = None
+        """The last status of the open file, for its device and inode."""
         self._last_append = 0
         """Size of the last append, while a failed sync must remove it."""
         self._renamed = False
@@ -164,14 +167,20 @@ class StateFile:
     def _check_in_place(self) -> None:
         """Writes to a deleted file succeed and are lost, and its name may belong to another agent's state by now."""
         try:
-            is_in_place = self._file is None or os.path.samestat(os.fstat(self._file), self.path.stat())
+            is_in_place = self._file is None or self._is_open_file(self._file, os.stat(self._name))
         except OSError as error:  # another error proves nothing: the process may have dropped its privileges
             is_in_place = not isinstance(error, FileNotFoundError)
         if not is_in_place:
             raise StateDeleted(f"{self.path} was deleted or moved while in use; close the agent and open it again")
 
+    def _is_open_file(self, file: int, status: os.stat_result) -> bool:
+        if self._identity is not None and os.path.samestat(self._identity, status):
+            return True
+        self._identity = os.fstat(file)  # some file systems, such as FAT, can renumber an open file
+        return os.path.samestat(self._identity, status)
+
     def _close_file(self) -> None:
-        file, self._file = self._file, None
+        file, self._file, self._identity = self._file, None, None
         if file is not None:
             os.close(file)
 

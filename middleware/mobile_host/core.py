@@ -75,6 +75,8 @@ from roamcast.middleware.model.settings import SECOND
 TAKEN = "this host has attached with another state, which this one would replace"
 FINAL_CODES = ("version", "name", "gone", "revoked")
 """Codes of REFUSED after which no attempt can succeed."""
+_OPEN = Phase.OPEN  # reading a member of an enum is slow
+_CONNECTED = (Phase.OPEN, Phase.ATTACHING)
 
 
 class AgentCore:
@@ -147,6 +149,8 @@ class AgentCore:
         session = self._session
         before = self._now
         self._now = session.now = now
+        if now - before <= self._settings.freeze:
+            return
         due = self._attachment.next_deadline() if self._attachment.phase is Phase.ATTACHING else None
         if due is not None and now - max(before, due) > self._settings.freeze:
             self._slept_in_epoch = self._attachment.epoch
@@ -157,7 +161,7 @@ class AgentCore:
     def expire(self) -> None:
         """Run the timers that are due."""
         self._session.expire_unsent()
-        if self._attachment.phase is Phase.OPEN:
+        if self._attachment.phase is _OPEN:
             reason = self._session.run_timers()
             if reason is not None:
                 self._connection_over(reason)
@@ -167,8 +171,9 @@ class AgentCore:
 
     def next_deadline(self) -> int | None:
         """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
-        if self._attachment.phase is Phase.OPEN:
-            return min(self._session.liveness.next_deadline(), self._hurry.next_deadline())
+        if self._attachment.phase is _OPEN:
+            usual, hurried = self._session.liveness.next_deadline(), self._hurry.next_deadline()
+            return usual if usual < hurried else hurried
         deadline, expiry = self._attachment.next_deadline(), self._session.outbox.next_expiry
         if deadline is None:
             return None
@@ -177,9 +182,10 @@ class AgentCore:
     def next_wakeup(self) -> int | None:
         """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
         deadline = self.next_deadline()
-        if deadline is None or self._attachment.phase is not Phase.OPEN:
+        if deadline is None or self._attachment.phase is not _OPEN:
             return deadline
-        return min(deadline, self._session.liveness.next_status_change(self._now))
+        change = self._session.liveness.next_status_change(self._now)
+        return deadline if deadline < change else change
 
     def flush(self) -> list[AgentEffect]:
         """Close the tick and return its effects in order. At most one is a Save, and it comes first."""
@@ -445,7 +451,7 @@ class AgentCore:
     def receive(self, frame: DownFrame) -> None:
         """Process a frame from the current connection. Before WELCOME, only answers to HELLO have an effect."""
         attachment = self._attachment
-        if attachment.input_is_outdated or attachment.phase not in (Phase.ATTACHING, Phase.OPEN):
+        if attachment.input_is_outdated or attachment.phase not in _CONNECTED:
             return
         if attachment.phase is Phase.ATTACHING:
             attachment.frame_received()
@@ -487,7 +493,7 @@ class AgentCore:
                 self._receive_in_session(frame)
 
     def _receive_in_session(self, frame: SessionFrame) -> None:
-        if self._attachment.phase is not Phase.OPEN:
+        if self._attachment.phase is not _OPEN:
             return
         reason = self._session.receive(frame)
         if reason is not None:

@@ -7,7 +7,7 @@ application. `AgentCore.flush` returns at most one `Save`, and it comes first.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, final
 
 from roamcast.middleware.mobile_host.state import Fact
 from roamcast.middleware.model.host_frames import LiveData, UpFrame
@@ -16,6 +16,7 @@ from roamcast.middleware.model.rows import Kind, MessageId
 # ---- effects ----
 
 
+@final
 @dataclass(slots=True)
 class Save:
     """Append all facts to the agent's state in one atomic, durable step."""
@@ -68,6 +69,7 @@ class SendLive(SendUp):
     """The time from which its deadline counts. A driver that makes it wait shortens the deadline."""
 
 
+@final
 @dataclass(slots=True)
 class Receipt:
     """Report the outcome of an outgoing message to the application."""
@@ -94,6 +96,7 @@ class Receipt:
     """The text of a refusal, or the code of a drop."""
 
 
+@final
 @dataclass(slots=True)
 class Report:
     """Log an event. The docstring of `core.py` lists them."""
@@ -121,6 +124,7 @@ class ConnectionEvent:
 # Parked events are stored in the field order of these classes: only append fields.
 
 
+@final
 @dataclass(slots=True)
 class Delivered:
     """A message, a change of a subscription (SUB, UNSUB, NOSUB), or a host's presence (ONLINE, OFFLINE).
@@ -181,6 +185,7 @@ class SubscriptionEnded:
     """Empty for all subscriptions."""
 
 
+@final
 @dataclass(slots=True)
 class LiveDelivered:
     """A live message. It is never repeated, and needs no acknowledgement."""
@@ -197,6 +202,7 @@ class LiveDelivered:
     body: bytes
 
 
+@final
 @dataclass(slots=True)
 class Ended:
     """The end of the stream, which every later `take` returns again."""

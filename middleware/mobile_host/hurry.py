@@ -59,11 +59,16 @@ class Hurry:
 
     def next_deadline(self) -> int:
         """Return when to call `run_timers`; NEVER if no timer is running."""
-        return self._session.now if self._is_answered else min(self._ping_at, self._dial_at)
+        now = self._session.now
+        if now > self._until and not self._has_spares:
+            return self._ping_at
+        return now if self._is_answered else min(self._ping_at, self._dial_at)
 
     def run_timers(self) -> None:
         """Close needless spares, test the session, and dial a spare if that is due."""
         session = self._session
+        if session.now < self.next_deadline():
+            return
         if self._is_answered:
             self._has_spares = False
             if session.is_open:

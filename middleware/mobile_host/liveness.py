@@ -343,6 +343,11 @@ class Liveness:
         self._backoff = 0
 
     @property
+    def awaits_answer(self) -> bool:
+        """Whether a PING, DATA or LEAVE is unanswered, so that a timeout is running."""
+        return self._ping_since != NEVER or self._data_since != NEVER or self._leave_since != NEVER
+
+    @property
     def awaits_pong(self) -> bool:
         """Whether a PING is unanswered."""
         return self._ping_since != NEVER
@@ -371,7 +376,7 @@ class Liveness:
 
     def overdue(self, now: int) -> str | None:
         """Return why the session is over, or None."""
-        if self._silent_since == NEVER or now < self._over_at:
+        if not self.awaits_answer or now < self._over_at:
             return None
         ping_by = self._ping_by + self.delay.allowance + self._backoff
         if self._is_probing and self.awaits_pong:
@@ -380,7 +385,7 @@ class Liveness:
 
     def next_deadline(self) -> int:
         """Return when the next timer is due."""
-        if self._silent_since == NEVER:  # no answer is outstanding
+        if not self.awaits_answer:
             return min(self._next_ping, self.ack_at)
         return min(self._over_at, self._next_ping, self.ack_at)
 
@@ -407,7 +412,7 @@ class Liveness:
     def _is_probing(self) -> bool:
         """Whether outstanding DATA has the shorter timeout, because no PONG has shown that the station is alive."""
         is_unanswered = self._data_since != NEVER and not self._ponged_since_progress
-        return is_unanswered and self._silence_timeout < self._settings.answer_timeout
+        return is_unanswered and self.has_token and self._silence_timeout < self._settings.answer_timeout
 
     @property
     def _next_ping(self) -> int:
@@ -427,7 +432,7 @@ class Liveness:
 
     @property
     def _stalled_at(self) -> int:
-        if self._silent_since == NEVER:
+        if not self.awaits_answer:
             return NEVER
         settings = self._settings
         late = min(self._silent_since + settings.stall_notice, self._uplink_since + settings.answer_timeout)
@@ -436,11 +441,12 @@ class Liveness:
     @property
     def _over_at(self) -> int:
         answer_by = min(self._data_since, self._leave_since) + self._settings.answer_timeout
-        answer_by = min(answer_by, self._ping_by)
-        if self._is_probing and self.awaits_pong:
-            # A PING that left late, because the process was not running, still gets time for its answer.
-            timeout = self._silence_timeout
-            answer_by = min(answer_by, max(self._data_since + timeout, self._ping_since + timeout // 2))
+        if self.awaits_pong:
+            answer_by = min(answer_by, self._ping_by)
+            if self._is_probing:
+                # A PING that left late, because the process was not running, still gets time for its answer.
+                timeout = self._silence_timeout
+                answer_by = min(answer_by, max(self._data_since + timeout, self._ping_since + timeout // 2))
         return max(answer_by + self.delay.allowance + self._backoff, self.wait_until)
 
     def _extend(self, now: int, by: int) -> None:

@@ -23,6 +23,9 @@ from roamcast.middleware.model.host_frames import EXPIRED, STORED_MAX
 from roamcast.middleware.model.payloads import counted_size, has_properties
 from roamcast.middleware.model.rows import Kind
 
+_MAIL = Kind.MAIL  # reading a member of an enum is slow
+_WITHOUT_TOPIC = (Kind.BROADCAST, Kind.MAIL)
+
 
 @dataclass(slots=True)
 class OutEntry:
@@ -92,22 +95,22 @@ class Outbox:
         Raises:
             OutboxFull, MessageTooLarge, BadAddressee, TypeError: no number was used.
         """
-        largest = max(bodies, key=counted_size, default=b"")
-        if len(bodies) > 1 and (size := counted_size(largest)) > (limit := self.message_bytes_max):
+        count, size, limit = len(bodies), sum(map(len, bodies)), self.message_bytes_max
+        largest = max(bodies, key=counted_size) if size > limit else b""  # otherwise none can be too large
+        if count > 1 and counted_size(largest) > limit:
             message = f"bodies[{bodies.index(largest)}] is {_size_of(largest)}; the limit is {limit}"
-            raise MessageTooLarge(message, size=size, limit=limit)
-        self.check(to, largest, kind, self.message_bytes_max)
-        size = sum(map(len, bodies))
-        if bodies:
-            self._require_room(len(bodies), size)
-        numbers = range(self.highest + 1, self.highest + 1 + len(bodies))
-        kind = 0 if kind == Kind.MAIL else kind
+            raise MessageTooLarge(message, size=counted_size(largest), limit=limit)
+        self.check(to, largest, kind, limit)
+        if count:
+            self._require_room(count, size)
+        numbers = range(self.highest + 1, self.highest + 1 + count)
+        kind = 0 if kind == _MAIL else kind
         for number, body in enumerate(bodies, numbers.start):
             self.entries[number] = OutEntry(to, body, cursor, kind)
         if lifetime is not None:
             self.lifetimes.update(dict.fromkeys(numbers, lifetime))
             self.next_expiry = lifetime.end if self.next_expiry is None else min(self.next_expiry, lifetime.end)
-        self.highest += len(bodies)
+        self.highest += count
         if kind in CHANGE_KINDS:
             self.last_change = self.highest
         self._size += size
@@ -150,7 +153,7 @@ class Outbox:
 
     def check(self, to: str | None, body: bytes, kind: int, body_bytes_max: int) -> None:
         """Validate a message. Raises MessageTooLarge, BadAddressee, TypeError."""
-        is_topic = kind not in (Kind.BROADCAST, Kind.MAIL)
+        is_topic = kind not in _WITHOUT_TOPIC
         if to is not None and not isinstance(to, str):
             raise TypeError(f"the name of a {'topic' if is_topic else 'host'} must be a str, not {type(to).__name__}")
         if to is None and kind == Kind.RETAINED:
@@ -193,8 +196,9 @@ class Outbox:
                 self.lifetimes.pop(number, None)
             if number not in absent:
                 self.unreplicated[number] = None
-        for number in list(islice(self.unreplicated, max(0, len(self.unreplicated) - STORED_MAX))):
-            del self.unreplicated[number]
+        if (excess := len(self.unreplicated) - STORED_MAX) > 0:
+            for number in list(islice(self.unreplicated, excess)):
+                del self.unreplicated[number]
         return removed
 
     def replicated(self, upto: int) -> None:

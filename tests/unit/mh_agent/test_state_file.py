@@ -116,6 +116,24 @@ def test_a_send_to_a_deleted_state_fails(make_agent, path):
         agent.send("bob", b"not durable")
 
 
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_a_sync_fails_once_another_file_has_taken_the_name(path, is_compacted):
+    log = open_log(path)
+    log.save(FACTS)
+    log.sync()
+    other = path.with_name("other")
+    if is_compacted:  # the other file is the one that the log had open before
+        os.link(path, other)
+        log.compact()
+    else:
+        shutil.copy(path, other)
+    os.replace(other, path)
+    log.save((Queued(2, None, b"b"),))
+    with pytest.raises(StateError, match="while in use"):
+        log.sync()
+    log.close()
+
+
 @pytest.mark.parametrize("is_suspended", [False, True])
 def test_closing_neither_fails_on_a_deleted_state_nor_restores_it(loaded, path, is_suspended):
     agent = loaded(state=path)
