@@ -269,11 +269,11 @@ _ENDED_REASON = "any messages that had not yet arrived are discarded"
 def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable[[int], None]) -> Event:
     """Convert a delivery of the core to an event, whose `ack` calls `acknowledge` with the delivery's token."""
     token = delivery.token
-    if isinstance(delivery, LiveDelivered):
+    if type(delivery) is LiveDelivered:
         mail = delivery.kind is _MAIL
         live = Live(acknowledge, token, delivery.sender, delivery.body, mail, delivery.topic or None, delivery.id)
         return live if is_bare(live.body) else _unpacked(live)
-    if not isinstance(delivery, Delivered):
+    if type(delivery) is not Delivered:
         if isinstance(delivery, effects.SubscriptionEnded):
             return Subscription(acknowledge, token, delivery.topic, "ended", _ENDED_REASON)
         return (Discontinuity if isinstance(delivery, effects.Discontinuity) else StateLost)(acknowledge, token)

@@ -142,7 +142,7 @@ class Acknowledgements:
         if entry is not None and entry.reader is not None:
             self._finish(entry.reader, entry.delivery)
         elif entry is not None:
-            self._mark_finished(token)
+            self._mark_finished(deque([entry]), entry.delivery)
 
     def overtake_all(self) -> None:
         """Let `advance` pass every event, because the agent itself has finished later ones."""
@@ -187,12 +187,12 @@ class Acknowledgements:
                 parking.release(finished)
         self._just_finished.clear()
         token = None
-        while self._tokens and self._tokens[0] <= self._newest_finished:
-            overtaken = self._unfinished.get(self._tokens[0])
-            if overtaken is not None and not parking.park(overtaken.content):
+        tokens, unfinished = self._tokens, self._unfinished
+        while tokens and tokens[0] <= self._newest_finished:
+            if tokens[0] in unfinished and not parking.park(unfinished[tokens[0]].content):
                 self._blocked_since = self._blocked_since or clock.now()
                 break
-            token = self._tokens.popleft()
+            token = tokens.popleft()
             self._blocked_since = None
             self._warned = False
         return token
@@ -209,17 +209,19 @@ class Acknowledgements:
     def _finish(self, reader: Reader, last_delivery: int) -> None:
         if RETURNED_READERS in self._held and reader is not RETURNED_READERS and reader.outcome() is Outcome.RETURNED:
             self._finish(RETURNED_READERS, last_delivery)
-        held = self._held.get(reader)
-        while held and held[0].delivery <= last_delivery:
-            self._mark_finished(held.popleft().token)
-        if not held:
-            self._held.pop(reader, None)
+        if (held := self._held.get(reader)) is not None:
+            self._mark_finished(held, last_delivery)
+            if not held:
+                del self._held[reader]
 
-    def _mark_finished(self, token: int) -> None:
-        del self._unfinished[token]
-        self._just_finished.append(token)
-        if token > self._newest_finished:
-            self._newest_finished = token
+    def _mark_finished(self, entries: deque[_Entry], last_delivery: int) -> None:
+        """Remove the leading entries up to `last_delivery`, and finish their events."""
+        while entries and entries[0].delivery <= last_delivery:
+            token = entries.popleft().token
+            del self._unfinished[token]
+            self._just_finished.append(token)
+            if token > self._newest_finished:
+                self._newest_finished = token
 
     def _abandon(self, entry: _Entry) -> None:
         entry.reader = None

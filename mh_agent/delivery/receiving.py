@@ -69,12 +69,12 @@ class Receiver:
             durable.redelivered = redelivered
         for _ in range(limit - len(events)):
             delivery = core.take()
-            if delivery is None or isinstance(delivery, do.Ended):
+            if delivery is None or type(delivery) is do.Ended:
                 if not events and core.session.inbox.holds_skipped:  # they could fill the window
                     acks.overtake_all()
                     self._advance(core)
                 return events, delivery
-            if isinstance(delivery, do.LiveDelivered):
+            if type(delivery) is do.LiveDelivered:
                 events.append(event_of(delivery, functools.partial(self._acknowledge_live, request, durable)))
             else:
                 redelivered = core.redelivery.check(delivery)
@@ -85,6 +85,11 @@ class Receiver:
 
     def _without_expired(self, events: list[Event], request: Request) -> list[Event]:
         """Skip the messages that have expired since the core checked them, which was before the tick's write."""
+        for event in events:
+            if type(event) is Message and event.expires_at:
+                break
+        else:
+            return events
         current: list[Event] = []
         durable: Event | None = None
         for event in events:

@@ -385,7 +385,8 @@ class Inbox:
         entry.pos = pos
         entry.last_epoch = self.last_epoch
         self._queue.append(entry)
-        self.resume.received(pos, entry)
+        if self.resume.is_granted:
+            self.resume.received(pos, entry)
 
     def put_retained(self, item: Item, own: bool) -> None:
         """Add the retained message of the SUB that was added last."""
@@ -583,13 +584,14 @@ class Inbox:
 
     def advance(self) -> None:
         """Move the cursor past the acknowledged entries at the head of the queue, unless it is frozen."""
-        queue = self._queue
+        queue, seen = self._queue, self.seen
         while queue and queue[0].settled and not self.frozen:
             entry = queue.popleft()
             self.unreported += 1
             self.unreported_bytes += entry.size
-            if self.seen:  # without a station's starting point, earlier messages are unknown
-                self._raise_seen_entry(entry.slot, entry.n)
+            # Without a station's starting point, earlier messages are unknown.
+            if seen and entry.n > seen.get(entry.slot, -1):
+                seen[entry.slot] = self.seen_changes[entry.slot] = entry.n
             if entry.late:
                 self._forget(entry)
         self._advance_token()
@@ -610,11 +612,8 @@ class Inbox:
     def raise_seen(self, passed: Iterable[tuple[int, int]]) -> None:
         """Raise `seen`: a station reports that nothing up to each (slot, n) is pending for this host."""
         for slot, n in passed:
-            self._raise_seen_entry(slot, n)
-
-    def _raise_seen_entry(self, slot: int, n: int) -> None:
-        if n > self.seen.get(slot, -1):
-            self.seen[slot] = self.seen_changes[slot] = n
+            if n > self.seen.get(slot, -1):
+                self.seen[slot] = self.seen_changes[slot] = n
 
     def _ack_late(self, entry: Entry) -> None:
         entry.late = True

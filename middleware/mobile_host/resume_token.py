@@ -46,23 +46,20 @@ class TokenTracker:
 
     def __init__(self, stored: Token) -> None:
         self.is_valid = bool(stored.acked)
+        self.is_granted = False
+        """Whether the current session's frames carry vectors."""
         self.acked_sub = stored.acked_sub
         """See `Token`."""
         self._acked = self._given = stored.acked
         self._past = stored.past
         self._saved = stored
         self._reported: Vector = ()
-        self._received: list[int] | None = None
-        """The vector at the last position received; None unless the session has a grant."""
+        self._received: list[int] = []
+        """The vector at the last position received, while `is_granted`."""
         self._marks: deque[_Mark] = deque()
         """The points that are not acknowledged, in order of delivery, also from earlier sessions."""
         self._skipped: deque[tuple[int, int, int]] = deque()
         self._marks_before_frame = 0
-
-    @property
-    def is_granted(self) -> bool:
-        """Whether the current session's frames carry vectors."""
-        return self._received is not None
 
     # ---- sessions ----
 
@@ -73,6 +70,7 @@ class TokenTracker:
             self._acked = self._given = self._past = ()
             self._marks.clear()
             return
+        self.is_granted = True
         self._received = list(grant.base)
         self._past = raised(self._past, grant.past)
         if at in (-1, JOINED_AT):  # no spool comes first
@@ -80,7 +78,7 @@ class TokenTracker:
 
     def close(self) -> None:
         """End the session: forget the entries that have not been delivered, and note where the next one starts."""
-        self._received = None
+        self.is_granted = False
         if not self.is_valid:
             self._acked = ()
             self._marks.clear()
@@ -105,14 +103,14 @@ class TokenTracker:
         self._marks_before_frame = len(self._marks)
 
     def received(self, position: int, stream_entry: StreamEntry) -> None:
-        """Add the frame's next entry. One at a negative position is replayed, and has no vector of its own."""
-        if self._received is not None and position >= 0:
+        """Add the frame's next entry, while `is_granted`. One at a negative position is replayed, and has no vector."""
+        if position >= 0:
             self._raise(self._received, stream_entry.slot, stream_entry.n)
             self._marks.append(_Mark(position, self._vector_at(self._received, position), stream_entry))
 
     def end_frame(self, last: int) -> None:
         """End a frame whose positions extend to `last`."""
-        if self._received is None or last < -1:
+        if not self.is_granted or last < -1:
             return
         vector = self._vector_at(self._received, last)
         extends_last = self.is_valid and bool(self._marks) and self._marks[-1].entry is None

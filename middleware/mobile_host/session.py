@@ -333,9 +333,7 @@ class Session:
             self._timestamps.follow(frame.clock)
         before = frame.prev
         sub = None  # the previous entry, if it is a SUB: its retained message may follow at the same position
-        size = FRAME_OVERHEAD
         for pos, item in frame.entries:
-            size += ITEM_OVERHEAD + len(item.sender) + len(item.topic) + len(item.body)
             own = item.sender == self._name and self._is_own(item)
             if pos == before and sub is not None:
                 if item.kind not in VALUE_KINDS or item.topic != sub.topic:
@@ -358,13 +356,19 @@ class Session:
         inbox.position = frame.last
         inbox.resume.end_frame(frame.last)
         inbox.advance()
-        self.liveness.received(self.now, size)
+        self._extend_timeouts(frame.entries)
         (self.liveness.record_received if frame.entries else self.liveness.record_answer)(self.now)
         self.idle_pongs = 0
         self._check_clock(frame.entries)
         if inbox.unacknowledged > self._window * self._settings.window_excess:
             return "window exceeded"
         return None
+
+    def _extend_timeouts(self, entries: Iterable[tuple[int, Item]]) -> None:
+        """Allow for the time for which a frame with these entries has occupied the downlink."""
+        if self.liveness.awaits_answer:
+            sizes = [ITEM_OVERHEAD + len(item.sender) + len(item.topic) + len(item.body) for _, item in entries]
+            self.liveness.received(self.now, FRAME_OVERHEAD + sum(sizes))
 
     def _check_clock(self, entries: Iterable[tuple[int, Item]]) -> None:
         """Ask for the station's clock if it has sent the body of a message that has expired by the estimate."""
@@ -379,12 +383,10 @@ class Session:
         """Buffer some of a wildcard's retained messages. Return why the session is over, or None."""
         if not self.inbox.pages.accepts(frame.page):
             return "frame lost"
-        items = [item for _, item in frame.entries]
-        if any(item.kind not in VALUE_KINDS for item in items):
+        if any(item.kind not in VALUE_KINDS for _, item in frame.entries):
             return "bad frame"
         self.inbox.put_page(((owner, item, self._is_own(item)) for owner, item in frame.entries), frame.is_last)
-        size = sum(ITEM_OVERHEAD + len(item.sender) + len(item.topic) + len(item.body) for item in items)
-        self.liveness.received(self.now, FRAME_OVERHEAD + size)
+        self._extend_timeouts(frame.entries)
         self.liveness.record_traffic(self.now)
         self.idle_pongs = 0
         self._check_clock(frame.entries)
@@ -448,11 +450,11 @@ class Session:
         """Record that the station has stored the messages up to `last_number`, which has the id `last_id`."""
         if self._stored(last_number, last_id):
             self._effects.save_lazily(OutboxTrimmed(last_number))
-            self.liveness.progress(self.now, bool(self.outbox))
+            self.liveness.progress(self.now, bool(self.outbox.entries))
 
     def _stored(self, last_number: int, last_id: tuple[int, int] | None, absent: Container[int] = ()) -> bool:
         """Remove the messages up to `last_number` and emit their receipts. Return whether there were any."""
-        before = len(self.outbox)
+        before = len(self.outbox.entries)
         removed = self.outbox.stored(last_number, absent)
         for number in removed:
             if (refusal := self._rejected.pop(number, None)) is not None:
@@ -461,7 +463,7 @@ class Session:
                 self.outcomes.fail(Receipt(number, "unknown"))
             else:
                 self._effects.emit(Receipt(number, "stored", last_id if number == last_number else None))
-        return len(self.outbox) < before
+        return len(self.outbox.entries) < before
 
     def _lose(self, absent: Sequence[int], absent_from: int = 0) -> None:
         """Emit `lost` receipts for the stored messages in `absent`, which no remaining station has."""
@@ -479,7 +481,9 @@ class Session:
         """Queue messages and, in an open session, send them. See `AgentCore.submit_many`."""
         numbers = self.outbox.extend(to, payloads, self.inbox.delivered_position, kind, lifetime)
         entries = self.outbox.entries
-        self._effects.save(*[Queued(n, to, entries[n].body, self.is_open, entries[n].kind) for n in numbers])
+        for number in numbers:
+            entry = entries[number]
+            self._effects.save(Queued(number, to, entry.body, self.is_open, entry.kind))
         if lifetime is not None and numbers:
             self._effects.save(Expiring(numbers[0], numbers[-1], lifetime))
         if self.is_open and numbers:
@@ -552,7 +556,7 @@ class Session:
         return Receipt(number, "sent")
 
     def _cannot_carry(self, payload: bytes) -> bool:
-        return has_properties(payload) and not (self.options is not None and self.options.properties)
+        return (self.options is None or not self.options.properties) and has_properties(payload)
 
     def _uplink_congested(self) -> bool:
         return self._live_uplink.congested(self.now, self.liveness.delay.shortest_round_trip) or self.liveness.stalled(
