@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 BUDGETS: dict[str, dict[str, float]] = {
-    "station: a lone message": {"calls": 1162, "statements": 6, "syncs": 1},
-    "sender: a lone message": {"calls": 504, "syncs": 1},
-    "receiver: a lone message": {"calls": 569, "syncs": 1},
-    "station: a batch of 20": {"calls": 4392, "statements": 25, "syncs": 1},
-    "sender: a batch of 20": {"calls": 1815, "syncs": 1},
-    "receiver: a batch of 20": {"calls": 2007, "syncs": 1},
+    "station: a lone message": {"calls": 944, "statements": 6, "syncs": 1},
+    "sender: a lone message": {"calls": 435, "syncs": 1},
+    "receiver: a lone message": {"calls": 504, "syncs": 1},
+    "station: a batch of 20": {"calls": 4229, "statements": 25, "syncs": 1},
+    "sender: a batch of 20": {"calls": 1575, "syncs": 1},
+    "receiver: a batch of 20": {"calls": 1695, "syncs": 1},
     "three stations: a message, at its origin": {"calls": 1731, "statements": 11, "syncs": 2},
     "three stations: a message, at a peer with its recipient": {"calls": 849, "statements": 6, "syncs": 1},
     "three stations: a message, at the other peer": {"calls": 731, "statements": 6, "syncs": 1},
