@@ -15,6 +15,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -147,10 +148,11 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--prepared", type=Path, metavar="DIR", help="with --deployment: keep the enrolled hosts here for later runs"
     )
+    parser.add_argument("--rates-only", action="store_true", help="with --deployment: leave out the operations")
     peer_options.add_arguments(parser, modes)
     args = parser.parse_args(arguments)
-    if args.prepared and not args.deployment:
-        parser.error("--prepared needs --deployment")
+    if (args.prepared or args.rates_only) and not args.deployment:
+        parser.error(f"{'--prepared' if args.prepared else '--rates-only'} needs --deployment")
     if args.prepared and args.prepared.exists() and not (args.prepared / FLEET_FILE).is_file():
         parser.error(f"--prepared: {args.prepared} exists, but no run has prepared it; name a new directory")
     peer_options.check_arguments(parser, args)
@@ -241,7 +243,7 @@ def select_benchmark(args: argparse.Namespace) -> tuple[Measure, Callable[[Json]
         from benchmarks.deployment import tables as deployment_tables
         from benchmarks.deployment import verdicts
 
-        size = deployment.QUICK if args.quick else deployment.FULL
+        size = replace(deployment.QUICK if args.quick else deployment.FULL, has_operations=not args.rates_only)
         return (
             lambda workdir, plan: deployment.measure(workdir, plan, size, args.prepared),
             deployment_tables.report,

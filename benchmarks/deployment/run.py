@@ -35,6 +35,7 @@ class Workload:
     step_s: float
     aftermath_s: float
     """The time for which traffic continues after an operation, so that its late effects count."""
+    has_operations: bool = True
 
 
 FULL = Workload(100_000, 3_000, (100, 300, 600, 1_000, 1_500, 2_000, 3_000, 4_000, 6_000), 10.0, 3.0)
@@ -77,7 +78,7 @@ def _measure_stations(site: Site, plan: Plan, workload: Workload) -> Json:
     steady = partial(_followed_by, workload.step_s, lambda site: {})
     rates = _climb("Roamcast", plan, workload, lambda rate: site.measure(rate, steady))
     operations = {}
-    for name, operation in OPERATIONS.items():
+    for name, operation in OPERATIONS.items() if workload.has_operations else ():
         operations[name] = site.measure(workload.rates[0], partial(_followed_by, workload.aftermath_s, operation))
         plan.progress(f"{name}: {listed(operations[name])}")
     checks = site.check()

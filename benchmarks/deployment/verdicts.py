@@ -37,10 +37,11 @@ def longest_pauses(results: Json) -> dict[str, float]:
 
 def passed(results: Json) -> bool:
     """Return whether the inbox is right, and no running station was or could have been taken for dead."""
+    join = results["operations"].get("join")
     return not (
         any(results["faults"].values())
         or results["isolations"]
         or any(phase["abandoned"] for phase in phases(results))
         or any(seconds >= PAUSE_S_MAX for seconds in longest_pauses(results).values())
-        or results["operations"]["join"]["results"]["pause_until_ready_s"] >= PAUSE_S_MAX
+        or (join is not None and join["results"]["pause_until_ready_s"] >= PAUSE_S_MAX)
     )
