@@ -70,6 +70,8 @@ class Arrival:
             self.reset(attempt)
             return Outcome.ANSWERED
         delivered = station.registry.delivered.get(attempt.host_id, 0)
+        if delivered < min(attempt.hello.first_unacked - 1, station.registry.accepted(attempt.host_id)):
+            return Outcome.WAITING  # a crash has followed a UACK, and WELCOME must not confirm less than that did
         if attempt.alone and (delivered < attempt.hello.first_unacked - 1 or (is_new and not self._may_join(attempt))):
             return Outcome.WAITING
         order = attempt.state.order if attempt.state is not None else 0

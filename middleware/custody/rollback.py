@@ -1,8 +1,8 @@
 """Evidence, in a host's HELLO, that this station's store is an old copy (docs/internals/restore.md).
 
-A station commits a session before its WELCOME, and an entry before any host learns of it. An honest host that names a
-later state of this station therefore got it from a store that no longer exists. A faulty host can name anything, so a
-*claim* stops the station only with support:
+A station commits a session before its WELCOME, and an entry or a position before any host learns of it. An honest host
+that names a later state of this station therefore got it from a store that no longer exists. A faulty host can name
+anything, so a *claim* stops the station only with support:
 
 - a *proof*, which is the end of the log as this station once stated it to that host, with a MAC;
 - or a store file that was copied into place, unless a peer vouches for it and holds a second copy of its entries.

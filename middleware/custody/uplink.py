@@ -4,7 +4,8 @@ A message with the next sequence number always becomes a log entry, even if it i
 in the host's stream, and a replay gives the same answer.
 
 With two copies, an entry is delivered in a later tick than it was stored: the one that learns of its second copy. The
-message is safe by then, and that tick's commit only adds its position, so the UACK goes ahead of the commit.
+message is safe by then, and that tick's commit only adds its position, so the UACK goes ahead of the commit. That
+of a subscription does not. After a crash, a message that was published after the receipt could get an earlier position.
 """
 
 from __future__ import annotations
@@ -129,8 +130,8 @@ class Uplink:
         self.quotas = quotas
         self._uack: dict[Channel, Record] = {}
         """The channels that get a UACK at the end of this tick, if they then still have a session of that stay."""
-        self._copied: dict[Channel, int] = {}
-        """Among those, the sequence number of each message that two stations had stored before this tick."""
+        self._early: dict[Channel, int] = {}
+        """By channel, the last sequence number delivered in this tick; 0 if any confirmation must await the commit."""
         self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._owe_uack)
         self._progress: dict[Channel, None] = {}
         """Channels that get a PROGRESS at the end of this tick."""
@@ -225,8 +226,13 @@ class Uplink:
             if session.host_id[1] == row.incarnation:
                 session.last_id = (row.slot, row.n)
                 self._owe_uack(session)
-                if row.slot == self.station.own and self.station.fifo.has_two_copies(row.n):
-                    self._copied[session.channel] = row.number
+                is_early = self._early.get(session.channel) != 0 and self._is_safe(row)
+                self._early[session.channel] = row.number if is_early else 0
+
+    def _is_safe(self, row: Row) -> bool:
+        """Return whether the receipt for an entry that has just been delivered holds even if this tick is lost."""
+        station = self.station
+        return row.slot == station.own and row.kind not in SUBSCRIPTION_KINDS and station.fifo.has_two_copies(row.n)
 
     def _owe_uack(self, session: HostSession) -> None:
         self._uack[session.channel] = session.record
@@ -261,16 +267,17 @@ class Uplink:
 
     def _send_uacks(self) -> None:
         station = self.station
-        copied, self._copied = self._copied, {}
-        if copied:
+        early = {channel: number for channel, number in self._early.items() if number}
+        self._early.clear()
+        if early:
             for effect in station.out:
                 if type(effect) is SendHost:  # a UACK must not overtake a WELCOME or a WAIT
-                    copied.pop(effect.channel, None)
+                    early.pop(effect.channel, None)
         first: list[Effect] = []
         for channel, record in self._uack.items():
             if (session := station.channels.get(channel)) is not None and session.record is record:
                 last_number = station.registry.delivered.get(session.host_id, 0)
-                is_first = copied.get(channel) == last_number
+                is_first = early.get(channel) == last_number
                 proof = self.sessions.evidence.proof(session, precedes_commit=is_first)
                 uack = SendHost(channel, Uack(session.epoch, last_number, *session.last_id, proof))
                 (first if is_first else station.out).append(uack)

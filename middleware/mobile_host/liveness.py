@@ -5,19 +5,18 @@ interval. At most one is outstanding. The session ends when a PING, DATA or LEAV
 plus the measured delay of the link.
 
 A *lone exchange*, a few messages after a quiet `active_period`, causes no PING, which would keep a phone's radio awake.
-DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. A host that
-only sends reports (`rhythm`) waits for the next one instead of pinging. Only a PONG carries the station's clock and the
-safe marks, so a PING still leaves once per `active_period`. These rules apply only while the timers have their
-defaults.
+DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. Only a PONG
+carries the station's clock and the safe marks, so a PING still leaves once per `active_period`. Both rules apply only
+while the timers have their defaults.
 
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
 at the slowest rate: an occasional message must not hide a dead uplink. No timeout runs for `wait_grace` after a WAIT.
 
 A host with a resume token can continue at another station, so it gives up on a silent one sooner, unless the
-application has set the timers. It keeps pinging for `active_period` after traffic, and pings early when DATA is
-unanswered. A station that answers that PING has the whole `answer_timeout` for the DATA, because it may be waiting for
-a second copy.
+application has set the timers. It keeps pinging for `active_period` after traffic, except between reports (`rhythm`),
+and pings early when DATA is unanswered. A station that answers that PING has the whole `answer_timeout` for the DATA,
+because it may be waiting for a second copy.
 
 All times are monotonic microseconds.
 """
@@ -229,7 +228,7 @@ class Liveness:
 
     def record_sent(self, now: int) -> None:
         """Record a durable message of this host."""
-        if self._may_rest:
+        if self._may_rest and self.has_token:
             self._rhythm.sent(now)
         self._record_message(now)
 

@@ -206,8 +206,8 @@ class StationCore:
         """Whether the tick's frames have left nothing for `expire` that `next_deadline` would not report.
 
         A driver may then omit `expire`, provided that no deadline has passed and the tick has had no input but
-        `receive_host` and `receive_peer`. Nor have these frames changed the view, or what the core needs from the
-        configuration.
+        `receive_host` and `receive_peer`. A routine tick has also left the view unchanged, and has found no denial
+        that the driver must check.
         """
         view, denials = self.station.view, self.subscriptions.denials
         is_steady = view is self._routine_view and view.serving and not view.retiring

@@ -79,23 +79,29 @@ for (const isSleep of [false, true]) {
   });
 }
 
-test("reports replace the pings between them, until the host asks something", async (t) => {
-  const { agent, socket, time } = await idle(t);
-  const pingsAfter = async (seconds: number) => {
+test("with a token, reports replace the pings between them until the host asks something", async (t) => {
+  const time = new Time(t);
+  const { agent, platform } = await attached(t);
+  agent.networkChanged();
+  await settle();
+  const { socket } = platform;
+  await socket.welcome(-1, [[0, 0], [0, 0], 0]);
+  const pingsAfterMessage = async (seconds: number) => {
     const { number } = await agent.send("bob", "x");
     await socket.say([UACK, agent.status.epoch, number, 1, number]);
     const before = sent(socket, PING).length;
-    const passed = await time.pass(seconds, () => sent(socket, PING).length > before);
-    if (sent(socket, PING).length > before) await socket.say(pong(0));
-    await time.pass(seconds - passed);
+    for (let answered = before, second = 0; second < seconds; second++) {
+      await time.pass(1);
+      for (; answered < sent(socket, PING).length; answered++) await socket.say([11, -1, 0, []]);
+    }
     return sent(socket, PING).length - before;
   };
-  for (let report = 0; report < 6; report++) await pingsAfter(10);
+  for (let report = 0; report < 6; report++) await pingsAfterMessage(10);
   let pings = 0;
-  for (let report = 0; report < 9; report++) pings += await pingsAfter(10);
+  for (let report = 0; report < 9; report++) pings += await pingsAfterMessage(10);
   assert.equal(pings, 3);
-  await pingsAfter(2);
-  assert.equal(await pingsAfter(6), 1);
+  await pingsAfterMessage(2);
+  assert.equal(await pingsAfterMessage(10), 3);
 });
 
 test("the idle ping shortens behind a proxy that drops idle connections, until the network changes", async (t) => {

@@ -154,15 +154,20 @@ MUTANTS = (
         "A host's message is confirmed before the commit that makes the second copy of a peer's entry.",
         Edit(
             "middleware/custody/uplink.py",
-            "Uplink.delivered",
-            "row.slot == self.station.own and self.station.fifo.has_two_copies(row.n)",
-            "self.station.fifo.copies > 1",
+            "Uplink._is_safe",
+            "",
+            "return self.station.fifo.copies > 1",
         ),
+    ),
+    Mutant(
+        "subscription_confirmed_early",
+        "A subscription is confirmed before its position is committed.",
+        Edit("middleware/custody/uplink.py", "Uplink._is_safe", "row.kind not in SUBSCRIPTION_KINDS", "True"),
     ),
     Mutant(
         "confirmation_overtakes",
         "A confirmation goes ahead of the frames that its tick has for the same host.",
-        Edit("middleware/custody/uplink.py", "Uplink._send_uacks", "copied.pop(effect.channel, None)", "pass"),
+        Edit("middleware/custody/uplink.py", "Uplink._send_uacks", "early.pop(effect.channel, None)", "pass"),
     ),
     Mutant(
         "copy_claim_delayed",

@@ -60,7 +60,7 @@ export class PingSchedule {
   }
 
   recordSent(): void {
-    this.rhythm.sent(this.context.now);
+    if (this.hasToken()) this.rhythm.sent(this.context.now);
     this.recordMessage();
   }
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model import effects as fx
-from roamcast.middleware.model.host_frames import Data, Ping, Pong, Uack, Wait
+from roamcast.middleware.model.host_frames import Data, Ping, Pong, Uack, Wait, Welcome
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Claims
 from tests.unit.middleware.failover.group import Group, entries, nothing
@@ -66,6 +66,34 @@ def test_the_proof_of_a_confirmation_stops_no_station_that_crashed_before_its_co
     net.start(1)
     continue_at(net, 1, a, b)
     net.drain()
+
+
+def test_after_such_a_crash_welcome_confirms_no_less_than_the_host_has_been_told(net):
+    a, b = crash_after_the_confirmation(net)
+    welcomes, receive = [], a.receive
+    a.receive = lambda channel, frame: (welcomes.extend([frame] * isinstance(frame, Welcome)), receive(channel, frame))
+    net.hold = claims_to(1)
+    net.start(1)
+    a.move(1)
+    net.run(500 * MS)
+    net.release()
+    continue_at(net, 1, a, b)
+    assert {welcome.last_number for welcome in welcomes} == {1}
+
+
+@pytest.mark.rules("subscription_confirmed_early")
+@pytest.mark.parametrize("is_followed", [False, True])
+def test_a_subscription_is_confirmed_after_the_commit_of_its_position(net, is_followed):
+    """A message that is published after the receipt could otherwise be placed before it, once the station restarts."""
+    (a,) = net.attach(a=1)
+    net.hold = claims_to(1)
+    a.subscribe()
+    if is_followed:
+        a.send("m")
+    (source, _, claims), net.held, net.hold = net.held[-1], [], nothing
+    assert before_the_commit(net.tick(1, lambda core: core.receive_peer(source, claims))) == []
+    net.deliver()
+    assert list(a.receipts.values()) == ["stored"] * (1 + is_followed)
 
 
 def test_a_confirmed_message_outlives_its_station(net):
@@ -139,6 +167,17 @@ def test_routine_claims_travel_with_data():
         alone += len(net.frames(Claims)) - before
     assert alone <= 3 * 6  # the heartbeats of three seconds
     assert len(net.frames(Claims)) <= 5 * 30
+
+
+def test_rounds_do_not_wait_while_a_station_depends_on_them():
+    """Station 3 learns of the entries of station 1 only from the others."""
+    net = Group(1, 2, 3, 4, 5)
+    a, b = net.attach(a=1, b=3)
+    net.lose = lambda source, target, frame: {source, target} == {1, 3}
+    net.run(5 * SECOND)
+    for count in range(1, 10):
+        a.send("m", to="b")
+        net.wait_for(lambda count=count: len(b.got) == count, 600 * MS)
 
 
 def test_the_last_message_of_a_burst_still_becomes_stable(net):

@@ -2,7 +2,8 @@
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Msg, Ping, Pong, Progress, Uack
+from roamcast.middleware.model.host_frames import LiveMsg, Msg, Ping, Pong, Progress, Uack
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from tests.unit.middleware.mobile_host.conftest import Rig, item
 from tests.unit.middleware.mobile_host.test_failover import answer_ping, attach, send_and_confirm, silence
@@ -47,56 +48,54 @@ def count_pings(rig, every, ping_max=0, seconds=300):
 
 @pytest.mark.parametrize(
     ("token", "every", "pings"),
-    [(False, 1, 10), (False, 5, 10), (False, 10, 12), (True, 1, 10), (True, 5, 15), (True, 10, 20)],
+    [(False, 1, 10), (False, 5, 10), (False, 10, 30), (True, 1, 10), (True, 5, 15), (True, 10, 20)],
 )
 def test_a_sender_pings_only_in_its_pauses_and_every_30_seconds(token, every, pings):
     assert count_pings(settled(token), every) == pings
 
 
-def reporting(token):
+def reporting():
     """Return a rig that has sent every 10 s for five minutes, and whose last report has just been confirmed."""
-    rig = settled(token)
+    rig = settled(True)
     count_pings(rig, 10)
     rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
     return rig
 
 
-@TOKENS
-def test_the_pings_return_when_a_report_is_overdue(token, interval):
-    rig = reporting(token)
-    assert interval < answer_ping(rig) <= 11_250 * MS
-    assert answer_ping(rig) <= (interval if token else 240 * SECOND)
+def test_the_pings_return_when_a_report_is_overdue():
+    rig = reporting()
+    assert 3 * SECOND < answer_ping(rig) <= 11_250 * MS
+    assert answer_ping(rig) <= 3 * SECOND
 
 
-@TOKENS
-@pytest.mark.parametrize("event", ["a question", "a message", "an expectation"])
-def test_a_reporting_host_pings_as_any_other_after(token, interval, event):
-    rig = reporting(token)
+@pytest.mark.parametrize("event", ["a question", "a message", "a live message", "an expectation"])
+def test_a_reporting_host_pings_as_any_other_after(event):
+    rig = reporting()
     rig.tick(after=SECOND)
     if event == "a question":
         rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
     elif event == "a message":
         rig.receive(Msg(-1, 1, ((1, item(1, 1)),)))
+    elif event == "a live message":
+        rig.receive(LiveMsg(-1, (5, 2), "bob", 7, Kind.BROADCAST, "", SECOND, 1, b""))
     else:
         rig.tick(lambda core: core.expect_messages(20 * SECOND))
-    assert answer_ping(rig) <= interval
-    if token:
-        assert [answer_ping(rig) for _ in range(5)] == [interval] * 5
+    assert answer_ping(rig) <= 3 * SECOND
+    assert [answer_ping(rig) for _ in range(5)] == [3 * SECOND] * 5
 
 
 def test_reports_replace_no_pings_for_30_seconds_after_a_question():
-    rig = reporting(True)
+    rig = reporting()
     rig.tick(after=SECOND)
     rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
     assert count_pings(rig, 10, seconds=30) == 9
 
 
-@pytest.mark.parametrize(("token", "seconds"), [(False, 10), (True, 3)])
-def test_an_unconfirmed_report_times_out_as_any_message(token, seconds):
-    rig = settled(token)
+def test_an_unconfirmed_report_times_out_as_any_message():
+    rig = settled(True)
     count_pings(rig, 10)
     rig.submit()
-    assert seconds * SECOND <= silence(rig) < seconds * SECOND + 100 * MS
+    assert 3 * SECOND <= silence(rig) < 3_100 * MS
 
 
 @pytest.mark.parametrize("settings", [{"ping_active": 3 * SECOND}, {"active_period": 30 * SECOND}])

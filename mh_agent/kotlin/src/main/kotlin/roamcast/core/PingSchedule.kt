@@ -45,7 +45,7 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
     }
 
     fun recordSent() {
-        rhythm.sent(context.now)
+        if (hasToken()) rhythm.sent(context.now)
         recordMessage()
     }
 
