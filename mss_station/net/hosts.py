@@ -60,7 +60,6 @@ from roamcast.mss_station.net.rate_limit import Buckets, DropList
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.sockets.accepted import wire_bytes
-from roamcast.transport.sockets.station import is_readable
 from roamcast.transport.wire.host import DOWN, UP, encode_down
 from roamcast.transport.wire.host_fast import decode_up
 
@@ -242,9 +241,6 @@ class HostPort:
         has_fragments = False
         channels: dict[bytes, None] = {}
         while count < limit:
-            if count == 1 and not is_readable(self.socket):  # most frames come alone, and `zmq.Again` is slow
-                self._is_behind = False
-                break
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:

@@ -49,7 +49,6 @@ from roamcast.mss_station.net.pubsub import PublishPort
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
 from roamcast.transport.sockets.monitor import CLOSED, UNREACHABLE, UP, LinkMonitor
-from roamcast.transport.sockets.station import is_readable
 from roamcast.transport.wire.peer import PEER, decode_peer, encode_peer
 
 NOBLOCK: Final = int(zmq.NOBLOCK)
@@ -187,8 +186,6 @@ class PeerPort:
         """
         recv = self.socket.recv
         for count in range(limit):
-            if count == 1 and not is_readable(self.socket):  # most frames come alone, and `zmq.Again` is slow
-                return count
             try:
                 channel = recv(NOBLOCK)
             except zmq.Again:

@@ -13,7 +13,7 @@ import secrets
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
-from typing import Final, cast
+from typing import Final
 
 import zmq
 import zmq.utils.garbage  # pyzmq would import it at the first large frame, perhaps after an upgrade
@@ -37,8 +37,6 @@ HANDSHAKES_MAX: Final = 512
 EVENTS_QUEUED_MAX: Final = 2_048
 ZERO_COPY_RECV: Final = 10
 """A context option of libzmq that pyzmq does not name in every build."""
-_EVENTS: Final = int(zmq.EVENTS)
-_POLLIN: Final = int(zmq.POLLIN)  # operators on the flags themselves are slow
 WRONG_KEY: Final = "wrong station key, or no CURVE"
 REASONS: Final[dict[int, str]] = {
     zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: WRONG_KEY,
@@ -299,8 +297,3 @@ def connect_socket(
     ):
         socket.setsockopt(option, value)
     socket.connect(endpoint)
-
-
-def is_readable(socket: zmq.Socket[bytes]) -> bool:
-    """Return whether a message can be received."""
-    return bool(cast(int, socket.get(_EVENTS)) & _POLLIN)

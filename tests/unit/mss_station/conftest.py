@@ -44,10 +44,6 @@ class Router:
         for i, data in enumerate(everything):
             self.waiting.append(Part(data, user, i + 1 < len(everything), identity))
 
-    def get(self, option: int) -> int:
-        assert option == zmq.EVENTS
-        return zmq.POLLOUT | (zmq.POLLIN if self.waiting else 0)
-
     def recv(self, flags: int = 0, copy: bool = True) -> Any:
         if not self.waiting:
             raise zmq.Again
