@@ -86,9 +86,7 @@ def test_no_other_session_is_notified(net, live_trio):
     b.live(b"x", tag=1)
     b.epoch += 1
     b.transmit(
-        Hello(
-            PROTOCOL_VERSION, b.name, b.incarnation, False, b.epoch, b.last, b.last_epoch, b.cursor, b.own + 1, b.ping_s
-        )
+        Hello(PROTOCOL_VERSION, b.name, b.incarnation, False, b.epoch, b.last, b.last_epoch, b.cursor, b.own, b.ping_s)
     )
     net.run(SECOND)
     assert b.last_frame(Welcome).epoch == b.epoch and refusals(b) == []
