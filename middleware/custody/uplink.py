@@ -4,8 +4,9 @@ A message with the next sequence number always becomes a log entry, even if it i
 in the host's stream, and a replay gives the same answer.
 
 With two copies, an entry is delivered in a later tick than it was stored: the one that learns of its second copy. The
-message is safe by then, and that tick's commit only adds its position, so the UACK goes ahead of the commit. That
-of a subscription does not. After a crash, a message that was published after the receipt could get an earlier position.
+message is safe by then, and that tick's commit only adds its position, so the UACK goes ahead of the commit.
+A subscription's UACK follows the commit. Otherwise, after a crash, a message that was published after the receipt could
+get an earlier position than the subscription.
 """
 
 from __future__ import annotations

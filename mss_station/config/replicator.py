@@ -130,7 +130,7 @@ class ConfigReplicator:
         self._subscribers.append(subscriber)
 
     def after_changes(self, callback: Callable[[], None]) -> None:
-        """Call `callback` in every full tick, after the subscribers."""
+        """Call `callback` in every tick that is not routine, after the subscribers."""
         self._after_changes.append(callback)
 
     @property

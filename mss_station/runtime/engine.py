@@ -6,7 +6,7 @@ commit or a read of the store fails, the core and the participants are rebuilt f
 never acknowledged, so hosts and peers retransmit it. See docs/internals/station-runtime.md.
 
 A *routine* tick has only frames for the core, such as messages, acknowledgements and pings, and no timer is due in it.
-It runs neither the core's timers nor the participants. `open_tick` makes any tick a *full* one.
+It runs neither the core's timers nor the participants. After `open_tick`, a tick is not routine.
 
 Times are monotonic microseconds unless named `wall` (UTC microseconds).
 """
@@ -130,8 +130,8 @@ class Engine:
         self._on_reload: list[Callable[[DurableState], None]] = []
 
         self._tick_open = False
-        self._is_full = False
-        """Whether the open tick includes the participants and the timers."""
+        self._is_routine = True
+        """Whether the open tick leaves out the participants and the timers so far."""
         self._opened_at = self._wall = 0
         self._inputs = 0
         self._acks = 0
@@ -140,7 +140,7 @@ class Engine:
         self._timer_at: int | None = 0
         """The next deadline of the core and the participants. Only a tick changes it."""
         self._participants_at: int | None = 0
-        """That of the participants alone. Only a full tick changes it."""
+        """That of the participants alone. A routine tick does not change it."""
         self._primed = False
         """Whether the current core has received the configuration."""
         self._reload_requested = False
@@ -236,13 +236,13 @@ class Engine:
         return slot == self._current.slot or (self.peers.links.is_linked(slot) and is_live)
 
     def open_tick(self) -> None:
-        """Open a full tick, or make the open tick one. Call this before passing input to the core or a participant."""
+        """Open a tick unless one is open, and include the participants. Call this before passing input to any core."""
         if not self._tick_open:
-            self._begin(is_full=True)
-        elif not self._is_full:
+            self._begin(is_routine=False)
+        elif self._is_routine:
             self._include_participants()
 
-    def _begin(self, *, is_full: bool) -> None:
+    def _begin(self, *, is_routine: bool) -> None:
         self._tick_open = True
         core = self._current.core
         now, wall = self.clock.both()
@@ -251,14 +251,14 @@ class Engine:
         core.set_round_trips(self.peers.round_trips)
         report_at = self.hosts.next_report(now)
         is_due = (self._timer_at is not None and self._timer_at <= now) or (report_at is not None and report_at <= now)
-        if is_full or is_due or not self._primed:
+        if not is_routine or is_due or not self._primed:
             self._include_participants()
             if not self._primed:
                 self._prime(core)
             self.hosts.report(core, now)
 
     def _include_participants(self) -> None:
-        self._is_full = True
+        self._is_routine = False
         for participant in self._participants:
             participant.begin(self._opened_at, self._wall)
 
@@ -390,7 +390,7 @@ class Engine:
 
     def _feed_host(self, channel: bytes, number: int, frame: UpFrame) -> None:
         if not self._tick_open:
-            self._begin(is_full=False)
+            self._begin(is_routine=True)
         core = self._current.core
         core.receive_host(channel, number, frame)
         self._acks += type(frame) is Ack
@@ -409,7 +409,7 @@ class Engine:
         if state == CLOSED or (state == RESERVE and isinstance(frame, DataBatch | MailBatch)):
             return  # unacknowledged, so the peer retransmits it
         if not self._tick_open:
-            self._begin(is_full=False)
+            self._begin(is_routine=True)
         self._inputs += 1
         if (participant := self._receivers.get(type(frame))) is not None:
             self.open_tick()
@@ -474,8 +474,8 @@ class Engine:
             self.open_tick()
         for callback in self._before_timers:
             callback()
-        participants = self._participants if self._is_full else ()
-        if self._is_full:
+        participants = () if self._is_routine else self._participants
+        if participants:
             self._run_timers(core)
         effects = core.flush()
         writes: list[StoreWrite] = []
@@ -490,7 +490,7 @@ class Engine:
             writes += more_writes
             effects += logged
         self._spacing.tick_closed(now, sends and min(sends, len(core.attached_channels)))
-        self._tick_open = self._is_full = False
+        self._tick_open, self._is_routine = False, True
         self._inputs = self._acks = 0
         return Batch(writes, effects, self._pop_callbacks(), participants)
 
@@ -565,7 +565,7 @@ class Engine:
         self._primed = False
         self._reload_requested = False
         # A handler may have opened the next tick already. Its input went to the discarded core.
-        self._tick_open = self._is_full = False
+        self._tick_open, self._is_routine = False, True
         self._inputs = self._acks = 0
         for discarded in self._pop_callbacks():
             discarded(False)

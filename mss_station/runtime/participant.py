@@ -14,7 +14,7 @@ from roamcast.mss_station.store import StoreWrite
 class Participant(Protocol):
     """A protocol beside `StationCore`: configuration replication, or station mail.
 
-    In each full tick the engine calls `begin`, any number of `receive` and `peer_linked`, then `before_timers`,
+    In each tick the engine calls `begin`, any number of `receive` and `peer_linked`, then `before_timers`,
     `after_timers` and `flush`, and finally either `committed` or `reload`. A participant sends nothing before
     `committed`. It takes no part in a routine tick, which has no input for it and is before its deadline. Times
     are in microseconds.
