@@ -56,7 +56,8 @@ def main(directory: str, stations: str, *hosts: str) -> None:
 
     def enrol_fleet(count: int) -> Json:
         """Enrol hosts at the stations in turn, and write them to a file for `peers.roamcast_fleet`."""
-        names, folder, places = [f"f{number}" for number in range(count)], group.directory / "fleet", {}
+        names, folder = [f"f{number}" for number in range(count)], group.directory / "fleet"
+        places: dict[str, Json] = {}
         for index, station in enumerate(group.stations):
             own = names[index :: len(group.stations)]
             station.admin.hosts.enrol_many(own, folder)
