@@ -26,6 +26,7 @@ class ReleasedStation:
     """The released `StationCore` with the current interface. Host frames cross in their real encoding."""
 
     has_flushed = True
+    is_routine = False
 
     def __init__(self, *, settings: Settings, placement: object, encode_item: Any, **arguments: Any) -> None:
         own_settings = settings_like(

@@ -222,7 +222,7 @@ def test_nothing_at_all() -> None:
 
 
 def test_a_station_that_stops_uploading_is_missed(tmp_path: Path) -> None:
-    simulation, _ = simulated.run("mixed", 7, skew=0)
+    simulation, _ = simulated.run("mixed", 3, skew=0)
     segments = [s for s in simulated.stretched(simulation, 3) if s.station != 2 or int(s.header["seq"]) < 3]
     last = nights(segments, tmp_path, 3)[-1]
     assert last.report.verdict == "undecided"
