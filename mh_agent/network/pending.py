@@ -52,7 +52,7 @@ class PendingEffects:
     @property
     def needs_thread(self) -> bool:
         """Whether the network thread must act before anything can leave."""
-        return self.sync_due or self.changes_done != self.changes_requested
+        return self.sync_due or self.is_changing_connection
 
     def add(self, effect: NetworkEffect) -> None:
         """Append an effect."""

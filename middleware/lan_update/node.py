@@ -39,7 +39,7 @@ from roamcast.middleware.lan_update.replica import Replica, Role
 from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.config_records import Entry, LanImage, LanPacket, Version
 from roamcast.middleware.model.effects import Reject
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import SECOND, earliest
 
 Sign = Callable[[Entry], bytes]
 """Returns this node's signature over an entry's key, version, value and `after`."""
@@ -363,8 +363,7 @@ class LanNode:
 
     def next_deadline(self) -> int | None:
         """Return when `expire` must be called next; None before `start`."""
-        candidates = (self._repeat_at, self._sweep_at, self._sessions.next_deadline(), self.catch_up.next_deadline())
-        return min((due for due in candidates if due is not None), default=None)
+        return earliest(self._repeat_at, self._sweep_at, self._sessions.next_deadline(), self.catch_up.next_deadline())
 
     # ---- status ----
 

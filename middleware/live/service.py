@@ -373,11 +373,10 @@ class Live:
         host has lost a permission; that host then attaches again.
         """
         self._log.flush(self.counts)
-        if not self._early:
-            self._downlink.flush()
-            return
         self._collect_revoked()
         self._downlink.flush()
+        if not self._early:
+            return
         early, self._early = self._early, []
         for effect in early:
             effect.channels = [channel for channel in effect.channels if self._is_served(channel)]

@@ -29,6 +29,7 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Notice, Reject
+from roamcast.middleware.model.settings import earliest
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.confirmations import Confirmations
@@ -377,8 +378,7 @@ class ConfigReplicator:
         """Return the time of the node's next timer: 0 for at once, None for none."""
         if self._failed or not self._started:
             return 0
-        due = (self._node.next_deadline(), self.inquiries.next_deadline())
-        return min((at for at in due if at is not None), default=None)
+        return earliest(self._node.next_deadline(), self.inquiries.next_deadline())
 
     def _notify(self, changes: list[Change], *, rolled_back: bool) -> None:
         if changes:

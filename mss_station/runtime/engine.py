@@ -249,13 +249,16 @@ class Engine:
         self._opened_at, self._wall = now, wall
         core.begin(now, wall)
         core.set_round_trips(self.peers.round_trips)
-        report_at = self.hosts.next_report(now)
-        is_due = (self._timer_at is not None and self._timer_at <= now) or (report_at is not None and report_at <= now)
-        if not is_routine or is_due or not self._primed:
+        if not is_routine or self._is_due(now):
             self._include_participants()
             if not self._primed:
                 self._prime(core)
             self.hosts.report(core, now)
+
+    def _is_due(self, now: int) -> bool:
+        """Return whether a tick has work even without input."""
+        due = earliest(self._timer_at, self.hosts.next_report(now))
+        return not self._primed or (due is not None and due <= now)
 
     def _include_participants(self) -> None:
         self._is_routine = False
@@ -336,8 +339,7 @@ class Engine:
             return False
         self._handle_links(now)
         if not self._tick_open:
-            due = earliest(self._timer_at, self.hosts.next_report(now))
-            if self._primed and (due is None or now < due):
+            if not self._is_due(now):
                 self._live.run(now, self._feed_host, self.feed_peer, is_idle=True)
                 return self._tick_open  # a tick of live messages has nothing to gain from waiting
             self.open_tick()

@@ -18,6 +18,7 @@ from typing import Final
 
 from roamcast.mss_station.system.periodic import repeating
 
+STATM: Final = "/proc/self/statm"
 INTERVAL_S: Final = 10.0
 PACED_THRESHOLDS: Final = (20_000, 10, 1 << 30)
 """For `gc.set_threshold`. A tick creates thousands of objects, and frees them without the cycle collector. Full
@@ -25,11 +26,16 @@ collections are left to `CollectionPacer`."""
 FULL_COLLECTION_GROWTH: Final = 1.5
 
 
+def _resident_of(descriptor: int) -> int:
+    """Return the resident bytes that the open file `STATM` reports."""
+    return int(os.pread(descriptor, 128, 0).split()[1]) * mmap.PAGESIZE
+
+
 def resident_bytes() -> int:
     """Return the resident memory of this process, or 0 if the system does not tell."""
     try:
-        with open("/proc/self/statm", "rb", buffering=0) as file:
-            return int(file.read(128).split()[1]) * mmap.PAGESIZE
+        with open(STATM, "rb", buffering=0) as file:
+            return _resident_of(file.fileno())
     except OSError:
         return 0
 
@@ -38,12 +44,12 @@ def resident_bytes() -> int:
 def resident_meter() -> Iterator[Callable[[], int]]:
     """Yield `resident_bytes` for frequent calls. It keeps its file open, because opening costs more than reading."""
     try:
-        descriptor = os.open("/proc/self/statm", os.O_RDONLY)
+        descriptor = os.open(STATM, os.O_RDONLY)
     except OSError:
         yield resident_bytes
         return
     try:
-        yield lambda: int(os.pread(descriptor, 128, 0).split()[1]) * mmap.PAGESIZE
+        yield lambda: _resident_of(descriptor)
     finally:
         os.close(descriptor)
 
