@@ -16,8 +16,6 @@ from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity
-from roamcast.mss_station.admin.handlers import CommandHandlers
-from roamcast.mss_station.admin.status import StatusReport
 from roamcast.mss_station.config.keys import read_host_keys, recover
 from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -40,6 +38,8 @@ from roamcast.mss_station.net.live import LivePort
 from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
+from roamcast.mss_station.requests.handlers import CommandHandlers
+from roamcast.mss_station.requests.status import StatusReport
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, LocalConfig, group_setting, open_store, record_start
 from roamcast.mss_station.runtime.commit import Committer
 from roamcast.mss_station.runtime.disk_guard import DiskGuard

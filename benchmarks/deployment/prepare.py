@@ -18,11 +18,11 @@ from benchmarks.rig.child import Json
 from benchmarks.rig.core_world import CoreHost, CoreWorld
 from roamcast.middleware.model.config_records import Entry, PutAlive, Version
 from roamcast.middleware.model.settings import DAY
-from roamcast.mss_station.admin.init import create_first_store, entry_writes, own_entry, signed_entry
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_schema import group_key, member_key, member_value, names_value
+from roamcast.mss_station.setup.init import create_first_store, entry_writes, own_entry, signed_entry
 from roamcast.mss_station.store import StationIdentity, Store, read_lan
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import STATION_FILE, create_station, read_signing_key, read_station

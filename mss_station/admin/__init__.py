@@ -1,1 +1,1 @@
-"""Operator actions on a running or stopped station."""
+"""`Admin`, the operator's interface to hosts, host groups, topics and settings. It sends requests to a station."""

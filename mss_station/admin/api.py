@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from roamcast.mss_station.admin.answers import ask_status
 from roamcast.mss_station.admin.client import confirmations
 from roamcast.mss_station.admin.configuration import Config
 from roamcast.mss_station.admin.entries import as_names
@@ -20,6 +19,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.errors import NotReplicated, UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ask_health
+from roamcast.mss_station.requests.answers import ask_status
 from roamcast.mss_station.system.files import STATION_FILE
 
 

@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.errors import (
     DirectoryInUse,
     NotFound,
     OutcomeUnknown,
     StationStarting,
 )
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.store import STORE_NAME, read_incomplete
 from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Crowded, Json, NotRunning, Unread, ask
 
 if TYPE_CHECKING:
-    from roamcast.mss_station.admin.offline import StoppedStation
+    from roamcast.mss_station.requests.offline import StoppedStation
 
 BATCH: Final = 50
 """The most hosts in one request. The station handles a request within one tick, so this bounds the tick's length."""
@@ -99,7 +99,7 @@ class AdminSession:
         except NotRunning:
             if self._was_told_to_wait and read_incomplete(self._path):
                 raise StationStarting("the station has stopped while it was catching up; start it again") from None
-            from roamcast.mss_station.admin.offline import stopped_station  # only this case needs the protocol cores
+            from roamcast.mss_station.requests.offline import stopped_station  # only this case needs the protocol cores
 
             with ExitStack() as stack:
                 stack.enter_context(_STOPPED)

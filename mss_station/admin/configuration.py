@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from roamcast.middleware.model.config_records import Entry, Version
-from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.admin.client import session
 from roamcast.mss_station.admin.entries import Change, ConfigEntry, config_entry, read_write
 from roamcast.mss_station.admin.groups import drop_requests, unknown_names
@@ -25,6 +24,7 @@ from roamcast.mss_station.config.topic_schema import (
     split_topic,
 )
 from roamcast.mss_station.errors import NotFound
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.store import read_entries, read_found, read_history, read_lan
 from roamcast.mss_station.system.clock import utc_text
 from roamcast.mss_station.system.control import Json, ask

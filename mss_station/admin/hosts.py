@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost, place_in_list
 from roamcast.mss_station.admin.client import AdminSession, await_catch_up, batches, look_up, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
@@ -24,6 +23,7 @@ from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import absence_checked, host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, UnknownHosts, UsageError
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.store import read_expired, read_keys_after
 from roamcast.mss_station.system.control import Json, ask
 

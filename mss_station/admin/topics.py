@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final, Literal
 
 from roamcast.middleware.model.topics import WILDCARD
-from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.admin.client import look_up, session
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, read_write
 from roamcast.mss_station.admin.groups import unknown_names
@@ -27,6 +26,7 @@ from roamcast.mss_station.config.topic_schema import (
 )
 from roamcast.mss_station.config.topic_updates import no_topic
 from roamcast.mss_station.config.topics import TopicRegistry
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 
 Permission = Literal["send", "receive"]

@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
-from roamcast.mss_station.admin.env_file import quoted
 from roamcast.mss_station.backend.bridge.database import Database, Unusable
+from roamcast.mss_station.setup.env_file import quoted
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,8 +62,8 @@ def add_parsers(commands: Commands) -> None:
 def api(options: argparse.Namespace) -> int:
     """Run the API until SIGTERM or SIGINT."""
     # `Admin` would import `offline` when the station first stops, which may be after an upgrade has replaced the files.
-    from roamcast.mss_station.admin import offline  # noqa: F401
     from roamcast.mss_station.backend.api import process
+    from roamcast.mss_station.requests import offline  # noqa: F401
 
     if options.key is not None and options.certificate is None:
         raise UsageError("--key needs --certificate")

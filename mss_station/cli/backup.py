@@ -9,12 +9,12 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.admin.backup import write_backup
-from roamcast.mss_station.admin.recovery import Recovery, recover
-from roamcast.mss_station.admin.restore import unpack
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
 from roamcast.mss_station.errors import DirectoryInUse, UsageError
+from roamcast.mss_station.setup.backup import write_backup
+from roamcast.mss_station.setup.recovery import Recovery, recover
+from roamcast.mss_station.setup.restore import unpack
 from roamcast.mss_station.store import read_incomplete
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.markers import rollback_reason

@@ -148,9 +148,9 @@ def _size_argument(text: str) -> int:
 
 def _read_holds(options: argparse.Namespace) -> tuple[HoldApi, Usage] | tuple[None, None]:
     """Return the client for holds, and a sender's share. Raises UsageError, KeyFileError."""
-    from roamcast.mss_station.admin.peer_apis import peer_url
     from roamcast.mss_station.backend.bridge.hold_api import HoldApi
     from roamcast.mss_station.backend.bridge.usage import Usage, share_of
+    from roamcast.mss_station.setup.peer_apis import peer_url
 
     if options.hold_api is None:
         for name in ("hold_token_file", "ca_file", "share_max", "share_bytes_max"):

@@ -13,7 +13,6 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from roamcast.mss_station.admin import development, development_backend
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.profiles import differences
 from roamcast.mss_station.cli import bridge, dev_text, output, run, setup
@@ -24,6 +23,7 @@ from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP, PROFILES, Profile
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
+from roamcast.mss_station.setup import development, development_backend
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.system.ports import loopback_endpoint

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin import development_backend as files
 from roamcast.mss_station.cli.bridge import VARIABLE
 from roamcast.mss_station.cli.dev_part import Part
+from roamcast.mss_station.setup import development_backend as files
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.ports import LOOPBACK
 

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.mss_station.admin.api import Admin
-from roamcast.mss_station.admin.development import is_restricted
-from roamcast.mss_station.admin.development_backend import VARIABLES_FILE
 from roamcast.mss_station.config.profiles import BACKEND
+from roamcast.mss_station.setup.development import is_restricted
+from roamcast.mss_station.setup.development_backend import VARIABLES_FILE
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.plain_text import printable
 

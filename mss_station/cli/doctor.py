@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from roamcast.mss_station.admin.tokens import read_tokens
 from roamcast.mss_station.cli.arguments import HELP_WIDTH, Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.bridge import VARIABLE
 from roamcast.mss_station.cli.changes import warn_if_incomplete
@@ -19,6 +18,7 @@ from roamcast.mss_station.doctor.availability import check_availability, check_o
 from roamcast.mss_station.doctor.containment import check_containment
 from roamcast.mss_station.doctor.credentials import check_certificate, check_tokens
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
+from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import tidy
 

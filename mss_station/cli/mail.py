@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.cli import output
 from roamcast.mss_station.cli.arguments import (
     RUNNING_STATION,
@@ -24,6 +23,7 @@ from roamcast.mss_station.cli.arguments import (
 )
 from roamcast.mss_station.cli.output import ExitCode, counted
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlError, Conversation, Json, NotRunning
 from roamcast.mss_station.system.markers import how_to_start
 from roamcast.transport.limits import BODY_BYTES_MAX

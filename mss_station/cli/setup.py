@@ -13,9 +13,7 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.client import session
-from roamcast.mss_station.admin.init import create_first_store, fill
 from roamcast.mss_station.admin.invitation import issue_invitation
-from roamcast.mss_station.admin.join import NewStation, Rejoin, join
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import reports_interrupt
 from roamcast.mss_station.config import keys as rotation
@@ -25,6 +23,8 @@ from roamcast.mss_station.config.settings import failover_advice
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID
+from roamcast.mss_station.setup.init import create_first_store, fill
+from roamcast.mss_station.setup.join import NewStation, Rejoin, join
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.files import create_station, typed_endpoint

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.answers import ask_status
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.cli.status_hosts import format_host
 from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ProblemKind, Reason, ask_health
+from roamcast.mss_station.requests.answers import ask_status
 from roamcast.mss_station.system.control import ControlError, Crowded
 from roamcast.mss_station.system.markers import STATION_FILE, how_to_start
 from roamcast.transport.plain_text import printable

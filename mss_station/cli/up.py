@@ -18,12 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.directory_state import ABSENT
-from roamcast.mss_station.admin.join import NewStation
-from roamcast.mss_station.admin.join_files import id_stem
-from roamcast.mss_station.admin.peer_apis import PeerApis, peer_url
 from roamcast.mss_station.admin.profiles import differences
-from roamcast.mss_station.admin.startup import Startup, Template
 from roamcast.mss_station.cli import run, setup
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
@@ -34,6 +29,11 @@ from roamcast.mss_station.config.text import read_value
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ask_health
 from roamcast.mss_station.monitoring.server import HttpServer, Response, text_response
+from roamcast.mss_station.setup.directory_state import ABSENT
+from roamcast.mss_station.setup.join import NewStation
+from roamcast.mss_station.setup.join_files import id_stem
+from roamcast.mss_station.setup.peer_apis import PeerApis, peer_url
+from roamcast.mss_station.setup.startup import Startup, Template
 from roamcast.mss_station.system.files import STATION_FILE, check_station, read_log_format
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import read_switch

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
-from roamcast.mss_station.admin.answers import check_answer
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.settings import FAILOVER_STATIONS_MIN, read_relay_list
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import NotRunning, ask
 from roamcast.mss_station.system.markers import STATION_FILE
 from roamcast.transport.sockets.file_limit import FILES_MAX

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from roamcast.mss_station.admin.tokens import ApiToken
 from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, RECEIVE, SEND, is_family
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
+from roamcast.mss_station.setup.tokens import ApiToken
 
 EVERYBODY: Final = "*"
 PERMISSIONS: Final = {

@@ -11,11 +11,11 @@ from typing import Final
 
 from cryptography import x509
 
-from roamcast.mss_station.admin.tokens import ApiToken, Scope
 from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.doctor.containment import backend_groups
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.setup.tokens import ApiToken, Scope
 from roamcast.transport.identity.toml_files import read_file
 
 NOTICE: Final = timedelta(days=21)

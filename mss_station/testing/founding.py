@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from roamcast.mss_station.admin.init import entry_writes
 from roamcast.mss_station.runtime.bootstrap import open_store
+from roamcast.mss_station.setup.init import entry_writes
 from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.datadir import DirectoryLock

@@ -13,8 +13,8 @@ from typing import IO, Any, Final, Protocol
 import tomli_w
 
 from roamcast.mss_station.admin.api import Admin
-from roamcast.mss_station.admin.init import create_first_store
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.setup.init import create_first_store
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ControlError, ask
 from roamcast.mss_station.system.files import STATION_FILE, create_station

@@ -6,7 +6,7 @@ import os
 import signal
 from typing import Any
 
-from roamcast.mss_station.admin import init, join, join_files
+from roamcast.mss_station.setup import init, join, join_files
 
 
 def _die(*_: Any, **__: Any) -> None:

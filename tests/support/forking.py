@@ -27,7 +27,7 @@ MAINS = {"mss-station": station_cli.main, "mh-agent": agent_cli.main, "worker.py
 
 PRELOADED = (
     __name__,
-    "roamcast.mss_station.admin.offline",
+    "roamcast.mss_station.requests.offline",
     *(f"{station_cli.__name__}.{name}" for name in station_commands.MODULES),
 )
 BACKEND_COMMANDS = {"api", "bridge"}

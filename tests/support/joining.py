@@ -13,8 +13,8 @@ from examples.support.cluster import Station
 from examples.support.commands import station_command
 from examples.support.ports import free_port
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.init import fill
-from roamcast.mss_station.admin.join import NewStation, Rejoin, join
+from roamcast.mss_station.setup.init import fill
+from roamcast.mss_station.setup.join import NewStation, Rejoin, join
 from roamcast.mss_station.system.control import ask
 from roamcast.mss_station.system.files import StationConfig
 from tests.support.dying import die_at

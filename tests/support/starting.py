@@ -6,7 +6,7 @@ import itertools
 import os
 import signal
 
-from roamcast.mss_station.admin import peer_apis, startup
+from roamcast.mss_station.setup import peer_apis, startup
 
 
 def die_at_step(count: int) -> None:

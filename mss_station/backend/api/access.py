@@ -14,8 +14,6 @@ from fastapi import Depends, Request
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.client import await_catch_up
-from roamcast.mss_station.admin.directory_state import ABSENT, HEALTH_TIMEOUT_S
-from roamcast.mss_station.admin.tokens import ApiToken, Right, Scope
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -23,6 +21,8 @@ from roamcast.mss_station.config.settings import SETTINGS, host_lists
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, GROUPS, TOPICS, read_names
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.monitoring.health import Health, Reason, ask_health
+from roamcast.mss_station.setup.directory_state import ABSENT, HEALTH_TIMEOUT_S
+from roamcast.mss_station.setup.tokens import ApiToken, Right, Scope
 from roamcast.mss_station.store import read_mentions
 from roamcast.mss_station.system.files import STATION_FILE, read_station
 

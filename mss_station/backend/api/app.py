@@ -12,11 +12,11 @@ from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.tokens import Scope
 from roamcast.mss_station.backend.api import configuration, holds, hosts, stations
 from roamcast.mss_station.backend.api.access import Directory, health_of, needs_scope
 from roamcast.mss_station.backend.api.gate import Gate, Keyring
 from roamcast.mss_station.backend.api.problems import RESPONSES, Refusal, answer_for
+from roamcast.mss_station.setup.tokens import Scope
 from roamcast.transport.version import package_version
 
 _ROUTERS = {

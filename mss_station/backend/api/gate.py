@@ -18,8 +18,8 @@ from typing import Final
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from roamcast.mss_station.admin.tokens import ApiToken, deleted_from, read_tokens
 from roamcast.mss_station.backend.api.problems import Refusal, answer_for
+from roamcast.mss_station.setup.tokens import ApiToken, deleted_from, read_tokens
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.plain_text import printable
 from roamcast.transport.url_secrets import HIDDEN

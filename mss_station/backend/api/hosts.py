@@ -8,7 +8,6 @@ from fastapi import APIRouter, Depends, Request
 from pydantic import BaseModel, Field
 
 from roamcast.mss_station.admin.hosts import Enrolment, Host, Waiting
-from roamcast.mss_station.admin.tokens import Right
 from roamcast.mss_station.backend.api.access import Caller, Station, check_groups, check_own_key, check_reach, needs
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.backend.api.shapes import (
@@ -24,6 +23,7 @@ from roamcast.mss_station.backend.api.shapes import (
 )
 from roamcast.mss_station.config.stored import absence_checked
 from roamcast.mss_station.errors import HostRevoked, NameTaken
+from roamcast.mss_station.setup.tokens import Right
 
 enrolment = APIRouter(tags=["hosts"])
 router = APIRouter(tags=["hosts"])

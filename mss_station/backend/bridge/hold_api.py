@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.admin.peer_apis import ApiClient, NoAnswer
-from roamcast.mss_station.admin.tokens import Scope, read_tokens
+from roamcast.mss_station.setup.peer_apis import ApiClient, NoAnswer
+from roamcast.mss_station.setup.tokens import Scope, read_tokens
 from roamcast.transport.errors import KeyFileError
 
 TIMEOUT_S: Final = 3.0

@@ -14,11 +14,11 @@ from typing import Final
 
 import psycopg
 
-from roamcast.mss_station.admin.peer_apis import NoAnswer
 from roamcast.mss_station.backend.bridge.hold_api import HoldApi
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.shares import Shares
 from roamcast.mss_station.backend.bridge.usage import Usage
+from roamcast.mss_station.setup.peer_apis import NoAnswer
 from roamcast.transport.identity.toml_files import NAME
 from roamcast.transport.plain_text import printable
 

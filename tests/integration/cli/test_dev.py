@@ -17,8 +17,8 @@ import pytest
 from examples.support.ports import free_port
 from roamcast.mh_agent import Agent
 from roamcast.mss_station import Admin
-from roamcast.mss_station.admin.development import prepare, provide
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.setup.development import prepare, provide
 from roamcast.mss_station.system.files import read_station
 from tests.support.forking import ForkedProcess, run_forked
 from tests.support.waiting import TIMEOUT_S, until

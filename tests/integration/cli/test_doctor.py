@@ -21,8 +21,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from benchmarks.servers.debian_packages import environment_for
 from benchmarks.servers.postgres import PASSWORD, Postgres
 from roamcast.mss_station.admin.api import Admin
-from roamcast.mss_station.admin.tokens import read_tokens
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.bridges import BridgeProcess
 from tests.support.databases import new_server

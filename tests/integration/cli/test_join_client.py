@@ -13,10 +13,10 @@ import pytest
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin import join as join_client
-from roamcast.mss_station.admin import join_files
-from roamcast.mss_station.admin.join import JoinError, NewStation, Rejoin, join
 from roamcast.mss_station.config.schema import LOST
+from roamcast.mss_station.setup import join as join_client
+from roamcast.mss_station.setup import join_files
+from roamcast.mss_station.setup.join import JoinError, NewStation, Rejoin, join
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.files import StationConfig, StationInfo, create_station, read_station
 from roamcast.transport.errors import KeyFileError

@@ -14,9 +14,9 @@ import pytest
 from examples.support.ports import free_port
 from roamcast.middleware.model.host_frames import Uack
 from roamcast.mss_station import Station
-from roamcast.mss_station.admin import join_files
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.setup import join_files
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from roamcast.transport.errors import CannotBind

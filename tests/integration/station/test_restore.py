@@ -19,10 +19,10 @@ from roamcast.mh_agent import Agent, Discontinuity, Error, Message, Subscription
 from roamcast.middleware.model.join_frames import Join, JoinRefused
 from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station import MailLoss, Station
-from roamcast.mss_station.admin import join_files, recovery
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StoreWentBack
+from roamcast.mss_station.setup import join_files, recovery
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.station import connect_peer

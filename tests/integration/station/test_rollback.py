@@ -15,8 +15,8 @@ import pytest
 from roamcast.middleware.model.host_frames import Ack
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station import Station, StationStopped
-from roamcast.mss_station.admin.offline import stopped_station
 from roamcast.mss_station.errors import StoreWentBack
+from roamcast.mss_station.requests.offline import stopped_station
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.datadir import PeersSeen
 

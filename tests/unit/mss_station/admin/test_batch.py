@@ -12,8 +12,8 @@ import pytest
 
 from roamcast.mss_station import Admin, InvalidHosts, KeyFileError, NewHost
 from roamcast.mss_station.admin import client, credential_folder
-from roamcast.mss_station.admin.offline import StoppedStation, stopped_station
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.requests.offline import StoppedStation, stopped_station
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.identity.credential import read_credential
 from roamcast.transport.identity.curve import generate

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.model.view import View
-from roamcast.mss_station.admin.init import create_first_store, fill, own_entry
 from roamcast.mss_station.errors import StoreExists, StoreIdentity
 from roamcast.mss_station.runtime.bootstrap import open_store
+from roamcast.mss_station.setup.init import create_first_store, fill, own_entry
 from roamcast.mss_station.store import read_history, read_lan
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import StationConfig, create_station

@@ -6,7 +6,7 @@ import pytest
 
 from roamcast.mh_agent import generate_keys
 from roamcast.mss_station import Admin, HostRevoked, NameTaken, NewHost, UsageError
-from roamcast.mss_station.admin.answers import check_answer, refusal
+from roamcast.mss_station.requests.answers import check_answer, refusal
 
 CASE_WARNING = "group 'Couriers' differs only in case from the existing group 'couriers'; they are separate groups"
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.mss_station.admin.directory_state import DirectoryState, KnownStation, announce, read_state
-from roamcast.mss_station.admin.startup_rules import Found, JoinAs, Wait, decide
+from roamcast.mss_station.setup.directory_state import DirectoryState, KnownStation, announce, read_state
+from roamcast.mss_station.setup.startup_rules import Found, JoinAs, Wait, decide
 
 URLS = ("u1", "u2", "u3")
 EMPTY = [DirectoryState("empty", f"s{number}", "fleet", URLS, f"run{number}") for number in (1, 2, 3)]

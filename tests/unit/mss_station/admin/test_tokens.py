@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.mss_station.admin.tokens import read_tokens
+from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.transport.errors import KeyFileError
 
 A, B = "a" * 16, "b0/+" * 10 + "=="

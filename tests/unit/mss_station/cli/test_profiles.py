@@ -11,7 +11,6 @@ import pytest
 from roamcast.middleware.model.config_records import Entry, PutEntry, Version
 from roamcast.mss_station import Admin
 from roamcast.mss_station.admin.profiles import differences
-from roamcast.mss_station.admin.tokens import ApiToken, Scope
 from roamcast.mss_station.backend.api.access import check_groups, check_reach
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.cli import main
@@ -19,6 +18,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
+from roamcast.mss_station.setup.tokens import ApiToken, Scope
 from roamcast.mss_station.store import read_lan
 from tests.unit.mss_station.cli.test_topics import LATE, Operator
 

@@ -9,9 +9,9 @@ import pytest
 
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.join_frames import Join, Joined
-from roamcast.mss_station.admin.join import JoinError, check_answer
-from roamcast.mss_station.admin.join_files import Draft
 from roamcast.mss_station.config.schema import LOST
+from roamcast.mss_station.setup.join import JoinError, check_answer
+from roamcast.mss_station.setup.join_files import Draft
 from roamcast.transport.identity import curve
 from roamcast.transport.wire.invitation import Token
 

@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin import join_files
-from roamcast.mss_station.admin.join_files import (
+from roamcast.mss_station.config import keys
+from roamcast.mss_station.config.schema import StationRecord
+from roamcast.mss_station.setup import join_files
+from roamcast.mss_station.setup.join_files import (
     STORE_FILES,
     Draft,
     complete,
@@ -21,8 +23,6 @@ from roamcast.mss_station.admin.join_files import (
     prepare,
     prepare_rejoin,
 )
-from roamcast.mss_station.config import keys
-from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.files import StationConfig, StationInfo, read_signing_key, read_station
 from roamcast.transport.errors import KeyFileError

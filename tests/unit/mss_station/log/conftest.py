@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.model.delivery_log import CLOSED, Logged
-from roamcast.mss_station.admin.offline import stopped_station
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.schema import LogHead, log_key, log_value
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.log.heads import read_heads
+from roamcast.mss_station.requests.offline import stopped_station
 from roamcast.mss_station.runtime.bootstrap import make_log, open_store
 from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.clock import Clock

@@ -9,11 +9,11 @@ import pytest
 
 from roamcast.mss_station import Admin
 from roamcast.mss_station.admin.credentials import refresh_credential
-from roamcast.mss_station.admin.development import prepare
 from roamcast.mss_station.config.schema import LOST, StationRecord
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.relay.stations import Stations, endpoints_of
+from roamcast.mss_station.setup.development import prepare
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import load_credential, read_credential
 

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.backup import FILES, BackupInfo, extract_backup
-from roamcast.mss_station.admin.join_files import STORE_FILES, old_store_folder
-from roamcast.mss_station.admin.recovery import REPLACED
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.log.files import FOLDER
+from roamcast.mss_station.setup.backup import FILES, BackupInfo, extract_backup
+from roamcast.mss_station.setup.join_files import STORE_FILES, old_store_folder
+from roamcast.mss_station.setup.recovery import REPLACED
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
 from roamcast.mss_station.system.markers import ROLLBACK_MARKER

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final, Literal
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.join_files import has_begun
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.monitoring.health import Reason, ask_health
+from roamcast.mss_station.setup.join_files import has_begun
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
 from roamcast.mss_station.system.markers import ROLLBACK_MARKER

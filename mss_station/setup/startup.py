@@ -16,22 +16,22 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin import init, join_files
-from roamcast.mss_station.admin.directory_state import (
+from roamcast.mss_station.config.profiles import Profile
+from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
+from roamcast.mss_station.setup import init, join_files
+from roamcast.mss_station.setup.directory_state import (
     FOUNDED_FOLDER,
     WAITING_FILE,
     DirectoryState,
     announce,
     has_foreign_store,
 )
-from roamcast.mss_station.admin.founding import DRAFT_FOLDER, finish_founding, found
-from roamcast.mss_station.admin.join import JoinError, KeyRefused, NewStation, join
-from roamcast.mss_station.admin.peer_apis import NoAnswer, PeerApis
-from roamcast.mss_station.admin.restore import STAGING
-from roamcast.mss_station.admin.startup_membership import has_ended
-from roamcast.mss_station.admin.startup_rules import Decision, Found, JoinAs, Wait, decide
-from roamcast.mss_station.config.profiles import Profile
-from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
+from roamcast.mss_station.setup.founding import DRAFT_FOLDER, finish_founding, found
+from roamcast.mss_station.setup.join import JoinError, KeyRefused, NewStation, join
+from roamcast.mss_station.setup.peer_apis import NoAnswer, PeerApis
+from roamcast.mss_station.setup.restore import STAGING
+from roamcast.mss_station.setup.startup_membership import has_ended
+from roamcast.mss_station.setup.startup_rules import Decision, Found, JoinAs, Wait, decide
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import (

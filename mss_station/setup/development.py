@@ -12,11 +12,11 @@ from typing import Final
 
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.credentials import refresh_credential
-from roamcast.mss_station.admin.init import create_first_store
 from roamcast.mss_station.config.host_updates import check_host, was_revoked
 from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.config.topic_schema import EVERYBODY
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.setup.init import create_first_store
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import CURVE_FILE, STATION_FILE, create_station, read_station, replace_file

@@ -11,9 +11,9 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.directory_state import DirectoryState, KnownStation
-from roamcast.mss_station.admin.tokens import Scope, read_tokens
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.setup.directory_state import DirectoryState, KnownStation
+from roamcast.mss_station.setup.tokens import Scope, read_tokens
 from roamcast.transport.errors import KeyFileError
 
 TIMEOUT_S: Final = 10.0

@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.admin.directory_state import FOUNDED_FOLDER
-from roamcast.mss_station.admin.init import create_first_store
-from roamcast.mss_station.admin.join import NewStation
 from roamcast.mss_station.admin.settings import Settings
 from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.errors import StoreUnusable
+from roamcast.mss_station.setup.directory_state import FOUNDED_FOLDER
+from roamcast.mss_station.setup.init import create_first_store
+from roamcast.mss_station.setup.join import NewStation
 from roamcast.mss_station.system.datadir import LOCK_NAME
 from roamcast.mss_station.system.files import STATION_FILE, create_station
 from roamcast.mss_station.system.markers import ROLLBACK_MARKER

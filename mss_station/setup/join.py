@@ -23,12 +23,12 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.station_frames import LINK_VERSION
-from roamcast.mss_station.admin.join_files import Draft, complete, finish, has_begun, next_id, prepare, prepare_rejoin
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import SchemaError, StoreError
+from roamcast.mss_station.setup.join_files import Draft, complete, finish, has_begun, next_id, prepare, prepare_rejoin
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import STATION_FILE, StationConfig, StationInfo
 from roamcast.transport.errors import DecodeError, KeyFileError

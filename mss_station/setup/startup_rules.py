@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from roamcast.mss_station.admin.directory_state import DirectoryState
-from roamcast.mss_station.admin.join_files import next_id
 from roamcast.mss_station.config.schema import ENDED
+from roamcast.mss_station.setup.directory_state import DirectoryState
+from roamcast.mss_station.setup.join_files import next_id
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,18 +11,18 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.admin.answers import refusal
-from roamcast.mss_station.admin.changes import Handler, change_commands
-from roamcast.mss_station.admin.enrolment_races import EnrolmentRaces
-from roamcast.mss_station.admin.replication import Replication
-from roamcast.mss_station.admin.retirement import Retirement
-from roamcast.mss_station.admin.status import StatusReport, topic_status
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import SETTINGS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreNotCommitted
 from roamcast.mss_station.mail.requests import MailRequestHandler
+from roamcast.mss_station.requests.answers import refusal
+from roamcast.mss_station.requests.changes import Handler, change_commands
+from roamcast.mss_station.requests.enrolment_races import EnrolmentRaces
+from roamcast.mss_station.requests.replication import Replication
+from roamcast.mss_station.requests.retirement import Retirement
+from roamcast.mss_station.requests.status import StatusReport, topic_status
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
 from roamcast.mss_station.services.absent import AbsentHosts

@@ -7,12 +7,12 @@ from dataclasses import asdict
 from functools import partial
 
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.admin.enrolment import Enroller
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_schema import is_family, member_name
 from roamcast.mss_station.config.topic_updates import NewVersions
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import SchemaError
+from roamcast.mss_station.requests.enrolment import Enroller
 from roamcast.mss_station.system.control import Json
 
 Handler = Callable[[Json], Json]

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin.join_files import id_stem
 from roamcast.mss_station.config.keys import HOSTS_FILE, NEXT_FILE
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.setup.join_files import id_stem
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.store.copying import copy_store
 from roamcast.mss_station.system.files import CURVE_FILE, SIGNING_FILE, STATION_FILE, read_station

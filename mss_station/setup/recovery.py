@@ -18,13 +18,13 @@ from typing import Final
 
 from roamcast.middleware.membership.restore import restore_writes
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.admin import init, join_files
-from roamcast.mss_station.admin.join import JoinError, KeyRefused, Rejoin, SponsorSilent, join
 from roamcast.mss_station.config import keys, schema
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StoreError, UsageError
+from roamcast.mss_station.setup import init, join_files
+from roamcast.mss_station.setup.join import JoinError, KeyRefused, Rejoin, SponsorSilent, join
 from roamcast.mss_station.store import STORE_NAME, PutMailLost, StationIdentity, Store, StoreWrite, read_lan
 from roamcast.mss_station.store.copying import copy_store, hand_over
 from roamcast.mss_station.system.datadir import DirectoryLock

@@ -8,11 +8,11 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.admin.env_file import quoted, write_variables
-from roamcast.mss_station.admin.tokens import read_tokens
 from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.server import listen
+from roamcast.mss_station.setup.env_file import quoted, write_variables
+from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.mss_station.system.files import replace_file
 from roamcast.mss_station.system.ports import ReservedPort, loopback_endpoint
 from roamcast.transport.identity.toml_files import read_file

@@ -17,7 +17,6 @@ from roamcast.middleware.model.config_records import PutAlive, Version
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.admin.changes import change_commands
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import assumes_absence, make_node
@@ -25,6 +24,7 @@ from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotNow
+from roamcast.mss_station.requests.changes import change_commands
 from roamcast.mss_station.runtime.bootstrap import Opened, make_core, make_log, open_store, prime_core
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir

@@ -12,12 +12,12 @@ from typing import Final
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.model.settings import AUTO_COPIES
-from roamcast.mss_station.admin.stranded import Contact, stranded
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, HostRecord, StationRecord
 from roamcast.mss_station.config.updates import Put
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.requests.stranded import Contact, stranded
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import read_past
 from roamcast.mss_station.system.control import Json
