@@ -98,6 +98,7 @@ def relay(options: argparse.Namespace) -> int:
     """Run the relay until SIGTERM or SIGINT."""
     from roamcast.mss_station.relay import process
     from roamcast.mss_station.relay.stations import Stations
+    from roamcast.mss_station.serving.listeners import read_certificate
 
     if options.dir is None and not options.station:
         raise UsageError("a relay needs the stations' addresses; pass DIR, or --station for each")
@@ -113,7 +114,7 @@ def relay(options: argparse.Namespace) -> int:
         options.listen,
         connections_max=options.connections_max,
         origins=options.origin,
-        tls=None if options.certificate is None else process.read_certificate(options.certificate, options.key),
+        tls=None if options.certificate is None else read_certificate(options.certificate, options.key),
         http=options.http,
     )
     return ExitCode.OK

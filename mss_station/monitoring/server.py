@@ -7,7 +7,6 @@ station's loop, which is why the size of requests and the rate of connections ar
 
 from __future__ import annotations
 
-import errno
 import io
 import ipaddress
 import logging
@@ -18,16 +17,14 @@ import socketserver
 import threading
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Any, Final, NamedTuple
 
+from roamcast.mss_station.serving.listeners import listen
 from roamcast.mss_station.system.loop import Wakeup
-from roamcast.transport.errors import CannotBind
 from roamcast.transport.identity.endpoints import host_of
-from roamcast.transport.plain_text import printable
-from roamcast.transport.sockets.listener import NOT_LOCAL
 
 CONNECTIONS_MAX: Final = 16
 TIMEOUT_S: Final = 5.0
@@ -213,34 +210,3 @@ class _Handler(BaseHTTPRequestHandler):
 
     def log_message(self, format: str, *args: Any) -> None:
         """Log no requests."""
-
-
-def listen(endpoint: str, option: str) -> list[socket.socket]:
-    """Return a listening socket for each address of `endpoint` that this machine has. Raises CannotBind."""
-    host, port = host_of(endpoint), int(endpoint.rpartition(":")[2])
-    if host == "*":
-        host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
-    failure = OSError(errno.EADDRNOTAVAIL, "no address")
-    listeners: list[socket.socket] = []
-    try:
-        with ExitStack() as on_error:
-            for family, *_, address in dict.fromkeys(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)):
-                is_dual = address[0] == "::" and socket.has_dualstack_ipv6()
-                try:
-                    listener = socket.create_server(address, family=family, dualstack_ipv6=is_dual)
-                except OSError as error:
-                    if error.errno not in NOT_LOCAL:
-                        raise
-                    failure = error
-                else:
-                    listener.setblocking(False)
-                    listeners.append(on_error.enter_context(listener))
-            if not listeners:
-                raise failure
-            on_error.pop_all()
-    except OSError as error:
-        cause = (error.strerror or "").partition(" (while")[0]
-        remedy = "Stop the program that listens there, or choose" if error.errno == errno.EADDRINUSE else "Choose"
-        text = f"{endpoint.removeprefix('tcp://')} for HTTP: {cause}. {remedy} another address"
-        raise CannotBind(printable(f"{text} with {option}")) from error
-    return listeners

@@ -9,12 +9,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from websockets import http11
 from websockets.asyncio.server import ServerConnection
 from websockets.frames import DATA_OPCODES, Frame
 from websockets.protocol import Event
 
-from roamcast.mss_station.relay.waiting import Clients
+from roamcast.mss_station.serving.waiting import Clients
 
 REQUEST_BYTES_MAX: Final = 32 << 10
 """As much as nginx accepts. A browser adds the site's cookies."""
@@ -25,11 +24,6 @@ STALL_S: Final = 300.0
 """The time for which a client may read nothing. Draining the kernel's buffer at 300 bytes/s takes half of it."""
 SLICE_BYTES: Final = 4 << 10
 """The bounds are checked after so many bytes."""
-
-
-def allow_long_headers() -> None:
-    """Let one header, such as `Cookie`, fill a request. The library's limit of 8 KiB per line is process-wide."""
-    http11.MAX_LINE_LENGTH = max(http11.MAX_LINE_LENGTH, REQUEST_BYTES_MAX)
 
 
 class Client(ServerConnection):

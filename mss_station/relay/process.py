@@ -11,16 +11,16 @@ import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, closing, contextmanager, suppress
-from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.monitoring.server import HttpServer, listen
+from roamcast.mss_station.monitoring.server import HttpServer
 from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.mss_station.relay.exporter import Exporter
 from roamcast.mss_station.relay.server import Find, RelayServer
 from roamcast.mss_station.relay.stations import Stations
-from roamcast.mss_station.relay.waiting import WAITING_MAX, shrink_tls_buffers
+from roamcast.mss_station.serving.listeners import listen
+from roamcast.mss_station.serving.process_limits import shrink_tls_buffers
+from roamcast.mss_station.serving.waiting import WAITING_MAX
 from roamcast.transport.sockets.file_limit import raise_file_limit
 from roamcast.transport.version import package_version
 
@@ -29,19 +29,6 @@ FILES_SPARE: Final = 256
 """For the process's own files, and for connections in the few turns of the loop before they are counted."""
 
 _log = logging.getLogger("roamcast.relay")
-
-
-def read_certificate(certificate: Path, key: Path | None) -> ssl.SSLContext:
-    """Return a server's TLS context. Raises UsageError."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    try:
-        context.load_cert_chain(certificate, key, password="")
-    except OSError as error:
-        raise UsageError(
-            f"the certificate in {certificate} and the key in {key or certificate} cannot be used "
-            f"({error.strerror or error}); they must be a readable pair in PEM format, without a password"
-        ) from None
-    return context
 
 
 def limits_within(files: int, connections_max: int) -> tuple[int, int]:

@@ -19,10 +19,11 @@ from websockets.exceptions import ConnectionClosed
 from websockets.http11 import Request, Response
 from websockets.typing import Subprotocol
 
-from roamcast.mss_station.relay.client import Client, allow_long_headers
+from roamcast.mss_station.relay.client import REQUEST_BYTES_MAX, Client
 from roamcast.mss_station.relay.forwarding import Traffic, Unreachable, forward
 from roamcast.mss_station.relay.origins import is_allowed
-from roamcast.mss_station.relay.waiting import WAITING_MAX, Clients, TlsListener
+from roamcast.mss_station.serving.process_limits import allow_header_lines
+from roamcast.mss_station.serving.waiting import WAITING_MAX, Clients, TlsListener
 from roamcast.transport.plain_text import printable
 from roamcast.transport.web_link import KERNEL_BUFFER_BYTES, SUBPROTOCOL, UP_BYTES_MAX, Close, read_opening
 
@@ -89,7 +90,7 @@ class RelayServer:
     async def run(self, listeners: Sequence[socket.socket], until: Callable[[], Awaitable[object]]) -> None:
         """Serve the listening sockets until the call `until` returns. Then close them, and all connections."""
         asyncio.get_running_loop().set_exception_handler(_report)
-        allow_long_headers()
+        allow_header_lines(REQUEST_BYTES_MAX)
         async with AsyncExitStack() as servers:
             for plain in listeners:
                 listener = plain if self._tls is None else TlsListener(self.clients, plain)

@@ -10,7 +10,7 @@ from typing import Final
 
 from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.monitoring.server import listen
+from roamcast.mss_station.serving.listeners import listen
 from roamcast.mss_station.setup.env_file import quoted, write_variables
 from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.mss_station.system.files import replace_file

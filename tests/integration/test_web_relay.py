@@ -23,7 +23,7 @@ from examples.support.cluster import Cluster
 from examples.support.ports import free_port, is_listening
 from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, Message
 from roamcast.mh_agent.network import tunnel
-from roamcast.mss_station.relay.process import read_certificate
+from roamcast.mss_station.serving.listeners import read_certificate
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.group import wait_attached
 from roamcast.transport.version import package_version

@@ -13,7 +13,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from roamcast.mss_station.relay.waiting import Clients
+from roamcast.mss_station.serving.waiting import Clients
 
 REQUESTS_MAX: Final = 512
 FIRST_REQUEST_S: Final = 65

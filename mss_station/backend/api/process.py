@@ -17,9 +17,9 @@ from roamcast.mss_station.backend.api.app import create_app
 from roamcast.mss_station.backend.api.connections import KEEP_ALIVE_S, Connection, RequestLimit
 from roamcast.mss_station.backend.api.gate import Keyring
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.monitoring.server import listen
-from roamcast.mss_station.relay.process import read_certificate
-from roamcast.mss_station.relay.waiting import WAITING_MAX, Clients, TlsListener, shrink_tls_buffers
+from roamcast.mss_station.serving.listeners import listen, read_certificate
+from roamcast.mss_station.serving.process_limits import shrink_tls_buffers
+from roamcast.mss_station.serving.waiting import WAITING_MAX, Clients, TlsListener
 from roamcast.mss_station.system.files import STATION_FILE
 from roamcast.transport.identity.endpoints import host_of
 from roamcast.transport.plain_text import printable

@@ -1,21 +1,14 @@
-"""Bound the number and the memory of connections that have yet to finish TLS or their request. The API uses it too."""
+"""Bound the number and the memory of connections that have yet to finish TLS or their request."""
 
 from __future__ import annotations
 
 import socket
-from asyncio import sslproto
 from collections import Counter
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
 WAITING_MAX: Final = 1_024
 """Connections that are not being served: they have yet to finish TLS or their request, or are being refused."""
-TLS_BUFFER_BYTES: Final = 4 << 10
-
-
-def shrink_tls_buffers() -> None:
-    """Replace the 256 KiB that asyncio allocates for each TLS connection. It has no option, so this is process-wide."""
-    sslproto.SSLProtocol.max_size = TLS_BUFFER_BYTES
 
 
 class Waiting(Protocol):
