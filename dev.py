@@ -23,7 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from benchmarks.servers import debian_packages
+from examples.support import debian_packages
 from tests.tiers import summary
 
 ROOT = Path(__file__).resolve().parent

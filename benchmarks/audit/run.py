@@ -20,13 +20,13 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 
-from benchmarks.audit import event_log, synthetic_logs
-from benchmarks.audit.synthetic_logs import Shape
 from benchmarks.rig.child import ChildFailed, Json
-from benchmarks.rig.cpu import watch
 from benchmarks.rig.plan import Plan
-from benchmarks.rig.release import RELEASE_0_3, RELEASE_0_4, ROOT, export
 from roamcast.analytics import cli
+from tests.support import spark_event_log, synthetic_logs
+from tests.support.cpu import watch
+from tests.support.release import RELEASE_0_3, RELEASE_0_4, ROOT, export
+from tests.support.synthetic_logs import Shape
 
 SPARK = "spark"
 LOCAL = "local"
@@ -87,7 +87,7 @@ def audit(
     arguments += [] if rows else [NO_ROWS]
     arguments += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
     events = logs.with_name(f"{logs.name}-events")
-    cost = _cost(arguments, printed, event_log.options(events) if times_tasks else (), code)
+    cost = _cost(arguments, printed, spark_event_log.options(events) if times_tasks else (), code)
     report = json.loads((out / day / "report.json").read_text())
     if day == "all":
         shutil.rmtree(out)
@@ -95,7 +95,7 @@ def audit(
         "deliveries": report["counts"]["deliveries"],
         "delivery_rows": sum(pq.read_metadata(path).num_rows for path in out.glob(f"warehouse/deliveries/*={day}/*")),
         "pending": report["counts"]["pending"],
-        "task_shares": event_log.task_shares(events, cost["wall_s"]) if times_tasks else None,
+        "task_shares": spark_event_log.task_shares(events, cost["wall_s"]) if times_tasks else None,
     }
 
 

@@ -22,7 +22,7 @@ from typing import NamedTuple
 import psycopg
 
 from benchmarks.rig.child import ANSWER_S_MAX, Child, ChildFailed
-from benchmarks.servers.postgres import Postgres
+from examples.support.postgres import Postgres
 from roamcast.mh_agent import Agent, Message
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.testing import LocalGroup, wait_for

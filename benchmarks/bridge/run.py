@@ -14,13 +14,13 @@ from typing import Any
 
 import psycopg
 
-from benchmarks.bridge import rows as bridge_rows
 from benchmarks.bridge.phone import BODY_BYTES, receive_batches, send_batches
 from benchmarks.rig.child import ANSWER_S_MAX, Child, ChildFailed, Json
 from benchmarks.rig.plan import Plan
-from benchmarks.servers.postgres import Postgres
+from examples.support.postgres import Postgres
 from roamcast.mh_agent import Agent
 from roamcast.mss_station.testing import LocalGroup, wait_for
+from tests.support import bridge_rows
 
 RATIO_MIN = 0.5
 ADDED_MS_MAX = 10

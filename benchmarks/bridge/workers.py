@@ -12,8 +12,8 @@ from pathlib import Path
 
 import psycopg
 
-from benchmarks.bridge import rows as bridge_rows
-from benchmarks.servers.postgres import Postgres
+from examples.support.postgres import Postgres
+from tests.support import bridge_rows
 
 WORKERS = (1, 2, 4)
 ROUND_S_MAX = 600

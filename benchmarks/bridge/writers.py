@@ -19,7 +19,7 @@ from psycopg.pq import ExecStatus
 
 from benchmarks.rig.child import ANSWER_S_MAX, ChildFailed, Json
 from benchmarks.rig.plan import Plan
-from benchmarks.servers.postgres import Postgres
+from examples.support.postgres import Postgres
 from roamcast.mss_station.testing import LocalGroup, wait_for
 
 WRITERS = 16

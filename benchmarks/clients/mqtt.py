@@ -11,7 +11,7 @@ from paho.mqtt import client as paho
 from paho.mqtt.enums import CallbackAPIVersion
 
 from benchmarks.servers import mosquitto
-from benchmarks.servers.loopback import HOST, tls_context
+from tests.support.loopback import HOST, tls_context
 
 CONNECT_TIMEOUT_S = 30
 """A shaped link adds the TCP round trip after `connect` returns, where it would count against paho's 5 s for TLS."""

@@ -11,7 +11,7 @@ from benchmarks.peers import rounds
 from benchmarks.peers.cases import Case, Entrant
 from benchmarks.peers.servers import deploy
 from benchmarks.rig.child import Json
-from benchmarks.rig.cpu import resident_kib
+from tests.support.cpu import resident_kib
 
 
 class JetStream:

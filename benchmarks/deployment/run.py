@@ -21,7 +21,7 @@ from benchmarks.deployment.verdicts import is_sustained
 from benchmarks.rig.child import REPOSITORY, ChildFailed, Json
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import nats_server
-from benchmarks.servers.debian_packages import nats_can_sync
+from examples.support.debian_packages import nats_can_sync
 
 
 @dataclass(frozen=True, slots=True)

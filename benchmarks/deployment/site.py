@@ -19,14 +19,14 @@ from benchmarks.deployment.inbox import inbox_faults
 from benchmarks.deployment.pauses import metered_main, read_pauses
 from benchmarks.deployment.prepare import FLEET_FILE, STATIONS, install
 from benchmarks.rig.child import ChildFailed, Json
-from benchmarks.rig.cpu import process_cpu_s, resident_kib
-from benchmarks.servers.postgres import Postgres
 from examples.support.cluster import Station
+from examples.support.postgres import Postgres
 from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.system.control import ControlError, ask
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing.local_station import fork_command
 from roamcast.mss_station.testing.waiting import poll
+from tests.support.cpu import process_cpu_s, resident_kib
 
 PATIENCE_S = 600.0
 DRAIN_S_MAX = 60.0

@@ -14,11 +14,11 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.kotlin import servers, size
-from benchmarks.rig import jvm
 from benchmarks.rig.child import Child, ChildFailed, Json
-from benchmarks.rig.cpu import process_cpu_s
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import mosquitto
+from tests.support import jvm
+from tests.support.cpu import process_cpu_s
 
 BODY_BYTES = 128
 WINDOWS = {"one at a time": 1, "pipelined": 100}

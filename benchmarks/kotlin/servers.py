@@ -11,9 +11,9 @@ from pathlib import Path
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.group import StationGroup
 from benchmarks.servers import mosquitto
-from benchmarks.servers.certificates import write_certificates
-from benchmarks.servers.loopback import HOST, wait_listening
 from roamcast.mss_station.system.ports import ReservedPort
+from tests.support.certificates import write_certificates
+from tests.support.loopback import HOST, wait_listening
 
 ROLES = ("sender", "receiver")
 

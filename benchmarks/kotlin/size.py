@@ -7,8 +7,8 @@ import zipfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from benchmarks.rig import jvm
 from benchmarks.rig.child import Json
+from tests.support import jvm
 
 PAHO = "org.eclipse.paho:org.eclipse.paho.client.mqttv3:1.2.5"
 COMMON_LIBRARIES = ("kotlin-stdlib", "kotlinx-coroutines", "annotations", "okhttp", "okio")

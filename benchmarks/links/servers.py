@@ -11,11 +11,11 @@ from benchmarks.clients import Client
 from benchmarks.clients.mqtt import MqttClient
 from benchmarks.clients.roamcast import RoamcastClient
 from benchmarks.servers import mosquitto
-from benchmarks.servers.loopback import HOST
 from examples.support.commands import launch_script
 from roamcast.mss_station.admin.credentials import with_routes
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.fault_proxy import FaultInjector, Proxy
+from tests.support.loopback import HOST
 
 MOBILE = "mobile"
 """The client behind the shaped link."""

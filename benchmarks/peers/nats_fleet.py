@@ -16,9 +16,9 @@ from nats.aio.client import Client as Nats
 
 from benchmarks.peers.fleet import Fleet, main
 from benchmarks.peers.load import PATIENCE_S, schedule
-from benchmarks.servers.loopback import tls_context
 from benchmarks.servers.nats_api import connect
 from roamcast.transport.sockets.file_limit import raise_file_limit
+from tests.support.loopback import tls_context
 
 
 class NatsFleet(Fleet):

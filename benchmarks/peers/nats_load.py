@@ -19,8 +19,8 @@ from nats.aio.msg import Msg
 
 from benchmarks.peers.load import BATCH, PATIENCE_S, TOPIC, WINDOW, Load, Setup, main, schedule
 from benchmarks.peers.streams import delivery_subject
-from benchmarks.servers.loopback import tls_context
 from benchmarks.servers.nats_api import connect
+from tests.support.loopback import tls_context
 
 
 class Connection:

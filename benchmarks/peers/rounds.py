@@ -9,7 +9,7 @@ from benchmarks.peers.cases import Case
 from benchmarks.peers.load import TOPIC
 from benchmarks.peers.servers import Deployment
 from benchmarks.rig.child import Json, ask_all, difference
-from benchmarks.rig.cpu import resident_kib
+from tests.support.cpu import resident_kib
 
 
 def prepare(deployment: Deployment, case: Case, first: int, count: int) -> None:

@@ -16,7 +16,7 @@ from benchmarks.peers.servers import deploy
 from benchmarks.rig.child import Json
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import mosquitto, nats_server
-from benchmarks.servers.debian_packages import nats_can_sync
+from examples.support.debian_packages import nats_can_sync
 
 IDLE_S = 5.0
 """The time over which idle servers are measured: one heartbeat interval of the stations."""

@@ -14,12 +14,12 @@ from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
 from benchmarks.peers.fleet import HOSTS_PER_PROCESS
 from benchmarks.peers.load import TOPIC, Setup
 from benchmarks.rig.child import Child
-from benchmarks.rig.cpu import process_cpu_s, resident_kib
 from benchmarks.rig.group import Placement, StationGroup, place_hosts
 from benchmarks.servers import mosquitto
-from benchmarks.servers.certificates import write_certificates
 from benchmarks.servers.nats_server import Node, start_with_retries
 from examples.support.commands import CommandFailed
+from tests.support.certificates import write_certificates
+from tests.support.cpu import process_cpu_s, resident_kib
 
 STARTING_MAX = 4
 """Load processes that start at the same time."""

@@ -10,8 +10,8 @@ from pathlib import Path
 from nats.aio.client import Client as Nats
 
 from benchmarks.rig.child import Json
-from benchmarks.servers.loopback import READY_S_MAX, tls_context
 from benchmarks.servers.nats_api import connect, request
+from tests.support.loopback import READY_S_MAX, tls_context
 
 RETRY_S = 0.1
 

@@ -18,8 +18,8 @@ from typing import IO
 import roamcast.mss_station
 from benchmarks.peers.load import TOPIC
 from benchmarks.rig.child import Json, serve
-from benchmarks.rig.cpu import process_cpu_s, resident_kib
 from roamcast.mss_station.testing import LocalGroup, LocalStation
+from tests.support.cpu import process_cpu_s, resident_kib
 
 
 def _launch(arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:

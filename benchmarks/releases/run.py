@@ -15,7 +15,7 @@ from benchmarks.releases.versions import CURRENT, RELEASES, Contestant, JetStrea
 from benchmarks.rig.child import Json, ask_all
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import nats_server
-from benchmarks.servers.debian_packages import nats_can_sync
+from examples.support.debian_packages import nats_can_sync
 
 ROUNDS = 9
 QUICK_ROUNDS = 3

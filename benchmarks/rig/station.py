@@ -14,13 +14,13 @@ from typing import Any
 
 from benchmarks.rig.answers import AnswerMeter
 from benchmarks.rig.child import Json, percentile, serve_in_background, usage
-from benchmarks.rig.cpu import tree_usage
 from benchmarks.rig.lan_meter import LanMeter
 from benchmarks.rig.split import DECODE_PEER, PeerFrames, Split
 from benchmarks.rig.ticks import TickMeter
 from roamcast.mss_station import Station
 from roamcast.mss_station.net import peers, pubsub
 from roamcast.mss_station.system.memory import paced_collections
+from tests.support.cpu import tree_usage
 
 
 class Meter:

@@ -1,1 +1,1 @@
-"""Private instances of third-party servers, for benchmarks and tests: mosquitto, nats-server and PostgreSQL."""
+"""Private instances of the brokers that the benchmarks compare with: mosquitto and nats-server."""

@@ -9,12 +9,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.servers.certificates import write_certificates
-from benchmarks.servers.debian_packages import environment_for, find_server
-from benchmarks.servers.loopback import HOST, wait_listening
 from examples.support.commands import CommandFailed
+from examples.support.debian_packages import environment_for, find_server
 from examples.support.ports import free_port
 from roamcast.middleware.model.settings import Settings
+from tests.support.certificates import write_certificates
+from tests.support.loopback import HOST, wait_listening
 
 WINDOW = Settings().window_entries
 """Unacknowledged messages, as in Roamcast. MQTT's default of 20 would handicap it on long links."""

@@ -10,7 +10,7 @@ import nats
 from nats.aio.client import Client as Nats
 
 from benchmarks.rig.child import Json
-from benchmarks.servers.loopback import HOST
+from tests.support.loopback import HOST
 
 ANSWER_S = 2
 FAILURES = (OSError, nats.errors.Error)

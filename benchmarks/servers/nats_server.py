@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from benchmarks.rig.child import Json
-from benchmarks.servers.debian_packages import NATS_SERVER, find_server, nats_version
-from benchmarks.servers.loopback import HOST, wait_listening
 from examples.support.commands import CommandFailed
+from examples.support.debian_packages import NATS_SERVER, find_server, nats_version
 from examples.support.ports import free_port
+from tests.support.loopback import HOST, wait_listening
 
 T = TypeVar("T")
 

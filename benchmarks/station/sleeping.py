@@ -18,7 +18,6 @@ from statistics import median
 from typing import Final
 
 from benchmarks.rig.child import ChildFailed, Json
-from benchmarks.rig.cpu import process_cpu_s, resident_kib
 from benchmarks.rig.fleet import Fleet
 from benchmarks.rig.tables import table
 from roamcast.mss_station.admin.client import batches, session
@@ -26,6 +25,7 @@ from roamcast.mss_station.system.control import ControlError, ask
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing import LocalGroup, LocalStation, wait_for
 from roamcast.transport.identity.curve import CurveKeys, generate
+from tests.support.cpu import process_cpu_s, resident_kib
 
 HOSTS: Final = 20_000
 QUICK_HOSTS: Final = 2_000

@@ -20,10 +20,10 @@ from typing import Any
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.tables import table
-from benchmarks.station_link.ports import Rig
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.transport.wire.peer import encode_peer
+from tests.support.peer_ports import Rig
 
 PEERS = (4, 8, 16, 32)
 BURST = 50

@@ -10,10 +10,10 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.cpu import process_cpu_s
 from benchmarks.rig.group import Placement, StationGroup
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort
 from roamcast.mss_station.testing import wait_for
+from tests.support.cpu import process_cpu_s
 
 HOSTS = 5_000
 QUICK_HOSTS = 1_000

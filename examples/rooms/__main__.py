@@ -14,7 +14,6 @@ from typing import Final, NoReturn
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from benchmarks.rig.child import ChildFailed
 from examples.rooms.processes import FOLDER_OF_ROOT, Process, own_database, state_folder
 from examples.support import interrupts, npm
 from examples.support.commands import CommandFailed, program
@@ -105,7 +104,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         with ExitStack() as cleanup:
             serve(options, cleanup)
-    except (CommandFailed, ChildFailed, OSError) as error:
+    except (CommandFailed, OSError) as error:
         print(f"rooms: {error}", file=sys.stderr)
     finally:
         interrupts.ignore()

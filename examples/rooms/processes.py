@@ -13,9 +13,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self
 
-from benchmarks.servers.postgres import Postgres
 from examples.support.commands import CommandFailed
 from examples.support.orphans import end_with_parent
+from examples.support.postgres import Postgres
 
 FOLDER: Final = Path(__file__).resolve().parents[2] / ".rooms"
 FOLDER_OF_ROOT: Final = Path("/var/tmp/roamcast-rooms")

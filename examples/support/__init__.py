@@ -1,1 +1,1 @@
-"""Additions to `LocalGroup` for the examples, tests and benchmarks: joins, commands and shaped links."""
+"""What the examples, tests and benchmarks share: additions to `LocalGroup`, shaped links and a private PostgreSQL."""

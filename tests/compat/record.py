@@ -11,8 +11,6 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
-from benchmarks.rig import jvm
-from benchmarks.rig.release import export
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.compat import (
     accounts,
@@ -30,7 +28,9 @@ from tests.compat.kotlin import devices as kotlin_devices
 from tests.compat.kotlin.tools import public_api
 from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, V0_1, Release
 from tests.compat.typescript import clients, devices
+from tests.support import jvm
 from tests.support.databases import new_server
+from tests.support.release import export
 from tests.typescript import npm
 
 STORE_FORMATS = {V0_1: {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}}

@@ -7,13 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.rig import jvm
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment
 from tests.compat.releases import V0_2
 from tests.conformance.host import Host
 from tests.conformance.processes import Command
-from tests.support import kotlin
+from tests.support import jvm, kotlin
 
 
 def expect_refusal(host: Host) -> None:

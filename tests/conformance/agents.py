@@ -9,11 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.rig import jvm
 from tests.conformance.host import Launcher
 from tests.conformance.processes import Command, PythonAdapter
 from tests.conformance.tabs import Browser
-from tests.support import kotlin
+from tests.support import jvm, kotlin
 from tests.support.bundles import bundle, node_command
 from tests.support.node_packages import made_once, node_example
 from tests.typescript import built

@@ -16,7 +16,6 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.servers.certificates import write_certificates
 from examples.support.ports import free_port
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
@@ -27,6 +26,7 @@ from tests.conformance.scene import Scene, new_group, send_all
 from tests.conformance.test_kotlin import expect_problem
 from tests.conformance.test_push import PUSH_S
 from tests.support.bundles import node_command
+from tests.support.certificates import write_certificates
 from tests.support.relays import RelayProcess
 from tests.support.tools import MOUNT_NAMESPACE, lacking
 from tests.support.waiting import until

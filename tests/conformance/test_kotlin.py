@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from benchmarks.rig import jvm
-from benchmarks.servers.certificates import write_certificates
 from tests.conformance.agents import in_jvm
 from tests.conformance.scene import Scene, new_group, texts
+from tests.support import jvm
+from tests.support.certificates import write_certificates
 from tests.support.kotlin import need_tools
 from tests.support.relays import RelayProcess
 

@@ -31,7 +31,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from benchmarks.servers.debian_packages import environment_for
+from examples.support.debian_packages import environment_for
 from examples.support.ports import free_port
 from roamcast.mss_station.testing import LocalGroup, LocalStation
 from tests.support.databases import new_server

@@ -11,10 +11,10 @@ from http.client import HTTPConnection, HTTPSConnection
 
 import pytest
 
-from benchmarks.servers.certificates import write_certificates
 from examples.support.ports import free_port
 from roamcast.mss_station.backend.api import connections, process
 from tests.support.apis import ADMIN, Command, write_tokens
+from tests.support.certificates import write_certificates
 from tests.support.waiting import TIMEOUT_S, until
 
 UNFINISHED = f"POST /v1/hosts HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {ADMIN}\r\nContent-Length: 2\r\n\r\n{{"

@@ -17,9 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.servers.certificates import write_certificates
-from benchmarks.servers.debian_packages import environment_for
 from examples.support.cluster import Cluster
+from examples.support.debian_packages import environment_for
 from examples.support.ports import free_port, is_listening
 from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, Message
 from roamcast.mh_agent.network import tunnel
@@ -27,6 +26,7 @@ from roamcast.mss_station.serving.listeners import read_certificate
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.group import wait_attached
 from roamcast.transport.version import package_version
+from tests.support.certificates import write_certificates
 from tests.support.relays import ConnectProxy, RelayProcess
 from tests.support.tools import find_tool
 from tests.support.waiting import TIMEOUT_S, until

@@ -11,10 +11,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.rig.cpu import process_cpu_s, resident_kib
 from examples.support.cluster import Station
 from roamcast.mh_agent import Agent
 from roamcast.mss_station import NewHost
+from tests.support.cpu import process_cpu_s, resident_kib
 from tests.support.passing_days import PATIENCE_S, AgeingGroup, query, wait_deleted, wait_without_trace
 from tests.support.waiting import TIMEOUT_S, until
 

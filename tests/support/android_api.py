@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.rig import jvm
+from tests.support import jvm
 
 SNIFFER = "org.codehaus.mojo:animal-sniffer:1.28"
 SIGNATURE = "com.toasttab.android:gummy-bears-api-26:0.15.0:signature"

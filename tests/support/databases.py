@@ -10,13 +10,13 @@ import pytest
 from tests.support.tools import find_tool
 
 if TYPE_CHECKING:
-    from benchmarks.servers.postgres import Postgres
+    from examples.support.postgres import Postgres
 
 
 def new_server() -> Postgres:
     """Return a server to use in a `with` block, or skip the test as `find_tool` does."""
     find_tool("postgres")
-    from benchmarks.servers.postgres import Postgres
+    from examples.support.postgres import Postgres
 
     return Postgres()
 

@@ -13,7 +13,7 @@ import zipfile
 from functools import cache
 from pathlib import Path
 
-from benchmarks.rig import jvm
+from tests.support import jvm
 from tests.support.kotlin import need_tools
 from tests.support.tools import lacking
 
@@ -69,7 +69,7 @@ def run(project: Path, *arguments: str) -> str:
 def install_agent(checkout: Path) -> Path:
     """Install the agent as the guide does, but from a new copy of the checkout. Return its group's folder in Maven."""
     need_tools()
-    for source in (jvm.PROJECT, jvm.ROOT / "benchmarks", jvm.ROOT / "tests"):  # dev.py imports the last two
+    for source in (jvm.PROJECT, jvm.ROOT / "examples/support", jvm.ROOT / "tests"):  # dev.py imports the last two
         shutil.copytree(source, checkout / source.relative_to(jvm.ROOT), ignore=shutil.ignore_patterns("target"))
     for name in ("dev.py", "LICENSE"):
         shutil.copy(jvm.ROOT / name, checkout)

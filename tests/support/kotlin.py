@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
-from benchmarks.rig import jvm
+from tests.support import jvm
 from tests.support.tools import lacking
 
 JDK_VERSION_MIN = 17

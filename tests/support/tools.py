@@ -11,7 +11,7 @@ from typing import NoReturn
 
 import pytest
 
-from benchmarks.servers.debian_packages import environment_for, find_server, package_of
+from examples.support.debian_packages import environment_for, find_server, package_of
 
 NODE_PROGRAMS = ("node", "npm")
 NODE_VERSION_MIN = 20

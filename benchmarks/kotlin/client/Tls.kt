@@ -12,7 +12,7 @@ import javax.net.ssl.SSLSocketFactory
 import javax.net.ssl.TrustManagerFactory
 import javax.net.ssl.X509TrustManager
 
-/** The JDK's TLS 1.3, with the files that benchmarks/servers/certificates.py has written to [folder]. */
+/** The JDK's TLS 1.3, with the files that tests/support/certificates.py has written to [folder]. */
 class Tls(private val folder: File) {
     private val password = CharArray(0)
     private val store = KeyStore.getInstance("JKS").apply {

@@ -10,7 +10,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from benchmarks.servers.postgres import PASSWORD, Postgres
+from examples.support.postgres import PASSWORD, Postgres
 from roamcast.mss_station.testing import LocalGroup
 from tests.compat.bridge.backend import start_bridge, wait_for_row
 from tests.compat.bridge.dump import sql

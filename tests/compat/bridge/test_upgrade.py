@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from benchmarks.servers.postgres import PASSWORD, Postgres
+from examples.support.postgres import PASSWORD, Postgres
 from tests.compat.bridge import backend, dump, sql_surface
 from tests.compat.bridge.dump import sql
 from tests.compat.conftest import only

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.rig import jvm
 from tests.compat.conftest import only
 from tests.compat.kotlin.tools import public_api
 from tests.compat.releases import SINCE_0_4, Release
 from tests.compat.surface import breaking_changes
+from tests.support import jvm
 from tests.support.kotlin import built
 
 COMPATIBLE = [

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.rig import jvm
 from tests.compat.surface import Surface
+from tests.support import jvm
 from tests.support.kotlin import built
 
 LIBRARIES = ("org.jetbrains.kotlin:kotlin-metadata-jvm:2.2.21", "org.ow2.asm:asm:9.8")

@@ -20,12 +20,12 @@ import pyarrow.parquet as pq
 import pyspark
 import pytest
 
-from benchmarks.audit import event_log, synthetic_logs
-from benchmarks.rig.cpu import process_tree
 from roamcast.analytics import cli
 from roamcast.analytics.engines.spark.java import java_home
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
+from tests.support import spark_event_log, synthetic_logs
+from tests.support.cpu import process_tree
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.spark]
@@ -134,11 +134,11 @@ def test_a_standalone_cluster_that_loses_an_executor_gives_the_same_results(
     for name in ("one", "two"):
         daemon = (BIN / "spark-class", "org.apache.spark.deploy.worker.Worker", *addresses)
         serve(name, r"(Successfully registered)", *daemon, "-c", 1, "-m", "1g", "-d", tmp_path / name, master)
-    submit = (BIN / "spark-submit", "--master", master, *SETTINGS, *event_log.options(tmp_path / "events"))
+    submit = (BIN / "spark-submit", "--master", master, *SETTINGS, *spark_event_log.options(tmp_path / "events"))
     audit(s3_server, bucket, *submit, cli.__file__, "--staging=staging", meanwhile=kill_an_executor)
 
-    jobs = list(event_log.events(tmp_path / "events", "JobStart"))
-    lost = next(event_log.events(tmp_path / "events", "ExecutorRemoved"))["Timestamp"]
+    jobs = list(spark_event_log.events(tmp_path / "events", "JobStart"))
+    lost = next(spark_event_log.events(tmp_path / "events", "ExecutorRemoved"))["Timestamp"]
     assert sum(job["Submission Time"] > lost for job in jobs) > 10
     names = {job["Properties"].get("spark.job.description", "") for job in jobs}
     assert "roamcast-audit: table claims" in names and all(name.startswith("roamcast-audit: ") for name in names), names

@@ -12,11 +12,11 @@ import fsspec
 import pyarrow.parquet as pq
 import pytest
 
-from benchmarks.audit import synthetic_logs
-from benchmarks.rig.release import ROOT
 from roamcast.analytics import cli
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
+from tests.support import synthetic_logs
+from tests.support.release import ROOT
 
 NIGHT = synthetic_logs.Shape(400, stations=3, hosts=10, moves=2, direct=0.7, topical=0.1, days=2, sleepers=1)
 FIRST_DAY, SECOND_DAY = synthetic_logs.FIRST_DAY, "2023-11-15"

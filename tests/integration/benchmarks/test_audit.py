@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from benchmarks.audit import event_log, synthetic_logs
 from benchmarks.audit import run as audit
 from benchmarks.audit import tables as audit_tables
 from benchmarks.rig.child import ChildFailed
-from benchmarks.rig.release import RELEASE_0_4, ROOT, export
+from tests.support import spark_event_log, synthetic_logs
+from tests.support.release import RELEASE_0_4, ROOT, export
 
 pytestmark = pytest.mark.long
 
@@ -94,4 +94,4 @@ def test_the_time_is_divided_by_the_number_of_running_tasks(tmp_path):
         for begin, end in ((1_000, 4_000), (2_000, 3_000), (2_500, 3_000), (6_000, 7_000)):
             event = {"Event": "SparkListenerTaskEnd", "Task Info": {"Launch Time": begin, "Finish Time": end}}
             print(json.dumps(event, separators=(",", ":")), file=log)
-    assert event_log.task_shares(tmp_path, 10) == [0.6, 0.3, 0.1]
+    assert spark_event_log.task_shares(tmp_path, 10) == [0.6, 0.3, 0.1]

@@ -7,11 +7,11 @@ import threading
 
 import psycopg
 
-from benchmarks.bridge import rows as bridge_rows
 from roamcast.mh_agent import Message
 from roamcast.mss_station.backend.bridge import Worker, inbox
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
+from tests.support import bridge_rows
 from tests.support.waiting import until
 
 

@@ -10,10 +10,10 @@ from contextlib import ExitStack
 import psycopg
 import pytest
 
-from benchmarks.bridge import rows as bridge_rows
 from roamcast.mss_station.backend.bridge import Worker, send
 from roamcast.mss_station.backend.bridge.session import SessionOver
 from tests.integration.bridge.tables import Tables, claim, fail
+from tests.support import bridge_rows
 from tests.support.waiting import TIMEOUT_S, until
 from tests.tiers import sample_size
 

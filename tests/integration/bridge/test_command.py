@@ -10,14 +10,14 @@ from contextlib import closing
 import psycopg
 import pytest
 
-from benchmarks.servers.loopback import wait_listening
-from benchmarks.servers.postgres import PASSWORD, USER
 from examples.support.ports import free_port
+from examples.support.postgres import PASSWORD, USER
 from roamcast.mss_station.backend.bridge import Worker, ownership, schema, send
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.cli import main
 from roamcast.transport.identity.credential import read_credential
 from tests.integration.bridge.conftest import texts
+from tests.support.loopback import wait_listening
 from tests.support.tools import find_tool
 
 

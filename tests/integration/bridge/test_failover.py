@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import psycopg
 import pytest
 
-from benchmarks.servers.postgres import Postgres
+from examples.support.postgres import Postgres
 from roamcast.mss_station.backend.bridge import Worker, send
 from tests.integration.bridge.conftest import Backend, texts
 from tests.integration.bridge.test_recovery import NOTICES

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from benchmarks.servers.postgres import PASSWORD
+from examples.support.postgres import PASSWORD
 from roamcast.mss_station.backend.bridge import Worker, schema, send
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.workers import loop

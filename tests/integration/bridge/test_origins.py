@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from benchmarks.servers.postgres import Postgres
+from examples.support.postgres import Postgres
 from tests.compat.bridge.dump import sql
 from tests.integration.bridge.conftest import Backend, texts
 from tests.integration.bridge.test_failover import ask

@@ -12,8 +12,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from benchmarks.servers.postgres import PASSWORD, USER
 from examples.support.ports import free_port
+from examples.support.postgres import PASSWORD, USER
 from roamcast.mss_station.backend.bridge import schema
 from roamcast.mss_station.backend.bridge.database import qualified
 from tests.docs.pages import steps

@@ -19,7 +19,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from benchmarks.servers.debian_packages import environment_for
+from examples.support.debian_packages import environment_for
 from examples.support.ports import free_port
 from roamcast.mh_agent import Agent, AgentEnded, generate_keys
 from roamcast.mss_station import Admin

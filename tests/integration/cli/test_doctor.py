@@ -18,8 +18,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from benchmarks.servers.debian_packages import environment_for
-from benchmarks.servers.postgres import PASSWORD, Postgres
+from examples.support.debian_packages import environment_for
+from examples.support.postgres import PASSWORD, Postgres
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.setup.tokens import read_tokens

@@ -19,7 +19,6 @@ import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import ClientConnection, connect
 
-from benchmarks.servers.certificates import write_certificates
 from examples.support.ports import free_port
 from roamcast.mss_station.cli.commands import parser
 from roamcast.mss_station.relay import client, forwarding, server
@@ -27,6 +26,7 @@ from roamcast.mss_station.relay.exporter import REASONS
 from roamcast.transport import web_link
 from roamcast.transport.sockets.file_limit import raise_file_limit
 from roamcast.transport.web_link import Close
+from tests.support.certificates import write_certificates
 from tests.support.fetching import fetch
 from tests.support.forking import run_forked
 from tests.support.relays import RelayProcess

@@ -7,7 +7,7 @@ import shutil
 from functools import cache
 from pathlib import Path
 
-from benchmarks.rig import jvm
+from tests.support import jvm
 from tests.support.gradle import ANDROID_ALL
 from tests.support.kotlin import built
 

@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.rig import jvm
 from roamcast.mss_station.testing import LocalGroup
-from tests.support import kotlin
+from tests.support import jvm, kotlin
 
 pytestmark = pytest.mark.full
 

@@ -6,7 +6,6 @@ from contextlib import closing
 
 import pytest
 
-from benchmarks.rig import jvm
 from tests.docs.pages import Step, Terminal
 from tests.integration.kotlin.android_example import (
     EXAMPLE,
@@ -17,7 +16,7 @@ from tests.integration.kotlin.android_example import (
     command,
     save_blocks,
 )
-from tests.support import android_api, gradle
+from tests.support import android_api, gradle, jvm
 from tests.support.kotlin import built
 
 LANGUAGES = "(?:kotlin|kts|properties|xml)"

@@ -7,8 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from benchmarks.rig import jvm
-from tests.support import android_api
+from tests.support import android_api, jvm
 from tests.support.kotlin import built, junit, ktlint, need_tools
 
 JAVA_8 = 52

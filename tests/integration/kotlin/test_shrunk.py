@@ -7,12 +7,11 @@ import sys
 
 import pytest
 
-from benchmarks.rig import jvm
 from roamcast.mss_station.testing import LocalGroup
 from tests.conformance.host import Refusal
 from tests.conformance.processes import Command
 from tests.conformance.scene import Scene
-from tests.support import android_api
+from tests.support import android_api, jvm
 from tests.support.kotlin import built, junit
 
 pytestmark = pytest.mark.long

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.rig import jvm
-from benchmarks.servers.debian_packages import environment_for
+from examples.support.debian_packages import environment_for
+from tests.support import jvm
 from tests.support.kotlin import built
 from tests.support.tools import MOUNT_NAMESPACE, find_tool, lacking
 

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 import zmq
 
-from benchmarks.station_link.ports import Rig, introduce
 from examples.support.ports import free_port
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import DAY
@@ -21,6 +20,7 @@ from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.pubsub import bind_publisher, connect_subscriber, prefix
 from roamcast.transport.wire.peer import encode_peer
+from tests.support.peer_ports import Rig, introduce
 
 
 def rows(n: int) -> bytes:

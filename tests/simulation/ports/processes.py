@@ -14,8 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from benchmarks.rig import jvm
 from tests.mutation import typescript
+from tests.support import jvm
 from tests.support.bundles import Edit, edited_bundle, node_command
 from tests.support.kotlin import built
 

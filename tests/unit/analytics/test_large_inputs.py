@@ -6,12 +6,12 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from benchmarks.audit import synthetic_logs
 from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines import local, parts
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark import tuning
+from tests.support import synthetic_logs
 from tests.unit.analytics.auditing import audit
 
 

@@ -9,7 +9,6 @@ from xml.etree import ElementTree
 
 import pytest
 
-from benchmarks.audit.synthetic_logs import Group, Shape
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
@@ -18,6 +17,7 @@ from roamcast.analytics.report.leads import LEADS
 from roamcast.analytics.report.page import BYTES_MAX, page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
+from tests.support.synthetic_logs import Group, Shape
 from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.auditing import audit, run_night

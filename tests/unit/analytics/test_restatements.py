@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from benchmarks.audit import synthetic_logs
 from roamcast.analytics.model.days import DAY, HOUR, day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
@@ -18,6 +17,7 @@ from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import EVENTS, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.segment import contents
+from tests.support import synthetic_logs
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.topic_world import OTHER, TOPIC, TopicWorld

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from benchmarks.station_link.ports import make_peer_port
 from roamcast.middleware.peer_link.core import PROBE, PROBES_MAX, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, SayLink
 from roamcast.mss_station.net.dialer import PAUSE, Dialer
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import CLOSED, NO_HANDSHAKE, UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
+from tests.support.peer_ports import make_peer_port
 
 DALE = StationInfo("dale", 4, "g", 104, "tcp://127.0.0.4:1", "tcp://127.0.0.4:2", "key-1", "")
 CREEK = StationInfo("creek", 5, "g", 105, "tcp://127.0.0.5:1", "tcp://127.0.0.5:2", "key-c", "")

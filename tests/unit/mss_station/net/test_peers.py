@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from benchmarks.station_link.ports import make_peer_port
 from roamcast.middleware.model.config_records import LanAck
 from roamcast.middleware.model.fragments import split
 from roamcast.middleware.model.join_frames import Join, JoinRefused
@@ -38,6 +37,7 @@ from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UP
 from roamcast.transport.wire.join import decode_join_answer, encode_join
 from roamcast.transport.wire.peer import decode_peer, encode_peer
+from tests.support.peer_ports import make_peer_port
 
 CHANNEL = b"\0peer"
 FRAME = Nack(1, 1, 2)

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from benchmarks.station_link.ports import make_peer_port
 from roamcast.middleware.fifo_broadcast.core import FifoEntity
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import Kind, Row
@@ -23,6 +22,7 @@ from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import CLOSED, UP
+from tests.support.peer_ports import make_peer_port
 
 SLOTS = (1, 2, 3)
 BYTES_PER_S = 32_000

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from benchmarks.station_link.ports import make_peer_port
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.effects import (
     Broadcast,
@@ -51,6 +50,7 @@ from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import decode_down
 from roamcast.transport.wire.host_fast import encode_item
 from roamcast.transport.wire.peer import decode_peer, encode_peer
+from tests.support.peer_ports import make_peer_port
 
 A, B = b"\0aaaa", b"\0bbbb"
 

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from benchmarks.station_link.ports import make_peer_port
 from roamcast.middleware.model.host_frames import LiveData
 from roamcast.middleware.model.live_past import NOTHING
 from roamcast.middleware.model.rows import Kind
@@ -20,6 +19,7 @@ from roamcast.mss_station.runtime.live_step import DURABLE_TRAFFIC_FOR, PEER_TUR
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import encode_up
 from roamcast.transport.wire.peer import encode_peer
+from tests.support.peer_ports import make_peer_port
 from tests.unit.mss_station.host_rig import A
 
 PER_SLICE = SLICE // MESSAGE_COST

@@ -6,8 +6,7 @@ import json
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
-
-from benchmarks.rig.child import Json
+from typing import Any
 
 
 def options(folder: Path) -> list[str]:
@@ -17,7 +16,7 @@ def options(folder: Path) -> list[str]:
     return [f"--conf=spark.eventLog.{name}={value}" for name, value in settings.items()]
 
 
-def events(folder: Path, kind: str) -> Iterator[Json]:
+def events(folder: Path, kind: str) -> Iterator[dict[str, Any]]:
     """Yield the events of a kind, such as `TaskEnd`, that have been written completely."""
     for path in folder.glob("[!.]*"):
         with path.open() as lines:

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from benchmarks.servers.loopback import HOST
+from tests.support.loopback import HOST
 
 
 def write_certificates(workdir: Path) -> None:

@@ -16,8 +16,8 @@ from typing import Any, Self
 
 import psycopg
 
-from benchmarks.rig.child import ChildFailed
-from benchmarks.servers.debian_packages import environment_for, find_server, package_of, unpacked
+from examples.support.commands import CommandFailed
+from examples.support.debian_packages import environment_for, find_server, package_of, unpacked
 from examples.support.orphans import end_with_parent
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort
 from roamcast.mss_station.testing import wait_for
@@ -36,7 +36,7 @@ class Postgres:
 
     def __init__(self, primary: Postgres | None = None, *, home: Path | None = None, password: str = PASSWORD) -> None:
         if find_server("postgres") is None:
-            raise ChildFailed("PostgreSQL is missing; on Debian, install the package postgresql")
+            raise CommandFailed("PostgreSQL is missing; on Debian, install the package postgresql")
         self._primary = primary
         self._password = password
         self._is_lasting = home is not None
@@ -76,7 +76,7 @@ class Postgres:
 
     def _create(self, program: str, *options: str) -> None:
         if self.spawn(program, ["-D", self.data, "--no-sync", *options]).wait():
-            raise ChildFailed(f"{program} failed:\n{self.output()}")
+            raise CommandFailed(f"{program} failed:\n{self.output()}")
         self.start()
 
     def spawn(self, program: str, arguments: Sequence[object]) -> subprocess.Popen[bytes]:
@@ -108,7 +108,7 @@ class Postgres:
 
         def answers() -> bool:
             if process.poll() is not None:
-                raise ChildFailed(f"PostgreSQL has exited:\n{self.output()}")
+                raise CommandFailed(f"PostgreSQL has exited:\n{self.output()}")
             with suppress(psycopg.OperationalError):
                 self.administer("SELECT 1")
                 return True

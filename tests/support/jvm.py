@@ -14,7 +14,7 @@ from functools import cache
 from pathlib import Path
 from xml.etree import ElementTree
 
-from benchmarks.rig.child import ChildFailed
+from examples.support.commands import CommandFailed
 
 ROOT = Path(__file__).resolve().parents[2]
 PROJECT = ROOT / "mh_agent/kotlin"
@@ -67,10 +67,10 @@ def java(class_path: Iterable[Path], main: str, *arguments: object) -> list[str]
 
 
 def run(command: Sequence[object], cwd: Path = ROOT, **variables: str) -> str:
-    """Return a program's output, or raise ChildFailed with its end."""
+    """Return a program's output, or raise CommandFailed with its end."""
     argv = list(map(str, command))
     if shutil.which(argv[0]) is None:
-        raise ChildFailed(f"{argv[0]} is missing; install Maven and a JDK of version 17 or newer")
+        raise CommandFailed(f"{argv[0]} is missing; install Maven and a JDK of version 17 or newer")
     done = subprocess.run(
         argv,
         cwd=cwd,
@@ -83,7 +83,7 @@ def run(command: Sequence[object], cwd: Path = ROOT, **variables: str) -> str:
         timeout=TIMEOUT_S,
     )
     if done.returncode:
-        raise ChildFailed(f"{argv[0]} exited with {done.returncode}:\n{done.stdout[-12_000:]}")
+        raise CommandFailed(f"{argv[0]} exited with {done.returncode}:\n{done.stdout[-12_000:]}")
     return done.stdout
 
 
