@@ -309,7 +309,6 @@ class TestPlan:
 
     tier: str
     tox_options: list[str]
-    is_whole_tier: bool
 
 
 def plan_tests(options: list[str]) -> TestPlan:
@@ -336,7 +335,7 @@ def plan_tests(options: list[str]) -> TestPlan:
     tier = "long" if chosen.long else "full" if chosen.full else "quick"
     environments = ",".join(chosen.e or ["tiers" if for_pytest else TOX_ENVIRONMENTS[tier]])
     for_tox = ["-e", environments, *(each for each in others if each not in paths)]
-    return TestPlan(tier, [*for_tox, "--", *for_pytest] if for_pytest else for_tox, not (chosen.e or for_pytest))
+    return TestPlan(tier, [*for_tox, "--", *for_pytest] if for_pytest else for_tox)
 
 
 def summary_of_skips(results: Sequence[summary.Result]) -> str:
@@ -375,13 +374,10 @@ def run_forwarding_signals(programs: Sequence[Sequence[str]]) -> list[int]:
 
 
 def run_tests(plan: TestPlan) -> int:
-    """Run tox, say what the tests cost and which were skipped, and return its exit code."""
+    """Run tox, say which tests failed or were skipped, and return its exit code."""
     os.environ["ROAMCAST_TIER"] = plan.tier
     [code] = run_forwarding_signals(command_lines(COMMANDS["test"].steps, plan.tox_options))
     if results := summary.read_results(ROOT / RESULTS):
-        cpu_s = os.times().children_user + os.times().children_system
-        costs = summary.cost_lines(results, cpu_s, plan.tier if plan.is_whole_tier else None)
-        print("", *costs, "", sep="\n", flush=True)
         report(summary_of_skips(results))
         print(*summary.outcome_lines(results), sep="\n", flush=True)
     return code

@@ -30,7 +30,7 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 
 os.environ.pop("NOTIFY_SOCKET", None)  # stations of tests must not notify the machine's service manager
 
-pytest_plugins = ["tests.tiers.costs", "tests.tiers.selection"]
+pytest_plugins = ["tests.tiers.selection"]
 
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
 RUN_SEED = os.environ.get("ROAMCAST_SEED") or "0"

@@ -21,7 +21,7 @@ from tests.tiers import TIERS
 PASSES = {"quick": [("quick",)], "full": [("quick",), ("full",)], "long": [TIERS]}
 """The tiers of each pass through the stages."""
 WITH_PROCESSES = ("tests/docs", "tests/conformance", "tests/compat", "tests/integration")
-READABLE = ("-q", "-rfE", "-o", "console_output_style=classic", "-p", "tests.tiers.progress")
+REPORTING = ("-q", "-rfE", "--instafail", "--durations=5")
 BUILD_KOTLIN = (sys.executable, "-m", "tests.support.kotlin")
 """The longer tiers run this beside their first stages. Within a test, it could exceed the test's time limit."""
 WORKERS_MAX = 8
@@ -98,7 +98,7 @@ def main(tier: str, *arguments: str) -> int:
     builds = [BUILD_KOTLIN] if tier != "quick" and not arguments else []
     for together in rounds(tier, paths, in_turn=tier == "long" or bool(options)):
         print(f"\nRunning {', '.join(together)}", flush=True)
-        programs = [[sys.executable, "-m", "pytest", *READABLE, *each, *options] for each in together.values()]
+        programs = [[sys.executable, "-m", "pytest", *REPORTING, *each, *options] for each in together.values()]
         codes.update(run_forwarding_signals([*programs, *builds]))
         builds.clear()
         if fatal := codes - harmless:

@@ -1,4 +1,4 @@
-"""Every test runs in exactly one tier and stage, and a run shows its progress, its failures and its cost."""
+"""Every test runs in exactly one tier and stage, and a run names its failures."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def run_pytest(root, tmp_path):
         for name, text in {"pytest.ini": "", **files}.items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / name).write_text(text)
-        plugins = ["-p", "tests.tiers.selection", "-p", "tests.tiers.costs", *runner.READABLE]
+        plugins = ["-p", "tests.tiers.selection", "-p", "pytest_instafail", *runner.REPORTING]
         command = [sys.executable, "-m", "pytest", *plugins, "--junitxml=results.xml", *options]
         variables = os.environ | {"PYTHONPATH": str(root), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PY_COLORS": "0"}
         done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
@@ -61,7 +61,7 @@ def run_pytest(root, tmp_path):
 )
 def test_the_nearest_mark_or_else_the_folder_decides_the_tier(run_pytest, options, expected):
     output, results = run_pytest(SUITE, *options)
-    assert {result.test.partition("::")[2] for result in results} == expected, output
+    assert {result.test for result in results} == expected, output
 
 
 def test_a_mark_for_a_missing_case_is_an_error(run_pytest):
@@ -73,39 +73,12 @@ def test_a_mark_for_a_missing_case_is_an_error(run_pytest):
 def test_a_failure_is_named_before_the_next_test_runs(run_pytest):
     tests = "def test_one(): assert 1 == 2\ndef test_two(): print('the next test')"
     output, results = run_pytest({"folder/test_a.py": tests}, "-s")
-    order = ["FAILED folder/test_a.py::test_one", "assert 1 == 2", "the next test", "folder   ", "1 failed, 1 passed"]
+    order = ["_ test_one _", "assert 1 == 2", "the next test", "1 failed, 1 passed"]
     assert sorted(order, key=output.index) == order
     assert summary.outcome_lines(results) == [
-        "FAILED folder/test_a.py::test_one - assert 1 == 2",
+        "FAILED folder.test_a test_one",
         "1 passed, 1 failed, 0 skipped",
     ]
-
-
-BUSY_CHILD = """
-import subprocess, sys
-def test_start():
-    global child
-    program = "import time\\nwhile time.process_time() < 0.5: pass\\nprint(flush=True); input()"
-    child = subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    child.stdout.readline()
-def test_end():
-    child.communicate(b"\\n")
-"""
-
-
-@pytest.mark.skipif(not os.path.exists("/proc/thread-self/children"), reason="the system lists no running children")
-def test_the_cpu_time_of_a_child_counts_for_the_test_during_which_it_was_used(run_pytest):
-    _, (start, end) = run_pytest({"test_a.py": BUSY_CHILD})
-    assert start.cpu_s > 0.45 > end.cpu_s
-
-
-def test_the_summary_warns_of_a_part_over_its_budget():
-    budget = summary.BUDGETS["Mutants"]["quick"]
-    results = [summary.Result("cheap", "Spark", 1, "passed", ""), summary.Result("dear", "Mutants", 99, "passed", "")]
-    lines = [" ".join(line.split()) for line in summary.cost_lines(results, 107, "quick")]
-    assert [line for line in lines if "warning" in line] == [f"Mutants 99 {budget} warning: over budget"]
-    assert lines[1].startswith("Installation and collection 7 ") and lines[-2:] == ["99.0 dear", "1.0 cheap"]
-    assert set(summary.PARTS.values()) <= summary.BUDGETS.keys()
 
 
 @pytest.mark.parametrize("tiers", [*runner.PASSES["full"], *runner.PASSES["long"]])
