@@ -8,15 +8,12 @@ from urllib.parse import unquote
 
 import pytest
 
+from tests.support.markdown import anchors
+
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 CODE = re.compile(r"```.*?```|`[^`\n]*`", re.DOTALL)
 MACHINE = re.compile(r"(?<![\w.])/(home|work|Users)/\w+|\.\./shared/")
 LINE_NUMBER = re.compile(r"\b\w+\.py:\d+|\bline \d+ of\b")
-
-
-def anchor(heading: str) -> str:
-    """Return the anchor that a repository page gives a heading."""
-    return re.sub(r"[^\w\- ]", "", heading.strip().lower()).replace(" ", "-")
 
 
 @pytest.fixture(scope="module")
@@ -47,10 +44,8 @@ def test_links_resolve(root, texts, documents):
             file = (root / name).parent / path if path else root / name
             if not file.exists():
                 broken.append(f"{name}: {target}")
-            elif fragment and file.suffix == ".md":
-                headings = re.findall(r"(?m)^#+ (.*)$", file.read_text("utf-8"))
-                if fragment not in map(anchor, headings):
-                    broken.append(f"{name}: {target} (no such heading)")
+            elif fragment and file.suffix == ".md" and fragment not in anchors(file.read_text("utf-8")):
+                broken.append(f"{name}: {target} (no such heading)")
     assert not broken
 
 
