@@ -1,4 +1,4 @@
-"""Each row of "When messages are discarded" in docs/guarantees.md, as the applications and the operator see it."""
+"""Each row of "When messages are discarded" in docs/reference/exceptions.md, as applications and operator see it."""
 
 from __future__ import annotations
 
