@@ -15,7 +15,7 @@ from roamcast.middleware.model.mail_records import Key, Mail
 
 
 class Rules:
-    """The rules that stations use. `simulator.reference.unicast_as_published` substitutes the paper's text."""
+    """The rules that stations use. Tests substitute the rules as published, to show the effects of their errors."""
 
     looks_at_held = True
     """True if mail also waits for all held mail that its vector covers, with or without an s-record."""

@@ -12,11 +12,11 @@ from roamcast.middleware.model.mail_records import InboxItem, Mail, MailImage, P
 from roamcast.middleware.simulator.checkers.unicast import MailChecker
 from roamcast.middleware.simulator.cli import main
 from roamcast.middleware.simulator.engine.result import Violation
-from roamcast.middleware.simulator.reference.unicast_as_published import LITERAL, PaperText
 from roamcast.middleware.simulator.reference.unicast_matrix import MatrixStation
 from roamcast.middleware.simulator.scenarios.unicast.options import STORIES, draw_unicast
 from roamcast.middleware.simulator.scenarios.unicast.patterns import PATTERNS, targets
 from roamcast.middleware.simulator.scenarios.unicast.run import UnicastRun, run_unicast
+from tests.support.unicast_as_published import LITERAL, PaperText
 
 # ---- runs ----
 

@@ -1,6 +1,6 @@
 """Minimal counterexamples to Manabe et al., section 3.3: the printed rules fail, and the corrected ones hold.
 
-The fault names F1 to F5 are defined in `simulator.reference.unicast_as_published`.
+The fault names F1 to F5 are defined in `tests.support.unicast_as_published`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from itertools import chain, combinations
 
 import pytest
 
-from roamcast.middleware.simulator.reference.unicast_as_published import FAULTS, LITERAL, PaperText
+from tests.support.unicast_as_published import FAULTS, LITERAL, PaperText
 
 GENEROUS = LITERAL - {"F3", "F4", "F5"}
 """The printed rules, with the test in branch (i) read as applying to all senders."""
