@@ -10,12 +10,7 @@ from roamcast.middleware.model.host_frames import Ack, Replaced, Reset, Wait, We
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.writes import PutRecord, PutRow
-
-
-def newest(net, host) -> list[int]:
-    """Return the host's newest incarnation according to each station."""
-    return [disk.hosts[host.number].incarnation for disk in net.disks.values()]
-
+from tests.unit.middleware.incarnations import newest
 
 # ---- enrolment ----
 

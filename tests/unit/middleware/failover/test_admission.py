@@ -11,7 +11,7 @@ from roamcast.middleware.model.host_frames import Data, Left, Refused
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import LiveCast
 from tests.unit.middleware.failover.group import PROMISED, entries, nothing
-from tests.unit.middleware.failover.test_losses import events
+from tests.unit.middleware.failover.operations import events
 
 
 @pytest.mark.rules("own_not_awaited", "no_third_party")

@@ -11,7 +11,7 @@ from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.state.contenders import CLOCKS_DECIDE_AFTER
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, nothing
-from tests.unit.middleware.failover.test_new_devices import enrol
+from tests.unit.middleware.failover.operations import enrol
 
 ENROLLING, OTHER_SIDE = 1, 3
 

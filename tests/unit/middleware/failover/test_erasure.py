@@ -6,8 +6,9 @@ import pytest
 
 from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.failover.fleet import Fleet
 from tests.unit.middleware.failover.group import COLLECTED
-from tests.unit.middleware.failover.test_families import Fleet
+from tests.unit.middleware.failover.operations import erase
 
 ALL = 7
 """The number of the ordinary topic pos.all."""
@@ -16,12 +17,6 @@ ALL = 7
 @pytest.fixture
 def make_net() -> type[Fleet]:
     return Fleet
-
-
-def erase(net, host, *slots):
-    host.closed = host.receive = lambda *_: None  # its agent is gone too
-    for slot in slots:
-        net.tick(slot, lambda core: (core.revoke(host.number), core.erase(host.number)))
 
 
 def presence_of(name, watcher):

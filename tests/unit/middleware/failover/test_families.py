@@ -7,57 +7,20 @@ import pytest
 from roamcast.middleware.mobile_host.state import Unfinished
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import Msg, RetainedAck, RetainedPage
-from roamcast.middleware.model.rows import FAMILIES_FROM, Kind
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.topics import Topic, Topics
+from roamcast.middleware.model.topics import Topic
 from roamcast.middleware.state.stream import backlog_size
-from tests.unit.middleware.failover.group import COLLECTED, Group
-from tests.unit.middleware.membership.conftest import Membership
+from tests.unit.middleware.failover.fleet import FLEET, POS, Fleet, report
+from tests.unit.middleware.failover.group import COLLECTED
 
-POS = 3 * FAMILIES_FROM
 SMALL = {"window_entries": 4}
 """Settings with one retained message per page."""
-FLEET = 12
-
-
-class Fleet(Membership, Group):
-    """A group whose stations know the family pos.<host>."""
-
-    topics = Topics([Topic(POS, "pos.<host>"), Topic(7, "pos.all")])
-
-    def start(self, slot: int, linked: bool = True) -> None:
-        super(Group, self).start(slot, linked)
-        self.tick(slot, lambda core: core.set_topics(self.topics))
-
-    def deliver(self) -> None:
-        """Also run the ticks that stations ask for at once."""
-        super().deliver()
-        while due := [slot for slot, core in self.cores.items() if core.places.has_work]:
-            for slot in due:
-                self.tick(slot)
-            super().deliver()
-
-    def configure(self, *topics: Topic, presence: bool = False) -> None:
-        self.topics = Topics(topics, presence=presence, before=self.topics)
-        for slot in self.cores:
-            self.tick(slot, lambda core: core.set_topics(self.topics))
-        self.deliver()
-
-    def couriers(self, count: int = FLEET) -> list:
-        """Attach hosts at station 3. Each retains its own name."""
-        hosts = self.attach(**{f"c{index}": 3 for index in range(count)})
-        for host in hosts:
-            report(host, host.name, retain=True)
-        return hosts
 
 
 @pytest.fixture
 def make_net() -> type[Fleet]:
     return Fleet
-
-
-def report(host, body: str, *, retain: bool = False) -> None:
-    host.publish(body, f"pos.{host.name}", retain=retain)
 
 
 def retained(couriers) -> list[str]:

@@ -7,9 +7,9 @@ import pytest
 from roamcast.middleware.model.delivery_log import RESTATED_HOST
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.restatement import Restatement
+from tests.unit.middleware.failover.fleet import Fleet
 from tests.unit.middleware.failover.group import COLLECTED, entries, nothing
-from tests.unit.middleware.failover.test_erasure import erase
-from tests.unit.middleware.failover.test_families import Fleet
+from tests.unit.middleware.failover.operations import erase
 
 
 @pytest.fixture

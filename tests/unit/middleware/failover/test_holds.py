@@ -8,7 +8,7 @@ from roamcast.middleware.custody import slowed
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group
-from tests.unit.middleware.failover.test_quotas import (
+from tests.unit.middleware.failover.senders import (
     KILOBYTE,
     any_agent,
     configure,

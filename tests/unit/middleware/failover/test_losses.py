@@ -10,19 +10,8 @@ import pytest
 from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, ResumeToken, Seen, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
-from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
-
-
-def lose(net, slot):
-    net.crash(slot)
-    net.lose = nothing
-    for other in net.cores:
-        net.tick(other, lambda core: core.close_station(slot, 0))
-    net.run(20 * SECOND)
-
-
-def events(net):
-    return [getattr(fault, "event", "") for fault in net.faults]
+from tests.unit.middleware.failover.group import COLLECTED, Group, entries
+from tests.unit.middleware.failover.operations import events, lose
 
 
 @pytest.mark.parametrize("restarts", [False, True])

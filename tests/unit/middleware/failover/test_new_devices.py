@@ -10,16 +10,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, PROMISED, Group, either, entries, nothing
-
-
-def enrol(net, name):
-    """Enrol a host at station 1, without starting it."""
-    number = 1 << 32 | len(net.hosts) + 1
-    for slot in net.cores:
-        net.tick(slot, lambda core: core.learn_host(number, name))
-    net.tick(1, lambda core: core.enrol(number, name))
-    net.run(SECOND)
-    return Device(net, name, number, is_old=False)
+from tests.unit.middleware.failover.operations import enrol
 
 
 def switch_on(net, device):

@@ -11,7 +11,7 @@ from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import entries, nothing
-from tests.unit.middleware.failover.test_losses import lose
+from tests.unit.middleware.failover.operations import lose
 
 BOUND = 20 * SECOND
 """More than down-after, a heartbeat, presence-grace and the turns of the stations."""

@@ -7,11 +7,7 @@ import pytest
 from roamcast.middleware.model.host_frames import Msg, Reset, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, State
-
-
-def newest(net, host) -> list[int]:
-    """Return the host's newest incarnation according to each running station."""
-    return [net.disks[slot].hosts[host.number].incarnation for slot in net.cores]
+from tests.unit.middleware.incarnations import newest
 
 
 @pytest.mark.parametrize("restarts", [False, True])
