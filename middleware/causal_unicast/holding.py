@@ -14,7 +14,7 @@ from roamcast.middleware.causal_unicast.rules import Rules
 from roamcast.middleware.model.mail_records import Mail, MailId, MailImage
 
 
-class Holding:
+class HeldMailIndex:
     """An index over `image.held` that returns deliverable mail in order of (sender, number).
 
     Args:
@@ -29,7 +29,7 @@ class Holding:
         self._image = image
         self._rules = rules
         self._awaits = awaits
-        self._looks_at_held = rules.looks_at_held
+        self._waits_for_held = rules.waits_for_held
         self._numbers: dict[int, list[int]] = {}
         """The numbers of the held mail of each sender, ascending."""
         self._waiting: dict[int, list[MailId]] = {}
@@ -52,7 +52,7 @@ class Holding:
         for sender, number in self._rules.awaited(mail):
             if counts.get(sender, 0) < number and self._awaits(sender):
                 return sender
-        if self._looks_at_held and self._numbers:
+        if self._waits_for_held and self._numbers:
             for sender, count in mail.vector:
                 numbers = self._numbers.get(sender)
                 if numbers and numbers[0] <= count and (sender != mail.src or numbers[0] < count):

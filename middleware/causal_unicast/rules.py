@@ -17,14 +17,14 @@ from roamcast.middleware.model.mail_records import Key, Mail
 class Rules:
     """The rules that stations use. Tests substitute the rules as published, to show the effects of their errors."""
 
-    looks_at_held = True
+    waits_for_held = True
     """True if mail also waits for all held mail that its vector covers, with or without an s-record."""
 
     def awaited(self, mail: Mail) -> list[tuple[int, int]]:
         """Return (sender, number) of every s-record in `mail` that is addressed to its receiver, from any sender."""
         return [(sender, number) for sender, receiver, number in mail.records if receiver == mail.dst]
 
-    def scans(self, mail: Mail) -> bool:
+    def rechecks_held(self, mail: Mail) -> bool:
         """Return whether to re-examine held mail after delivering `mail`. Anything but always can leave mail stuck."""
         return True
 

@@ -9,7 +9,7 @@ from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.model.mail_records import Mail
 
 
-class Sending:
+class SendWindow:
     """The transmission state of one outbox. It is volatile: after a start, the whole outbox is sent again.
 
     Times are monotonic microseconds.

@@ -25,9 +25,9 @@ from typing import Any
 from roamcast.middleware.causal_unicast.checks import fault_of
 from roamcast.middleware.causal_unicast.effects import Arrived, MailEffect, MailLost, MailPersist, SendMail
 from roamcast.middleware.causal_unicast.errors import MailRefused
-from roamcast.middleware.causal_unicast.holding import Holding
+from roamcast.middleware.causal_unicast.holding import HeldMailIndex
 from roamcast.middleware.causal_unicast.rules import Rules, superseded
-from roamcast.middleware.causal_unicast.sending import Sending
+from roamcast.middleware.causal_unicast.sending import SendWindow
 from roamcast.middleware.causal_unicast.settings import MailSettings
 from roamcast.middleware.errors import LocalProtocolError, ensure
 from roamcast.middleware.model.effects import Notice, Reject
@@ -77,8 +77,8 @@ class MailStation:
         self._image = image
         self._settings = settings
         self._rules = rules or Rules()
-        self._holding = Holding(image, self._rules, self._awaits)
-        self._sending = {peer: Sending(image.outgoing.get(peer, {}), settings) for peer in sorted(self._peers)}
+        self._held_index = HeldMailIndex(image, self._rules, self._awaits)
+        self._windows = {peer: SendWindow(image.outgoing.get(peer, {}), settings) for peer in sorted(self._peers)}
         self._inbox_bytes = sum(item.size for item in image.inbox.values())
         self._advanced_senders: dict[int, None] = {}
         """The senders whose count in V has risen since held mail was last examined."""
@@ -101,10 +101,10 @@ class MailStation:
         self._acks = {}
         out = [*self._out, *acks]
         self._out = []
-        for peer, sending in self._sending.items():
+        for peer, window in self._windows.items():
             outgoing = self._image.outgoing.get(peer)
             if outgoing:
-                out += [SendMail(peer, mail) for mail in sending.take(outgoing, self._now)]
+                out += [SendMail(peer, mail) for mail in window.take(outgoing, self._now)]
         return out
 
     # ---- the application ----
@@ -134,7 +134,7 @@ class MailStation:
         else:
             self._write(PutSRecord(own, to, number))
             self._write(PutOutgoing(mail))
-            self._sending[to].add(mail)
+            self._windows[to].add(mail)
         self._emit_persist()
         return number
 
@@ -158,7 +158,7 @@ class MailStation:
         if to == self._own:
             if self._inbox_bytes >= settings.inbox_bytes_max:
                 raise MailRefused("inbox-full", "this station's inbox is full; read and acknowledge its mail first")
-        elif self._sending[to].bytes + mail.size > settings.outbox_bytes_max:
+        elif self._windows[to].bytes + mail.size > settings.outbox_bytes_max:
             # Despite the reason code, this is the sender's outbox for `to`, not the receiver's inbox.
             raise MailRefused(
                 "mailbox-full",
@@ -207,13 +207,13 @@ class MailStation:
         if image.counts.get(sender, 0) >= number or mail.id in image.held:
             self._acks.setdefault(sender, {})[number] = None
             return
-        blocked = self._holding.blocked_by(mail)
+        blocked = self._held_index.blocked_by(mail)
         if self._inbox_bytes >= settings.inbox_bytes_max or self._exceeds_held_limit(mail, blocked is not None):
             self._postponed += 1
             return
         if blocked is not None:
             self._write(PutHeldMail(mail))
-            self._holding.add(mail)
+            self._held_index.add(mail)
         else:
             self._deliver(mail)
             self._deliver_held()
@@ -227,7 +227,7 @@ class MailStation:
         """
         if not is_blocked:
             return False
-        return self._holding.bytes + mail.size > self._settings.held_bytes_max
+        return self._held_index.bytes + mail.size > self._settings.held_bytes_max
 
     def _acknowledged(self, sender: int, acks: MailAcks) -> None:
         """Delete acknowledged mail from the outbox, and the s-records that it supersedes from R.
@@ -246,7 +246,7 @@ class MailStation:
         self._write(DropOutgoing(sender, tuple(mail.number for mail in mails)))
         for mail in mails:
             self._supersede(mail)
-            self._sending[sender].acknowledged(mail, self._now)
+            self._windows[sender].acknowledged(mail, self._now)
         self._emit_persist()
 
     def _supersede(self, mail: Mail) -> None:
@@ -255,8 +255,8 @@ class MailStation:
 
     def link_up(self, peer: int) -> None:
         """Retransmit at once the mail in flight to `peer`, which has a new connection."""
-        if peer in self._sending:
-            self._sending[peer].link_up(self._now)
+        if peer in self._windows:
+            self._windows[peer].link_up(self._now)
 
     # ---- delivery ----
 
@@ -280,16 +280,16 @@ class MailStation:
                 self._write(PutCount(slot, count))
                 self._advanced_senders[slot] = None
         if mail.id in image.held:
-            self._holding.remove(mail)
+            self._held_index.remove(mail)
             self._write(DropHeldMail(*mail.id))
         self._to_inbox(mail.src, mail.number, mail.body)
-        if self._rules.scans(mail):
-            self._holding.wake(self._advanced_senders)
+        if self._rules.rechecks_held(mail):
+            self._held_index.wake(self._advanced_senders)
             self._advanced_senders = {}
 
     def _deliver_held(self) -> None:
         """Deliver held mail until none is deliverable, in the same atomic write as the input that released it."""
-        while (mail := self._holding.next_ready()) is not None:
+        while (mail := self._held_index.next_ready()) is not None:
             self._deliver(mail)
 
     def _to_inbox(self, src: int, number: int, body: bytes) -> None:
@@ -305,7 +305,7 @@ class MailStation:
         ensure(slot != self._own and slot not in self._image.retired, f"slot {slot} cannot be reused")
         if slot not in self._peers:
             self._peers.add(slot)
-            self._sending[slot] = Sending(self._image.outgoing.get(slot, {}), self._settings)
+            self._windows[slot] = SendWindow(self._image.outgoing.get(slot, {}), self._settings)
 
     def retire(self, slot: int) -> None:
         """Remove a retired or lost station, once no station accepts its frames. Repeated calls are harmless.
@@ -322,23 +322,23 @@ class MailStation:
             self._out.append(Notice("warning", "mail-lost", {"to": slot, "mails": len(lost)}))
         self._write(PutRetired(slot))
         self._peers.discard(slot)
-        self._sending.pop(slot, None)
+        self._windows.pop(slot, None)
         self._acks.pop(slot, None)
-        self._holding.wake([slot])
+        self._held_index.wake([slot])
         self._deliver_held()
         self._emit_persist()
 
     def configure(self, settings: MailSettings) -> None:
         """Apply new settings."""
         self._settings = settings
-        for sending in self._sending.values():
-            sending.configure(settings)
+        for window in self._windows.values():
+            window.configure(settings)
 
     # ---- time ----
 
     def next_deadline(self) -> int | None:
         """Return when a tick is needed for a retransmission; None if nothing is in flight."""
-        return min((sending.due for sending in self._sending.values() if sending.due is not None), default=None)
+        return min((window.due for window in self._windows.values() if window.due is not None), default=None)
 
     # ---- queries ----
 
@@ -388,12 +388,12 @@ class MailStation:
         return {
             "sent": self.sent_number,
             "unacknowledged": {
-                peer: {"mails": len(image.outgoing[peer]), "bytes": sending.bytes}
-                for peer, sending in self._sending.items()
+                peer: {"mails": len(image.outgoing[peer]), "bytes": window.bytes}
+                for peer, window in self._windows.items()
                 if image.outgoing.get(peer)
             },
             "held": len(image.held),
-            "held_bytes": self._holding.bytes,
+            "held_bytes": self._held_index.bytes,
             "unread": len(image.inbox),
             "unread_bytes": self._inbox_bytes,
             "postponed": self._postponed,

@@ -28,7 +28,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.effects import Channel, Reject
 from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
-from roamcast.middleware.model.rows import HostId, Kind, Vector, entry, merged
+from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.state.backpressure import Backpressure
@@ -60,12 +60,12 @@ class Admission:
         self.attempts: dict[HostId, Attempt] = {}
         """The open attempts, at most one per incarnation."""
         self._by_channel: dict[Channel, Attempt] = {}
-        self._answered: dict[Attempt, None] = {}
+        self._awaiting_entries: dict[Attempt, None] = {}
         """The attempts that wait for log entries."""
-        self._checked: tuple[object, ...] = ()
+        self._checked_state: tuple[object, ...] = ()
         """The state of the log and the view when those were last checked."""
         self._unresumed = 0
-        """The number of attempts at the start of `_answered` that have not been checked against that state."""
+        """The number of attempts at the start of `_awaiting_entries` that have not been checked against that state."""
         self._resumes_left = STEPS_PER_TICK
         self._unchecked: deque[Attempt] = deque()
         """The attempts whose timers have yet to be looked at, since one of all timers was due."""
@@ -83,7 +83,7 @@ class Admission:
         station = self.station
         host_id = (host, frame.incarnation)
         if not frame.last_epoch:  # the credential may name another station, if two have enrolled the host at once
-            frame = replace(frame, last=host >> 32)
+            frame = replace(frame, last=enrolling_slot(host))
         self.channel_lost(channel)
         if self._refuse(channel, host_id, frame):
             return
@@ -107,8 +107,8 @@ class Admission:
             station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
             is_down = not station.fifo.is_live(former, now)
             if may_fail_over(station, frame):
-                patience = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
-                attempt.alone_at = now if is_down else now + patience
+                timeout = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
+                attempt.failover_at = now if is_down else now + timeout
             elif is_down:
                 attempt.wait_at = now
         elif former == station.own and not station.may_write:
@@ -142,8 +142,8 @@ class Admission:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
             station.refuse(channel, "bad-hello", "sequence number out of range")
-        elif (judged := self.sessions.evidence.judge(host_id, frame)) is not None:
-            self._answer_claim(channel, host, frame, *judged)
+        elif (assessment := self.sessions.evidence.assess(host_id, frame)) is not None:
+            self._answer_claim(channel, host, frame, *assessment)
         elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
             station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
             station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
@@ -207,7 +207,7 @@ class Admission:
     def cancel(self, attempt: Attempt) -> None:
         """Forget an attempt."""
         del self.attempts[attempt.host_id], self._by_channel[attempt.channel]
-        self._answered.pop(attempt, None)
+        self._awaiting_entries.pop(attempt, None)
 
     def overtake(self, host_id: HostId, epoch: int) -> None:
         """Cancel the host's attempt here if it is older than its attempt `epoch` at another station."""
@@ -287,8 +287,8 @@ class Admission:
             station.out.append(Reject(attempt.former, "bad-state", str(error)))
             return
         if not frame.found and attempt.hello.last_epoch and station.view.successor_of(attempt.hello.last) == LOST:
-            attempt.former, attempt.alone_at = LOST, None  # the session was not at the lost station's replacement
-            attempt.prepared = merged(attempt.prepared, frame.past)
+            attempt.former, attempt.failover_at = LOST, None  # the session was not at the lost station's replacement
+            attempt.extra_past = merged(attempt.extra_past, frame.past)
             self._ask_host(attempt)
             return
         if attempt.state is None or attempt.state.parts != frame.parts:
@@ -317,12 +317,12 @@ class Admission:
         if self.station.has_delivered(self._past(attempt)) and self._arrival.admit(attempt) is Outcome.ANSWERED:
             self.cancel(attempt)
         else:
-            self._answered[attempt] = None
+            self._awaiting_entries[attempt] = None
 
     def _past(self, attempt: Attempt) -> Vector:
         """Return the entries that must be delivered before the host is admitted."""
         station = self.station
-        past = merged(attempt.prepared, _token_past(attempt.hello))
+        past = merged(attempt.extra_past, _token_past(attempt.hello))
         if attempt.state is not None:
             past = merged(past, merged(attempt.state.past, attempt.state.base))
         if attempt.former == LOST:
@@ -332,15 +332,15 @@ class Admission:
     def resume(self) -> None:
         """Continue the attempts that wait for log entries, each once after a change. They take turns."""
         station = self.station
-        state = (station.table.last_position, station.view, station.linked) if self._answered else ()
-        if state != self._checked:
-            self._checked = state
-            self._unresumed = len(self._answered)
+        state = (station.table.last_position, station.view, station.linked) if self._awaiting_entries else ()
+        if state != self._checked_state:
+            self._checked_state = state
+            self._unresumed = len(self._awaiting_entries)
         if count := min(self._unresumed, self._resumes_left):
             self._unresumed -= count
             self._resumes_left -= count
-            for attempt in list(islice(self._answered, count)):
-                del self._answered[attempt]  # if it must wait further, it returns at the end
+            for attempt in list(islice(self._awaiting_entries, count)):
+                del self._awaiting_entries[attempt]  # if it must wait further, it returns at the end
                 self._proceed(attempt)
 
     # ---- stations ----
@@ -360,14 +360,14 @@ class Admission:
     def peer_is_down(self, slot: int) -> None:
         """Stop waiting for station `slot` on behalf of the hosts whose token suffices."""
         for attempt in self.attempts.values():
-            if attempt.former == slot and attempt.alone_at is not None:
-                attempt.alone_at = self._due = self.station.now
+            if attempt.former == slot and attempt.failover_at is not None:
+                attempt.failover_at = self._due = self.station.now
 
     # ---- timers ----
 
     def _next_timer(self, attempt: Attempt) -> int:
         due = attempt.wait_at if attempt.is_answered else min(attempt.wait_at, attempt.retry_at)
-        return due if attempt.alone or attempt.alone_at is None else min(due, attempt.alone_at)
+        return due if attempt.is_failover or attempt.failover_at is None else min(due, attempt.failover_at)
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` or `resume` must run, or None."""
@@ -404,8 +404,8 @@ class Admission:
             self.cancel(attempt)
             station.refuse(attempt.channel, "gone", "this host has left")
             return
-        if not attempt.alone and attempt.alone_at is not None and attempt.alone_at <= station.now:
-            attempt.alone = True
+        if not attempt.is_failover and attempt.failover_at is not None and attempt.failover_at <= station.now:
+            attempt.is_failover = True
             attempt.state = None  # the entries that it names may exist only at the former station
             self._proceed(attempt)
         elif not attempt.is_answered and attempt.retry_at <= station.now:
@@ -429,7 +429,7 @@ class Admission:
         remaining = 0
         if may_fail_over(station, attempt.hello):
             # Another station may already have the entries that this one lacks.
-            remaining = max(0, (attempt.alone_at or 0) - station.now) + station.settings.failover_timeout
+            remaining = max(0, (attempt.failover_at or 0) - station.now) + station.settings.failover_timeout
         blocker = 0 if attempt.former == station.own else attempt.former
         station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))
 

@@ -72,12 +72,14 @@ class Arrival:
         delivered = station.registry.delivered.get(attempt.host_id, 0)
         if delivered < min(attempt.hello.first_unacked - 1, station.registry.accepted(attempt.host_id)):
             return Outcome.WAITING  # a crash has followed a UACK, and WELCOME must not confirm less than that did
-        if attempt.alone and (delivered < attempt.hello.first_unacked - 1 or (is_new and not self._may_join(attempt))):
+        if attempt.is_failover and (
+            delivered < attempt.hello.first_unacked - 1 or (is_new and not self._may_join(attempt))
+        ):
             return Outcome.WAITING
         order = attempt.state.order if attempt.state is not None else 0
-        is_first = attempt.alone and is_new and not attempt.hello.last_epoch
+        is_first = attempt.is_failover and is_new and not attempt.hello.last_epoch
         start = self._inherited_start(attempt, state) if order or is_first else self._start(attempt, state)
-        if start is None or (is_new and not order and not attempt.alone and attempt.former != LOST):
+        if start is None or (is_new and not order and not attempt.is_failover and attempt.former != LOST):
             self.reset(attempt)
             return Outcome.ANSWERED
         update = self._preparation(attempt, state, start, is_new)
@@ -85,7 +87,7 @@ class Arrival:
             if station.may_write:
                 station.publish([update])
                 self.sessions.subscriptions.report_to_operator(update.host, update.ended)
-                attempt.prepared = station.past()
+                attempt.extra_past = station.past()
             return Outcome.WAITING
         if is_new:  # without an order, the station that should assign it or has bound the host is down or lost
             order = station.rank(state.number, order or self.sessions.next_join_order())
@@ -122,7 +124,11 @@ class Arrival:
         Its position has passed over the messages for the winning number. A former station that answers does not know
         the session under this number, so the search is needed only without one, and only once.
         """
-        if attempt.is_number_checked or not attempt.hello.last_epoch or not (attempt.alone or attempt.former == LOST):
+        if (
+            attempt.is_number_checked
+            or not attempt.hello.last_epoch
+            or not (attempt.is_failover or attempt.former == LOST)
+        ):
             return False
         attempt.is_number_checked = True
         return self.sessions.nameless.has_incarnation(attempt.hello.incarnation)
@@ -132,8 +138,8 @@ class Arrival:
         station = self.station
         host, incarnation = attempt.host_id
         epoch = attempt.hello.epoch
-        is_told = features_of(attempt.hello.version).reset_number
-        last_number = station.registry.delivered.get(attempt.host_id, 0) if is_told else 0
+        reports_number = features_of(attempt.hello.version).reset_number
+        last_number = station.registry.delivered.get(attempt.host_id, 0) if reports_number else 0
         station.send_to_host(attempt.channel, Reset(epoch, last_number))
         name = station.name_of(host)
         station.notice("warning", "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
@@ -231,9 +237,9 @@ class Arrival:
             base=station.vector() if start.skips else start.base,
             gap=start.gap or start.skips or self._predates_restore(attempt),
             former=0 if is_local else attempt.former or hello.last,
-            alone=attempt.alone or attempt.former == LOST,
+            is_failover=attempt.is_failover or attempt.former == LOST,
         )
-        self._follow_former(attempt, opening.gap, writes)
+        self._order_after_former(attempt, opening.gap, writes)
         self.sessions.open(record, opening, writes)
 
     def _predates_restore(self, attempt: Attempt) -> bool:
@@ -244,13 +250,13 @@ class Arrival:
             return attempt.state is None and hello.last < station.view.restored
         return max(hello.last, station.registry.state(attempt.host_id[0]).home) < station.view.restored
 
-    def _follow_former(self, attempt: Attempt, gap: bool, writes: list[Write]) -> None:
+    def _order_after_former(self, attempt: Attempt, gap: bool, writes: list[Write]) -> None:
         """Order the host's next messages after those at its former station, and report how it has arrived."""
         station = self.station
         name = station.name_of(attempt.host_id[0])
         if attempt.state is None:
             self.sessions.live.pause()
-            if attempt.alone:
+            if attempt.is_failover:
                 station.notice("info", "failover", host=name, epoch=attempt.hello.epoch, former=attempt.former)
             else:
                 station.notice("warning" if gap else "info", "host-of-lost-station", host=name, gap=gap)

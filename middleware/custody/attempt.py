@@ -37,11 +37,11 @@ class Attempt:
     """The current retransmission interval."""
     wait_at: int
     """The time of the next WAIT to the host."""
-    alone_at: int | None = None
+    failover_at: int | None = None
     """The time from which this station may admit the host by itself; None if the former one must answer."""
     is_number_checked: bool = False
     """Whether the incarnation has been looked for among the numbers that have lost an enrolment."""
-    alone: bool = False
+    is_failover: bool = False
     """True once the attempt proceeds without the former station."""
     state: State | None = None
     """The former station's STATE, once it has arrived."""
@@ -51,7 +51,7 @@ class Attempt:
     """The time of the first ASK to the host; 0 if none has been sent."""
     seen: Seen | None = None
     """The host's answer to ASK."""
-    prepared: Vector = ()
+    extra_past: Vector = ()
     """Further entries to wait for: the attempt's own PROGRESS entry, or the past in a STATE without a record."""
 
     @property
@@ -59,4 +59,4 @@ class Attempt:
         """Whether the host's position is known, so that the attempt waits only for log entries."""
         if self.former == LOST:
             return self.seen is not None or self.hello.token is not None or not self.hello.last_epoch
-        return self.alone or (self.state is not None and len(self.parts) >= self.state.parts)
+        return self.is_failover or (self.state is not None and len(self.parts) >= self.state.parts)

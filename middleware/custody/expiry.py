@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from roamcast.middleware.custody.laps import Laps
+from roamcast.middleware.custody.laps import RoundRobinScan
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
 from roamcast.middleware.model.host_frames import NoSession, Refused, Replaced
 from roamcast.middleware.model.host_state import HostProgress, HostState
-from roamcast.middleware.model.rows import Kind, Vector
+from roamcast.middleware.model.rows import Kind, Vector, enrolling_slot
 from roamcast.middleware.model.writes import HostEntry, PutHost
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -40,7 +40,7 @@ class Expiry:
         self.station = station
         self._sessions = sessions
         self.takeovers = Takeovers(station)
-        self.laps = Laps()
+        self.scan = RoundRobinScan()
         self._known: Vector | None = None
         """The entries that existed at the last sweep, if all peers were live then."""
         self._view = station.view
@@ -64,12 +64,12 @@ class Expiry:
         previous_at, self._swept_at = self._swept_at, station.now
         self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
-        for host in self.laps.visit(station.registry.states, grown):
+        for host in self.scan.visit(station.registry.states, grown):
             state = station.registry.states[host]
             cause = self._cause(state, is_informed and not station.was_frozen_since(previous_at))
             if cause is not None and station.may_write:
                 self.expire(state, cause)
-                self.laps.found_work()
+                self.scan.found_work()
             elif self._is_superseded(state) and station.may_write:
                 station.publish([HostProgress(host, 0, floor=station.vector(), life=state.life + 1)])
             yield HOST_COST if cause is None else EXPIRY_COST
@@ -80,7 +80,11 @@ class Expiry:
         The stations that never had the losing record know the number only from the log, and keep its backlog.
         """
         station, host = self.station, state.number
-        if state.has_expired or not station.has_left(host) or station.view.successor_of(host >> 32) != station.own:
+        if (
+            state.has_expired
+            or not station.has_left(host)
+            or station.view.successor_of(enrolling_slot(host)) != station.own
+        ):
             return False
         return station.is_nameless(host)
 
@@ -252,6 +256,6 @@ class Expiry:
                 station.log(MEMBER, *record.host_id, EXPIRED, station.vector())
             if record.channel is not None:
                 self.takeovers.count(number)
-            farewell = NoSession() if station.is_contender(record.host_id) else Replaced(0)
-            self._sessions.end(record, farewell, "the host's membership ended")
+            last_frame = NoSession() if station.is_contender(record.host_id) else Replaced(0)
+            self._sessions.end(record, last_frame, "the host's membership ended")
             station.drop(record)

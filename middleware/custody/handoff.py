@@ -23,7 +23,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import ACK, HANDOFF
 from roamcast.middleware.model.effects import Reject, SendPeer
 from roamcast.middleware.model.host_state import HostProgress, Stage
-from roamcast.middleware.model.rows import Kind, SpoolItem, merged
+from roamcast.middleware.model.rows import Kind, SpoolItem, enrolling_slot, merged
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
 from roamcast.middleware.state.host_rules import binding_payload
@@ -136,7 +136,7 @@ class Handoff:
             cursor = request.cursor - stream.shift
             if cursor > stream.acked_cursor:
                 station.log(ACK, *record.host_id, request.last_epoch, request.cursor)
-        stream.settle(cursor, station.table.vector_at(cursor))
+        stream.set_final_cursor(cursor, station.table.vector_at(cursor))
         writes: list[Write] = station.spools.trim(record, cursor)
         if asker != station.own:
             station.log(HANDOFF, *record.host_id, request.epoch, asker)
@@ -197,7 +197,7 @@ class Handoff:
         is_bound = not station.is_current((host, 0)) or any(
             row.host == host and row.kind in (Kind.BIND, Kind.JOIN) for row in station.table.waiting()
         )
-        is_first = not is_bound and station.view.successor_of(host >> 32) == station.own
+        is_first = not is_bound and station.view.successor_of(enrolling_slot(host)) == station.own
         if not is_first or self._may_have_rival(host, enrolment):
             if is_first and enrolment is not None and not enrolment.highest_epoch:
                 enrolment.note_attempt(request.epoch)

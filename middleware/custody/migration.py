@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, Stage
-from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, merged
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, enrolling_slot, merged
 from roamcast.middleware.model.writes import Legacy
 from roamcast.middleware.state.host_rules import after_change
 from roamcast.middleware.state.record import Record
@@ -49,7 +49,7 @@ class Migration:
         table = station.table
         floor = tuple(table.vector("floor"))
         states = {
-            host: HostState(host, floor, Stage.PROVISIONAL, home=host >> 32, since=station.wall)
+            host: HostState(host, floor, Stage.PROVISIONAL, home=enrolling_slot(host), since=station.wall)
             for host in station.hosts
             if host not in station.registry.states
         }

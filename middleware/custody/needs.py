@@ -16,8 +16,8 @@ CACHED_FROM = 256
 """The floors of a smaller audience are all read in each collection."""
 
 
-class Needs:
-    """The needs of all hosts during one collection, for the entries up to `settled`.
+class RetentionLimits:
+    """For each audience, the entries up to `settled` that none of its hosts needs. It lasts for one collection.
 
     The computation may take several ticks. That is safe: a host that enrols, joins, returns or subscribes later does
     not need entries that were already settled, and only a join lowers a floor.

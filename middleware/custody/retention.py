@@ -22,8 +22,8 @@ from functools import partial
 
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.floors import FloorCache
-from roamcast.middleware.custody.laps import Laps
-from roamcast.middleware.custody.needs import Needs
+from roamcast.middleware.custody.laps import RoundRobinScan
+from roamcast.middleware.custody.needs import RetentionLimits
 from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
@@ -58,7 +58,7 @@ class Retention:
         self._expiry = expiry
         self._bodies = bodies
         self._floors = FloorCache()
-        self._laps = Laps()
+        self._scan = RoundRobinScan()
         self._grown: dict[int, None] = {}
         """The hosts whose own queues the current collection has extended."""
         self._steps: Iterator[int] | None = None
@@ -86,8 +86,8 @@ class Retention:
             table.rows_total
             or station.touched
             or self._is_wanted
-            or self._laps.is_under_way
-            or self._expiry.laps.is_under_way
+            or self._scan.is_under_way
+            or self._expiry.scan.is_under_way
         ):
             return self._collected_at + settings.collect_interval
         has_hosts = bool(station.registry.states or station.records)  # they still expire as time passes
@@ -119,14 +119,14 @@ class Retention:
         settled = self._watermark.settle()
         # A backlog that a station still lacks can be trimmed without any new entry.
         self._is_wanted = settled != station.vector()
-        if table.rows_total or station.queues.entries or station.duplicates or self._laps.is_under_way:
-            needs = Needs(station, settled)
+        if table.rows_total or station.queues.entries or station.duplicates or self._scan.is_under_way:
+            limits = RetentionLimits(station, settled)
             changed, station.registry.changed = station.registry.changed, {}
             self._floors.begin(changed)
-            yield from needs.compute(self._floors)
-            while self._evict(needs):
+            yield from limits.compute(self._floors)
+            while self._evict(limits):
                 yield TICK_BUDGET
-            yield from self._trim(needs, changed)
+            yield from self._trim(limits, changed)
             yield from self._forget_duplicates()
             if station.lost_bodies:
                 self._bodies.prune_lost()
@@ -135,7 +135,7 @@ class Retention:
 
     # ---- the message table ----
 
-    def _evict(self, needs: Needs) -> bool:
+    def _evict(self, limits: RetentionLimits) -> bool:
         """Delete or archive the table's oldest entries, within one tick's budget. Return whether there were any."""
         station = self.station
         table = station.table
@@ -151,7 +151,7 @@ class Retention:
             if row is None:
                 continue
             audience = NOBODY if station.duplicates.is_hidden(row) else audience_of(row)
-            is_needed = needs.is_needed(row, audience)
+            is_needed = limits.is_needed(row, audience)
             if (is_needed and position > old) or cost + WRITE_COST * len(senders) >= TICK_BUDGET:
                 break
             cut[row.slot] = row.n
@@ -192,29 +192,29 @@ class Retention:
 
     # ---- the backlog ----
 
-    def _trim(self, needs: Needs, changed: Iterable[int]) -> Iterator[int]:
+    def _trim(self, limits: RetentionLimits, changed: Iterable[int]) -> Iterator[int]:
         """Delete unneeded entries at the heads of the shared queues, those of `changed` hosts, and a share of all."""
         queues = self.station.queues.queues
         urgent = [EVERYBODY, NOBODY, *self.station.queues.topics, *(-host for host in changed)]
-        for audience in self._laps.visit(queues, urgent):
+        for audience in self._scan.visit(queues, urgent):
             while audience in queues:
                 first = queues[audience].head.row
-                if needs.is_needed(first, audience):
-                    yield from needs.check_aliases(first, audience)
-                if needs.is_needed(first, audience):
+                if limits.is_needed(first, audience):
+                    yield from limits.check_aliases(first, audience)
+                if limits.is_needed(first, audience):
                     break
-                self._laps.found_work()
-                yield self._trim_head(needs, audience)
+                self._scan.found_work()
+                yield self._trim_head(limits, audience)
             yield 1
 
-    def _trim_head(self, needs: Needs, audience: int) -> int:
+    def _trim_head(self, limits: RetentionLimits, audience: int) -> int:
         """Delete a queue's entries up to the first needed one, within one tick's budget. Return the cost."""
         queues = self.station.queues
         head = None
         deleted = []
         cost = WRITE_COST
         for backlog_entry in queues.read(audience, queues.queues[audience].head.position - 1):
-            if cost >= TICK_BUDGET or needs.is_needed(backlog_entry.row, audience):
+            if cost >= TICK_BUDGET or limits.is_needed(backlog_entry.row, audience):
                 head = backlog_entry
                 break
             deleted.append(backlog_entry)
@@ -245,6 +245,6 @@ class Retention:
         settings = self.station.settings
         return table.bytes_total >= settings.retain_bytes or table.rows_total >= settings.retain_rows
 
-    def holder(self) -> int:
+    def slowest_station(self) -> int:
         """Return the slot of the station that holds back garbage collection most, or 0."""
-        return self._watermark.holder()
+        return self._watermark.slowest_station()

@@ -27,7 +27,7 @@ from roamcast.middleware.state.station import StationState
 POSITION_BYTES = 6
 MAC_BYTES = 10
 """A forger needs one HELLO for each guess."""
-CLAIM_PATIENCE = 60 * SECOND
+CLAIM_TIMEOUT = 60 * SECOND
 """The time for which a host with an unsupported claim is refused, so that another can bring a proof."""
 
 
@@ -90,7 +90,7 @@ class RollbackEvidence:
     def _sign(self, host: int, position: bytes) -> bytes:
         return position + blake2b(position + host.to_bytes(8), digest_size=MAC_BYTES, key=self._key).digest()
 
-    def judge(self, host_id: HostId, hello: Hello) -> tuple[Verdict, str] | None:
+    def assess(self, host_id: HostId, hello: Hello) -> tuple[Verdict, str] | None:
         """Return the verdict on a HELLO that knows more than the store, and what it knows; otherwise None."""
         host = host_id[0]
         if host in self._served:
@@ -103,16 +103,16 @@ class RollbackEvidence:
         now = self._station.now
         claimed_at = self._claimed_at.setdefault(host, now)
         # With one copy, a peer cannot know whether the last entries are missing.
-        if self._copied_hosts is not None and (self._station.fifo.copies < 2 or self._has_no_witness()):
+        if self._copied_hosts is not None and (self._station.fifo.copies < 2 or self._is_unchecked_by_peers()):
             return Verdict.ROLLED_BACK, claim
-        return Verdict.UNSUPPORTED if now - claimed_at < CLAIM_PATIENCE else Verdict.DISMISSED, claim
+        return Verdict.UNSUPPORTED if now - claimed_at < CLAIM_TIMEOUT else Verdict.DISMISSED, claim
 
     def _is_proven(self, host: int, proof: bytes) -> bool:
         position = proof[:POSITION_BYTES]
         is_ahead = int.from_bytes(position) > self._last_position
         return is_ahead and bool(self._key) and compare_digest(proof, self._sign(host, position))
 
-    def _has_no_witness(self) -> bool:
+    def _is_unchecked_by_peers(self) -> bool:
         """Return whether the station runs although no peer has checked its store."""
         station = self._station
         if not station.fifo.peers:

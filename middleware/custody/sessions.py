@@ -62,7 +62,7 @@ class Opening:
     """True if the host lacks some of them."""
     former: int
     """The slot of the station that the host comes from; 0 for this one."""
-    alone: bool
+    is_failover: bool
     """True if that station has not answered."""
 
 
@@ -110,7 +110,7 @@ class Sessions:
         session = self._attach(record, channel, hello)
         ended = self._ended(record, hello)
         if not record.join:
-            self._log_session(record, hello, opening.alone)
+            self._log_session(record, hello, opening.is_failover)
         station.save(record, *writes)
         features = session.features
         if features.options:
@@ -128,7 +128,7 @@ class Sessions:
         replaces = bool(record.join) and not hello.last_epoch and not station.is_current((record.host_id[0], 0))
         wants_token = station.settings.failover and features_of(hello.version).tokens
         at = JOINED_AT if replaces else -len(record.spool) - 1
-        record.stream = record.stream.successor(opening.base, station.vector(), at)
+        record.stream = record.stream.for_next_session(opening.base, station.vector(), at)
         record.last_epoch, record.session_epoch = hello.last_epoch, hello.epoch
         record.tokens = hello.token is not None or (wants_token and not (replaces and record.spool))
         record.ephemeral = hello.ephemeral
@@ -208,10 +208,10 @@ class Sessions:
             log_ended(station, record, end.topic, (end.slot, end.n), hello.epoch)
         return tuple(sorted(self.subscriptions.listed(ends)))
 
-    def _log_session(self, record: Record, hello: Hello, alone: bool) -> None:
+    def _log_session(self, record: Record, hello: Hello, is_failover: bool) -> None:
         station = self.station
         if hello.token is not None:
-            station.log(RESUMED, *record.host_id, hello.epoch, alone, station.view.void(hello.token.acked))
+            station.log(RESUMED, *record.host_id, hello.epoch, is_failover, station.view.void(hello.token.acked))
             station.log(TOKEN, *record.host_id, hello.epoch, hello.token.given)
         log_session(station, record, hello.last_epoch, hello.cursor, record.gap or self._lacks_loss_notice(record))
 
@@ -264,7 +264,7 @@ class Sessions:
             )
         else:
             station.save(record)
-            self._outlive_contenders(record)
+            self._publish_still_running(record)
         if self._is_loss_unpublished(record) and station.may_write:  # otherwise another station repeats the gap
             station.publish([HostProgress(*record.host_id, lossy=record.lossy)])
         station.touched[record] = None
@@ -290,7 +290,7 @@ class Sessions:
             )
         return binding_payload(state, binding, station.rekeys.get(state.number, 0), inherits=inherits)
 
-    def _outlive_contenders(self, record: Record) -> None:
+    def _publish_still_running(self, record: Record) -> None:
         """Publish that the device still runs, so that those which have lost to it cannot displace it any more."""
         station = self.station
         state = station.registry.state(record.host_id[0])

@@ -88,7 +88,7 @@ class SlowedSenders:
             queue = _Queue(session, frame.number, setting, station.now)
             self.queues[session.channel] = queue
             self._quotas.report(session.host_id[0], "slowed", setting)
-            self._schedule(queue, self._quotas.paid_at(session.host_id[0]) - BURST + 1)
+            self._schedule(queue, self._quotas.refilled_at(session.host_id[0]) - BURST + 1)
         size = len(frame.body) + MESSAGE_OVERHEAD
         has_room = queue.size + size <= SESSION_BYTES_MAX and self.size + size <= STATION_BYTES_MAX
         if frame.number == queue.next_number and not queue.has_overflowed and (has_room or not queue.messages):
@@ -148,15 +148,15 @@ class SlowedSenders:
         """Schedule the queue's next turn, or end it."""
         station = self.station
         session = queue.session
-        paid_at = self._quotas.paid_at(session.host_id[0])
+        refilled_at = self._quotas.refilled_at(session.host_id[0])
         wait = Wait(HELD if queue.setting == HOLD else f"this host is slowed down by settings/{queue.setting}", 0, 0)
         # A whole outbox is requested only when a whole burst of it can be accepted.
-        if queue.messages or (queue.has_overflowed and paid_at > station.now):
+        if queue.messages or (queue.has_overflowed and refilled_at > station.now):
             self._quotas.report(session.host_id[0], "slowed", queue.setting)
             if station.now - queue.answered_at >= KEEPALIVE:
                 queue.answered_at = station.now
                 station.send_to_host(session.channel, Progress() if session.features.progress else wait)
-            self._schedule(queue, paid_at - BURST + 1 if queue.messages else paid_at)
+            self._schedule(queue, refilled_at - BURST + 1 if queue.messages else refilled_at)
             return
         self._end(queue)
         if queue.has_overflowed:  # an agent that is leaving times out after its last UACK, and repeats its LEAVE

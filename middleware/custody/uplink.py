@@ -133,7 +133,7 @@ class Uplink:
         """The channels that get a UACK at the end of this tick, if they then still have a session of that stay."""
         self._early: dict[Channel, int] = {}
         """By channel, the last sequence number delivered in this tick; 0 if any confirmation must await the commit."""
-        self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._owe_uack)
+        self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._schedule_uack)
         self._progress: dict[Channel, None] = {}
         """Channels that get a PROGRESS at the end of this tick."""
         self.silence_at = 0
@@ -226,7 +226,7 @@ class Uplink:
         for session in self.downlink.sessions_of(row.host):
             if session.host_id[1] == row.incarnation:
                 session.last_id = (row.slot, row.n)
-                self._owe_uack(session)
+                self._schedule_uack(session)
                 is_early = self._early.get(session.channel) != 0 and self._is_safe(row)
                 self._early[session.channel] = row.number if is_early else 0
 
@@ -235,13 +235,13 @@ class Uplink:
         station = self.station
         return row.slot == station.own and row.kind not in SUBSCRIPTION_KINDS and station.fifo.has_two_copies(row.n)
 
-    def _owe_uack(self, session: HostSession) -> None:
+    def _schedule_uack(self, session: HostSession) -> None:
         self._uack[session.channel] = session.record
 
     def resume(self) -> None:
         """Send a UACK to each host that was sent WAIT, which makes it retransmit."""
         for session in self.backpressure.release():
-            self._owe_uack(session)
+            self._schedule_uack(session)
 
     def close_silent(self) -> None:
         """Close the channels that have been silent for twice their ping interval plus `silence_slack`."""
@@ -353,7 +353,7 @@ class Uplink:
         if frame.number != station.registry.accepted(session.host_id) + 1:
             if frame.number < 1:
                 station.refuse(channel, "bad-number", f"sequence number {frame.number} is not positive")
-            self._owe_uack(session)  # a duplicate or a gap: acknowledge what is stored
+            self._schedule_uack(session)  # a duplicate or a gap: acknowledge what is stored
             return
         if not JOINED_AT <= frame.cursor <= self.places.sent_to(session):
             station.refuse(channel, "bad-number", f"DATA names position {frame.cursor}, which was never sent")
@@ -432,7 +432,7 @@ class Uplink:
     def _expiry(self, session: HostSession, frame: Data | TopicData) -> int:
         """Return the UTC time at which a message with a lifetime expires."""
         station = self.station
-        left = frame.lifetime - station.held_up(session, frame.arrival)
+        left = frame.lifetime - station.delay_of_frame(session, frame.arrival)
         return min(station.wall + left, CLOCK_MAX) if left > 1 else max(1, station.wall - OVERDUE)
 
     def _timestamp(self, frame: TopicData) -> int:

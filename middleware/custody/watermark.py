@@ -65,7 +65,7 @@ class Watermark:
                 origin.settled = max(origin.settled, n)
             self._candidate = None
 
-    def holder(self) -> int:
+    def slowest_station(self) -> int:
         """Return the slot of the station whose announcement lags most behind this station's log, or 0."""
         fifo = self.station.fifo
         table = self.station.table

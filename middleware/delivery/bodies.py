@@ -42,7 +42,7 @@ LEASE = 10 * SECOND
 
 
 @dataclass(slots=True)
-class _Wanted:
+class _BodyRequest:
     """An outstanding request for a body."""
 
     row: Row
@@ -65,7 +65,7 @@ class Bodies:
     def __init__(self, station: StationState, places: Places) -> None:
         self.station = station
         self._places = places
-        self._wanted: dict[MessageId, _Wanted] = {}
+        self._wanted: dict[MessageId, _BodyRequest] = {}
         self._due = 0
         self._living = station.view.living
         self._since = 0
@@ -87,11 +87,11 @@ class Bodies:
             if record not in wanted.records:
                 wanted.records.append(record)
 
-    def _want(self, row: Row) -> _Wanted:
+    def _want(self, row: Row) -> _BodyRequest:
         wanted = self._wanted.get(row.id)
         if wanted is None:
             now = self.station.now
-            wanted = self._wanted[row.id] = _Wanted(row, now, self.station.settings.pull_retry)
+            wanted = self._wanted[row.id] = _BodyRequest(row, now, self.station.settings.pull_retry)
             self._due = now
         return wanted
 
@@ -99,7 +99,7 @@ class Bodies:
         stored = self.station.table.find(row.slot, row.n)
         return stored is not None and stored.lean
 
-    def _is_needed(self, wanted: _Wanted) -> bool:
+    def _is_needed(self, wanted: _BodyRequest) -> bool:
         is_awaited = wanted.until > self.station.now or any(record.channel is not None for record in wanted.records)
         return is_awaited and self._is_missing(wanted.row)
 
@@ -159,7 +159,7 @@ class Bodies:
             wanted.lacking.clear()
             wanted.due, wanted.tries, wanted.delay = self.station.now, 0, self.station.settings.pull_retry
 
-    def _target(self, wanted: _Wanted) -> int | None:
+    def _target(self, wanted: _BodyRequest) -> int | None:
         """Return the station to ask next, or None if none is left.
 
         The origin is asked first. After two tries the reachable stations take turns, since any may have the body.
@@ -243,7 +243,7 @@ class Bodies:
             del self._wanted[wanted.row.id]
             if (row := station.table.origins[frame.origin].get(item.n)) is not None:
                 station.table.fill(row, item.item)
-            writes.append(station.queues.noted(PutBody(wanted.row, item.item)))
+            writes.append(station.queues.track(PutBody(wanted.row, item.item)))
             waiting += [record for record in wanted.records if record not in waiting]
         if writes:
             station.persist(*writes)
@@ -269,12 +269,12 @@ class Bodies:
 
     # ---- lost bodies and retirement ----
 
-    def _is_lost(self, wanted: _Wanted) -> bool:
+    def _is_lost(self, wanted: _BodyRequest) -> bool:
         """Return whether a body that all peers lack is lost: its origin is removed, and all removals are final."""
         view = self.station.view
         return wanted.row.slot not in view.living and view.closed.keys() == view.final.keys()
 
-    def _declare_lost(self, wanted: _Wanted) -> None:
+    def _declare_lost(self, wanted: _BodyRequest) -> None:
         """Raise an alarm for a lost body, and let the streams skip its entry."""
         station = self.station
         row = wanted.row

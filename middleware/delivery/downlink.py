@@ -1,9 +1,9 @@
 """The downlink: the MSG frames that carry the log to the attached hosts.
 
 Hosts that are up to date share frames, so the work of a tick grows with the number of distinct frames and of hosts with
-messages of their own, not with the number of hosts. `delivery.places` defines the front and the other places of a host.
+messages of their own, not with the number of hosts. `delivery.places` defines when a host is up to date.
 
-Hosts at or beside the front with the same pending entries get one frame, also on topics. All others get individual
+Up-to-date hosts with the same pending entries get one frame, also on topics. All other hosts get individual
 frames. A shared frame always extends to the last position of its tick. Hosts with a resume token get the same frames
 with the station's DELIV vector added.
 """
@@ -173,23 +173,23 @@ class Downlink:
                 places.put(session, places.queued, session.sent)
 
     def _groups(self, broadcast: bool) -> list[FrameGroup]:
-        """Group the hosts at or beside the front by last position sent and by the entries that they need.
+        """Group the up-to-date hosts by last position sent and by the entries that they need.
 
         Hosts that cannot share a frame become due. `broadcast` is true if the tick contains a broadcast.
         """
         addressed, places = self._addressed, self.places
-        front, beside = places.front, places.beside
+        at_broadcast, past_broadcast = places.at_broadcast, places.past_broadcast
         topics, sets = self._topics_of_channels()
         groups: dict[tuple[int, tuple[int, ...], int], list[Channel]] = {}
         if broadcast:
             concerned = addressed.keys() | topics.keys()
-            others = [c for c in front if c not in concerned] if concerned else list(front)
+            others = [c for c in at_broadcast if c not in concerned] if concerned else list(at_broadcast)
             groups = {(places.position, (), 0): others} if others else {}
         for channel in chain(addressed, (c for c in topics if c not in addressed)):
-            if channel in front:
+            if channel in at_broadcast:
                 prev = places.position
-            elif channel in beside:
-                prev = beside[channel].sent
+            elif channel in past_broadcast:
+                prev = past_broadcast[channel].sent
             else:
                 places.wake(channel)
                 continue
@@ -199,7 +199,7 @@ class Downlink:
             else:
                 groups.setdefault((prev, tuple(positions), topics.get(channel, 0)), []).append(channel)
         if broadcast:
-            for channel, session in beside.items():
+            for channel, session in past_broadcast.items():
                 if channel not in concerned:
                     groups.setdefault((session.sent, (), 0), []).append(channel)
         on_topic = self._topic_positions
@@ -234,7 +234,7 @@ class Downlink:
         return found, sets
 
     def _fan_out(self, broadcasts: Entries, groups: list[FrameGroup], end: int) -> None:
-        """Emit the shared frames of each group. After a broadcast, all these hosts are at the front, at `end`."""
+        """Emit the shared frames of each group. After a broadcast, all these hosts have been sent `end`."""
         table = self.station.table
         for prev, positions, channels in groups:
             entries = broadcasts
@@ -250,7 +250,7 @@ class Downlink:
             if not broadcasts:
                 self.places.advance(channels, end)
         if broadcasts:
-            self.places.advance_front(end)
+            self.places.advance_broadcast(end)
 
     def _emit(self, channels: Sequence[Channel], prev: int, last: int, entries: Entries) -> None:
         """Emit one frame, in two variants if only some of the channels have a resume token."""
@@ -317,7 +317,7 @@ class Downlink:
         """Send as much as the host's window allows, and put the host in its new place. Return the number of entries."""
         station, places = self.station, self.places
         channel, sent = session.channel, session.sent
-        if session.ending or not station.is_current(session.host_id):
+        if session.is_paused or not station.is_current(session.host_id):
             places.put(session, places.awaiting, sent)
             return 0
         if session.pages.transfer is not None:
@@ -426,7 +426,7 @@ class Downlink:
     def _receivers(self, broadcast: bool) -> Iterable[Channel]:
         """Return the channels that may get a shared frame in this tick, some of them more than once."""
         if broadcast:
-            return chain(self.places.front, self.places.beside)
+            return chain(self.places.at_broadcast, self.places.past_broadcast)
         return chain(self._addressed, *map(self._subscriptions.subscribers, self._topic_positions))
 
     def _sweep(self, end: int) -> None:

@@ -1,12 +1,19 @@
-"""The places of the attached hosts in the downlink. Each session is in exactly one:
+"""The scheduling state of each attached host, which decides how the downlink sends it its next messages.
 
-- *front*: it has been sent everything up to `Places.position`, where the last shared broadcast frame ended.
-- *beside* the front: it is up to date, but past that position, because it received a direct or topic message in a tick
-  without a broadcast. The next broadcast returns it to the front.
-- *blocked*: it waits for an acknowledgement, of entries or of a wildcard's retained messages.
-- *awaiting*: it waits for a body, or for the delivery of its JOIN or of the end of a subscription.
-- *due*: it is served individually at the end of this tick.
-- *queued*: it was due, but must read the backlog, and other hosts have used up the tick's budget for that.
+A *place* is a set of sessions, like a run queue of an operating system. Each session is in exactly one place. The hosts
+in the first two are *up to date*, and can share their frames:
+
+- `at_broadcast`: the host has been sent everything up to `Places.position`, where the last shared frame with a
+  broadcast ended. One counter serves all these hosts, so a broadcast need not update each session.
+- `past_broadcast`: the host has since received a direct or topic message, in a tick without a broadcast. The next
+  broadcast returns it to `at_broadcast`.
+
+The other hosts get frames of their own:
+
+- `blocked`: the host must first acknowledge entries, or the retained messages of a wildcard.
+- `awaiting`: its stream waits for a body, or for the delivery of its JOIN or of the end of a subscription.
+- `due`: it is served at the end of this tick.
+- `queued`: it was due, but must read the backlog, and other hosts have used up the tick's budget for that.
 
 `Downlink` moves the hosts that it sends frames to. The other parts only make a host due, when its stream has changed or
 can go on.
@@ -28,9 +35,9 @@ class Places:
 
     def __init__(self, position: int) -> None:
         self.position = position
-        """The position of the front."""
-        self.front: Place = {}
-        self.beside: Place = {}
+        """The position at which the last shared frame with a broadcast ended."""
+        self.at_broadcast: Place = {}
+        self.past_broadcast: Place = {}
         self.blocked: Place = {}
         """Hosts with a full window or send queue. They are served again on their next acknowledgement or ping."""
         self.awaiting: Place = {}
@@ -45,17 +52,19 @@ class Places:
 
     def sent_to(self, session: HostSession) -> int:
         """Return the last position sent in `session`."""
-        return self.position if session.channel in self.front else session.sent
+        return self.position if session.channel in self.at_broadcast else session.sent
 
     def end_of(self, channel: Channel) -> int | None:
-        """Return the last position sent on `channel` if its host is at or beside the front; otherwise None."""
-        session = self.beside.get(channel)
-        return self.position if channel in self.front else None if session is None else session.sent
+        """Return the last position sent on `channel` if its host is up to date; otherwise None."""
+        session = self.past_broadcast.get(channel)
+        return self.position if channel in self.at_broadcast else None if session is None else session.sent
 
     def sharing(self, channels: Iterable[Channel]) -> list[HostSession]:
-        """Return the sessions of those `channels` that are at or beside the front."""
-        front, beside = self.front, self.beside
-        return [session for channel in channels if (session := front.get(channel) or beside.get(channel))]
+        """Return the sessions of those `channels` whose hosts are up to date."""
+        at_broadcast, past_broadcast = self.at_broadcast, self.past_broadcast
+        return [
+            session for channel in channels if (session := at_broadcast.get(channel) or past_broadcast.get(channel))
+        ]
 
     # ---- events ----
 
@@ -86,11 +95,11 @@ class Places:
 
     def take(self, channel: Channel) -> HostSession | None:
         """Remove `channel` from its place, and return its session with `sent` up to date."""
-        session = self.front.pop(channel, None)
+        session = self.at_broadcast.pop(channel, None)
         if session is not None:
             session.sent = self.position
             return session
-        for place in (self.beside, self.blocked, self.awaiting, self.due, self.queued):
+        for place in (self.past_broadcast, self.blocked, self.awaiting, self.due, self.queued):
             if channel in place:
                 return place.pop(channel)
         return None
@@ -108,20 +117,20 @@ class Places:
         """Place a session that has been sent the positions up to `sent`. None means that it is up to date."""
         session.sent = sent
         if place is None:
-            place = self.front if sent == self.position else self.beside
+            place = self.at_broadcast if sent == self.position else self.past_broadcast
         place[session.channel] = session
 
     def advance(self, channels: Iterable[Channel], end: int) -> None:
-        """Put hosts that were at or beside the front beside it, after shared frames up to `end` without a broadcast."""
-        front, beside = self.front, self.beside
+        """Move up-to-date hosts to `past_broadcast`, after shared frames up to `end` that had no broadcast."""
+        at_broadcast, past_broadcast = self.at_broadcast, self.past_broadcast
         for channel in channels:
-            session = front.pop(channel, None)
+            session = at_broadcast.pop(channel, None)
             if session is not None:
-                beside[channel] = session
-            beside[channel].sent = end
+                past_broadcast[channel] = session
+            past_broadcast[channel].sent = end
 
-    def advance_front(self, end: int) -> None:
-        """Move the front to `end` after a broadcast, which also returns the hosts beside it."""
-        self.front.update(self.beside)
-        self.beside.clear()
+    def advance_broadcast(self, end: int) -> None:
+        """Move all up-to-date hosts to `at_broadcast`, after shared frames up to `end` that had a broadcast."""
+        self.at_broadcast.update(self.past_broadcast)
+        self.past_broadcast.clear()
         self.position = end

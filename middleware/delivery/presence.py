@@ -39,7 +39,7 @@ class Presence:
         """The hosts that each station has published as online, by slot. Some may have changed since."""
         for topic in station.retained.topics():
             value = station.retained.get(topic)
-            if value is not None and topic >= PRESENCE and not value.order[2]:
+            if value is not None and topic >= PRESENCE and not value.is_offline:
                 self._online_at.setdefault(value.slot, {})[topic & ~PRESENCE] = None
         self._down: set[int] = set()
         """The silent stations whose hosts have been scheduled."""
@@ -184,7 +184,7 @@ class Presence:
                     self.confirmed(session)
             return
         value = station.retained.get(PRESENCE | host)
-        if value is None or value.order[2] or not (value.slot == station.own or self._stands_in_for(value.slot)):
+        if value is None or value.is_offline or not (value.slot == station.own or self._stands_in_for(value.slot)):
             return
         if value.slot in self._down and self._may_wait(host):
             self._schedule(host, station.now + max(RETRY, station.settings.presence_grace))

@@ -15,7 +15,7 @@ from itertools import chain
 from roamcast.middleware.model.effects import DeliverRetained
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
 from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem, covers, entry, is_wildcard, owner_of
-from roamcast.middleware.state.host_rules import subs_ever
+from roamcast.middleware.state.host_rules import subs_since_floor
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.session import HostSession, Transfer
 from roamcast.middleware.state.station import StationState
@@ -89,7 +89,7 @@ def _spooled_after(record: Record, sub: MessageId) -> list[SpoolItem]:
 
 def begin_transfer(station: StationState, session: HostSession, sub: SpoolItem) -> None:
     """Start the pages of a SUB to a wildcard."""
-    subs = subs_ever(station.registry.state(session.host_id[0]), (sub.topic,))
+    subs = subs_since_floor(station.registry.state(session.host_id[0]), (sub.topic,))
     session.pages.begin_transfer(next((known.number for _, known in subs if (known.slot, known.n) == sub.sub), 0))
 
 
@@ -122,7 +122,7 @@ def send_page(station: StationState, session: HostSession, transfer: Transfer, b
 
 def _candidates(station: StationState, record: Record, transfer: Transfer) -> tuple[list[int], Lookup]:
     """Return the next members, one more than a page considers, and their lookup; none if the SUB has ended."""
-    for topic, sub in subs_ever(station.registry.state(record.host_id[0])):
+    for topic, sub in subs_since_floor(station.registry.state(record.host_id[0])):
         if 0 < sub.number == transfer.number and is_wildcard(topic):
             later = subscriptions(station, record)[1]
             position = next((change.position for change in later if change.number == sub.number), None)

@@ -22,7 +22,7 @@ from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, SpoolIt
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state import stream
-from roamcast.middleware.state.host_rules import subs_ever
+from roamcast.middleware.state.host_rules import subs_since_floor
 from roamcast.middleware.state.log_events import log_ended
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.session import HostSession
@@ -139,7 +139,7 @@ class Subscriptions:
             record.confirmed_subs &= {(end.slot, end.n) for end in state.ended.values()}
             if (session := station.session_of(record)) is None:
                 continue
-            session.ending = host_id in self._to_end or host_id[0] in self.denials
+            session.is_paused = host_id in self._to_end or host_id[0] in self.denials
             self.attach(session)
             self._places.serve(session.channel)
             if fresh:
@@ -180,7 +180,7 @@ class Subscriptions:
                 self.pause_if_denied(session.record)
                 if writes := self.drop_revoked(session.record):
                     station.persist(*writes)
-            if session.ending and session.host_id[0] in self.denials and not self._denied_subs(session.record):
+            if session.is_paused and session.host_id[0] in self.denials and not self._denied_subs(session.record):
                 self.denials.withdraw(session.host_id[0])
                 self._update_pause(session.record)
 
@@ -223,7 +223,7 @@ class Subscriptions:
         station = self.station
         return {
             topic: EndedSub(topic, sub.number, sub.slot, sub.n, station.topic_name(topic))
-            for topic, sub in subs_ever(station.registry.state(host), among)
+            for topic, sub in subs_since_floor(station.registry.state(host), among)
         }
 
     def denied(self, host: int, among: Collection[int] | None = None) -> dict[int, EndedSub]:
@@ -232,7 +232,7 @@ class Subscriptions:
         state = station.registry.state(host)
         if not station.configured or state.stage is Stage.PROVISIONAL:
             return {}
-        topics = [topic for topic, _ in subs_ever(state, among) if not station.topics.may_receive(topic, host)]
+        topics = [topic for topic, _ in subs_since_floor(state, among) if not station.topics.may_receive(topic, host)]
         return self.ends(host, dict.fromkeys(topics)) if topics else {}
 
     def revoke_denied(self, host: int, among: Collection[int] | None = None) -> None:
@@ -283,8 +283,8 @@ class Subscriptions:
 
     def _update_pause(self, record: Record) -> None:
         if (session := self.station.session_of(record)) is not None:
-            session.ending = record.host_id in self._to_end or record.host_id[0] in self.denials
-            if session.ending:
+            session.is_paused = record.host_id in self._to_end or record.host_id[0] in self.denials
+            if session.is_paused:
                 self.revoked_channels.add(session.channel)
             self._places.serve(session.channel)
 
@@ -320,7 +320,7 @@ class Subscriptions:
         station = self.station
         host = record.host_id[0]
         state = station.registry.state(host)
-        in_force = {(sub.slot, sub.n) for _, sub in subs_ever(state)} if record.spool else set()
+        in_force = {(sub.slot, sub.n) for _, sub in subs_since_floor(state)} if record.spool else set()
 
         def is_revoked(item: SpoolItem) -> bool:
             if not item.topic or item.sub == ALL_SUBS:

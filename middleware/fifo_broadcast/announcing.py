@@ -38,7 +38,7 @@ def routine_interval(settings: Settings, peers: int, multiple: int = 1) -> int:
     return settings.claims_tick * min(multiple * (peers * peers or 1), settings.claims_ticks_max)
 
 
-class Announcing:
+class ClaimsSender:
     """The sender of one station's CLAIMS frames."""
 
     def __init__(self, state: PeerState) -> None:
@@ -125,14 +125,14 @@ class Announcing:
         if is_polling or self.full_pending or self._far_requests or (state.dirty and self._is_awaited()):
             interval = state.settings.claims_tick
         elif state.dirty:
-            multiple = (INTERVALS_WITH_DATA if has_data else INTERVALS_ALONE) if self._may_linger else 1
+            multiple = (INTERVALS_WITH_DATA if has_data else INTERVALS_ALONE) if self._may_delay_rounds else 1
             interval = routine_interval(state.settings, len(state.place.near), multiple)
         else:
             return self.full_due
         return min(self._claims_at + interval, self.full_due)
 
     @property
-    def _may_linger(self) -> bool:
+    def _may_delay_rounds(self) -> bool:
         """Whether no message depends on rounds. A station with a broken link learns of entries only from them."""
         return self._state.copies > 1 and not any(self._state.silent_at.values())
 
@@ -202,7 +202,9 @@ class Announcing:
     def _overdue_at(self) -> int:
         """The time at which acknowledgements are overdue on an instant link. A peer and a gateway may delay them."""
         state = self._state
-        is_relaxed = self._may_linger and state.copied >= state.table.origins[state.own].stored  # no receipt waits
+        is_relaxed = (
+            self._may_delay_rounds and state.copied >= state.table.origins[state.own].stored
+        )  # no receipt waits
         interval = routine_interval(state.settings, len(state.peers), INTERVALS_ALONE if is_relaxed else 1)
         delay = interval - state.settings.claims_tick
         return state.progress + state.patience + 2 * delay

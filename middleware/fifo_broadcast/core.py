@@ -25,8 +25,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from roamcast.middleware.fifo_broadcast.announcing import Announcing
-from roamcast.middleware.fifo_broadcast.forwarding import Forwarding
+from roamcast.middleware.fifo_broadcast.announcing import ClaimsSender
+from roamcast.middleware.fifo_broadcast.forwarding import DataSender
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.fifo_broadcast.repair import Repair
@@ -72,8 +72,8 @@ class FifoEntity(PeerState):
         """The entries that have arrived ahead of a gap, by origin and number."""
         self._acknowledged: dict[int, dict[int, int]] = {}
         self._repair = Repair(self)
-        self._forwarding = Forwarding(self, body_to)
-        self._announcing = Announcing(self)
+        self._forwarding = DataSender(self, body_to)
+        self._claims_sender = ClaimsSender(self)
         self.follow(view)
 
     # ---- membership and layout ----
@@ -91,7 +91,7 @@ class FifoEntity(PeerState):
         before = self.place.mark
         self.settle_in(view, layout)
         if self.place.mark != before:
-            self._announcing.restart()
+            self._claims_sender.restart()
         self._early = {slot: self._early.get(slot, {}) for slot in self.origins}
         for slot in self.origins:
             self.claim(self.own, slot, self.table.origins[slot].stored)
@@ -177,7 +177,7 @@ class FifoEntity(PeerState):
         if accepted:
             self._stored(origin, now)
             if origin == sender and self.copies > 1:
-                self._announcing.confirm_copy(origin)
+                self._claims_sender.confirm_copy(origin)
         self._repair.update(origin, now, sender if accepted else None)
         if undecodable:
             self._repair.hurry(origin, now)
@@ -241,7 +241,7 @@ class FifoEntity(PeerState):
         elif beyond is not None and sender in self.place.far:
             self.deaf[sender] = now, beyond.down
         if self.own in claims.want:
-            self._announcing.wanted_by(sender)
+            self._claims_sender.wanted_by(sender)
             if claims.full:  # the sender has probably restarted and forgotten the base of the deltas
                 self.stamps.reset_sent()
         for slot in (sender, *(slot for slot, _ in claims.stored)):
@@ -294,11 +294,11 @@ class FifoEntity(PeerState):
         out, self.notices = self.notices, []
         if self._repair.is_asking:
             out += self._repair.ask(now, self._early)
-        return out + self._announcing.tick(now, hlc, self.sent)
+        return out + self._claims_sender.tick(now, hlc, self.sent)
 
     def full_claims(self, hlc: int) -> Claims:
         """Return full CLAIMS for a single station that is not a member here. The regular CLAIMS are unaffected."""
-        return self._announcing.full(hlc, self.sent)
+        return self._claims_sender.full(hlc, self.sent)
 
     def changed(self) -> None:
         """Schedule a CLAIMS frame, because some of its content has changed."""
@@ -306,11 +306,11 @@ class FifoEntity(PeerState):
 
     def owe_full(self) -> None:
         """Make the next CLAIMS frame a full one."""
-        self._announcing.full_pending = True
+        self._claims_sender.full_pending = True
 
     def next_deadline(self, now: int) -> int | None:
         """Return when `tick` must be called next; None without peers."""
         if not self.peers:
             return None
-        due = self._announcing.next_deadline(now)
+        due = self._claims_sender.next_deadline(now)
         return min(due, *self._repair.deadlines()) if self._repair.is_asking else due

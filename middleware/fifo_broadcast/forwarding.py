@@ -29,7 +29,7 @@ class _Route:
     """The highest number forwarded; None while another gateway forwards."""
 
 
-class Forwarding:
+class DataSender:
     """The send windows of one station."""
 
     def __init__(self, state: PeerState, body_to: Callable[[Row], frozenset[int] | None]) -> None:

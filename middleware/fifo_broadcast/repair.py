@@ -41,7 +41,7 @@ class Repair:
     def __init__(self, state: PeerState) -> None:
         self._state = state
         self._requests: dict[int, _Request] = {}
-        self._asked_third: dict[int, int] = {}
+        self._third_party_asked: dict[int, int] = {}
         """For each origin, the last station other than the origin that was asked."""
 
     @property
@@ -51,7 +51,7 @@ class Repair:
 
     def was_asked(self, station: int, origin: int) -> bool:
         """Return whether `station` is the last third party that was asked for entries of `origin`."""
-        return self._asked_third.get(origin) == station
+        return self._third_party_asked.get(origin) == station
 
     def update(self, origin: int, now: int, supplier: int | None = None) -> None:
         """Start, reschedule or cancel the request for a stream. `supplier` sent the entries just stored, if any."""
@@ -59,7 +59,7 @@ class Repair:
         stored = state.table.origins[origin].stored
         if origin == state.own or stored >= state.known[origin]:
             self._requests.pop(origin, None)
-            self._asked_third.pop(origin, None)
+            self._third_party_asked.pop(origin, None)
             return
         request = self._requests.get(origin)
         if request is None:
@@ -131,7 +131,7 @@ class Repair:
         else:
             target = self._target(origin, request, first, now)
         if target != origin:
-            self._asked_third[origin] = target
+            self._third_party_asked[origin] = target
         allowance = state.timing.allowance(target)
         delay = min(settings.nack_timeout << min(request.tries, 16), settings.poll_timeout_max)
         self._requests[origin] = _Request(now + delay + allowance, request.tries + 1, last, target)

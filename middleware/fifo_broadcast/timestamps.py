@@ -20,7 +20,7 @@ from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import CLOCK_MAX, COUNTER_MAX, Row, Steps
 
 UNKNOWN_BASE = "the base of a timestamp delta is unknown"
-BEYOND = "a timestamp delta exceeds the range of its counter"
+DELTA_OVERFLOW = "a timestamp delta exceeds the range of its counter"
 
 
 class DeltaReference:
@@ -72,7 +72,7 @@ class DeltaReference:
             return UNKNOWN_BASE
         hlc = self._clock + steps.clock if steps.clock else row.hlc
         if hlc > CLOCK_MAX or max(risen, key=itemgetter(1), default=(0, 0))[1] > COUNTER_MAX:
-            return BEYOND
+            return DELTA_OVERFLOW
         row.stamp = tuple(sorted([*row.stamp, *risen]) if row.stamp else risen)
         row.hlc = hlc
         row.steps = None

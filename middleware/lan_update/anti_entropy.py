@@ -26,7 +26,7 @@ INQUIRY_KEYS_MAX = 1_000
 
 
 @dataclass(slots=True, frozen=True)
-class Flight:
+class PacketInFlight:
     """An unacknowledged packet."""
 
     number: int
@@ -43,9 +43,9 @@ class Flight:
 class PeerSession:
     """The session with one peer. It is volatile: after a restart, the digests reveal whatever was pending."""
 
-    sync: bool = False
+    needs_digest: bool = False
     """True if the digest is to be sent."""
-    describe: dict[int, None] = field(default_factory=dict)
+    buckets_to_list: dict[int, None] = field(default_factory=dict)
     """The buckets whose versions are to be listed, in that order."""
     want: dict[str, Version] = field(default_factory=dict)
     """The keys to request, each with the newer version that the peer has."""
@@ -67,7 +67,7 @@ class PeerSession:
     """True once the peer's digest has matched this node's."""
     clock: int | None = None
     """The peer's UTC clock minus the local monotonic clock."""
-    flight: Flight | None = None
+    flight: PacketInFlight | None = None
     """The packet in flight."""
     urgent: dict[str, None] = field(default_factory=dict)
     """The keys of inquiries, whose entries are sent before those of `dirty`."""
@@ -101,7 +101,7 @@ class PeerSession:
 
     def is_idle(self) -> bool:
         """Return whether there is nothing to send."""
-        has_content = self.sync or self.describe or self.want or self.dirty or self.urgent
+        has_content = self.needs_digest or self.buckets_to_list or self.want or self.dirty or self.urgent
         return not (has_content or self.overflowed or self.has_report)
 
 
@@ -115,11 +115,11 @@ def make_packet(
     """
     if session.is_idle():
         return None
-    if session.overflowed and not (session.describe or session.want or session.dirty):
-        session.sync = True
+    if session.overflowed and not (session.buckets_to_list or session.want or session.dirty):
+        session.needs_digest = True
         session.overflowed = False
-    sums = tuple(replica.digest.sums) if session.sync else ()
-    has_report, session.has_report, session.sync = session.has_report, False, False
+    sums = tuple(replica.digest.sums) if session.needs_digest else ()
+    has_report, session.has_report, session.needs_digest = session.has_report, False, False
     described, versions, room = _describe(session, replica, settings)
     want = _wanted(session, replica, room)
     entries = _entries(session, replica, settings)
@@ -149,7 +149,7 @@ def _describe(
         return (), (), room
     left = settings.versions_max
     chosen: dict[int, list[Entry]] = {}
-    for bucket in list(session.describe):
+    for bucket in list(session.buckets_to_list):
         keys = replica.digest.keys[bucket]
         if chosen and len(keys) > left:
             break
@@ -160,7 +160,7 @@ def _describe(
         room -= size
         left -= len(held)
         chosen[bucket] = held
-        del session.describe[bucket]
+        del session.buckets_to_list[bucket]
     described = tuple(sorted(chosen))
     lines = tuple((entry.key, entry.version, entry.holders) for bucket in described for entry in chosen[bucket])
     return described, lines, room
@@ -268,7 +268,7 @@ class Sessions:
     def sync_all(self) -> None:
         """Queue the digest for all members."""
         for session in self.members():
-            session.sync = True
+            session.needs_digest = True
 
     def compare_soon(self) -> None:
         """Send the digest to all members after at most `packet_timeout`, once their queues are empty."""
@@ -291,10 +291,10 @@ class Sessions:
                 self.sessions[peer] = PeerSession(dirty=dirty, flight=self.sessions[peer].flight)
         for peer in replica.peers:
             if peer not in self._members:
-                self.of(peer).sync = True
+                self.of(peer).needs_digest = True
         self._members = replica.peers
         for session in self.members():
-            session.sync = session.sync or session.has_unverified
+            session.needs_digest = session.needs_digest or session.has_unverified
             session.may_verify_more = session.may_verify_more or session.has_refused
             session.has_unverified = session.has_refused = False
 
@@ -304,7 +304,7 @@ class Sessions:
             if self._replica.removed:
                 self._wake(session)
             elif session.lapsed or session.has_unverified or everybody:
-                session.sync = True
+                session.needs_digest = True
                 session.has_unverified = False
 
     def ask_clocks(self) -> None:
@@ -353,7 +353,7 @@ class Sessions:
                 self._number += 1
                 keys = tuple(entry.key for entry in packet.entries)
                 due = replica.now + self._settings.packet_timeout
-                session.flight = Flight(packet.number, due, bool(packet.sums), keys, bool(packet.want))
+                session.flight = PacketInFlight(packet.number, due, bool(packet.sums), keys, bool(packet.want))
                 replica.out.append(SendLan(peer, with_report(peer, packet)))
             elif peer not in replica.peers:
                 del self.sessions[peer]
@@ -400,7 +400,7 @@ class Sessions:
     def resume(self, session: PeerSession, sums: bool) -> None:
         """Resume the session if it has lapsed. `sums` is True if a digest was just exchanged, so none is needed."""
         if session.lapsed:
-            session.sync = session.sync or not sums
+            session.needs_digest = session.needs_digest or not sums
             self._wake(session)
 
     def _wake(self, session: PeerSession) -> None:

@@ -33,8 +33,8 @@ class _Peer:
     rounds: Rounds
     marks: MarkSender
     older: OlderPeer | None = None
-    told: LanProgress | None = None
-    """The report in the last packet to the peer; None if that has failed."""
+    last_report: LanProgress | None = None
+    """This node's report in its last packet to the peer; None if that has failed."""
     failures: int = 0
     """The session's `failures` that have been acted on."""
     linked: int = 0
@@ -95,7 +95,7 @@ class CatchUp:
         return [
             id
             for id, peer in self._peers.items()
-            if (not peer.is_compared or (partial and self._needs_voucher(peer))) and peer.responds
+            if (not peer.is_compared or (partial and self._needs_mutual_round(peer))) and peer.responds
         ]
 
     def behind(self) -> list[str]:
@@ -111,7 +111,7 @@ class CatchUp:
 
     def lacking(self, ticket: int) -> list[str]:
         """Return the peers that are not known to have all that this node had when `offer` returned `ticket`."""
-        return [id for id, peer in self._peers.items() if peer.rounds.given < ticket]
+        return [id for id, peer in self._peers.items() if peer.rounds.delivered < ticket]
 
     def caught_up_at(self, id: str) -> int:
         """Return the ticket at which the last finished round with a peer began, or 0."""
@@ -254,9 +254,12 @@ class CatchUp:
             if rounds.received > (transfer.inherited if is_drained else transfer.extended):
                 return True
         # A peer that stays complete after it has been given the partial transfer had all of those entries before.
-        return any(self._can_vouch(other) and other.rounds.given > transfer.extended for other in self._peers.values())
+        return any(
+            self._may_replace_source(other) and other.rounds.delivered > transfer.extended
+            for other in self._peers.values()
+        )
 
-    def _can_vouch(self, peer: _Peer) -> bool:
+    def _may_replace_source(self, peer: _Peer) -> bool:
         last = peer.rounds.last
         return peer.older is None and peer.is_complete and peer.is_compared and last is not None and not last.queued
 
@@ -294,7 +297,7 @@ class CatchUp:
                 peer.is_silent, peer.silent_at = True, None
         for id, peer in self._peers.items():
             if peer.failures != peer.session.failures:
-                peer.failures, peer.told = peer.session.failures, None
+                peer.failures, peer.last_report = peer.session.failures, None
                 peer.rounds.ask_again()
             if not peer.rounds.is_open:
                 self._begin_round(id, peer)
@@ -309,16 +312,18 @@ class CatchUp:
         rounds, transfers = peer.rounds, self.completeness.transfers
         if not peer.is_compared or rounds.received < self._fetch:
             rounds.begin(is_mutual=False)
-        elif (rounds.given < self._offer and not self._freshness.stale) or (transfers and self._needs_voucher(peer)):
+        elif (rounds.delivered < self._offer and not self._freshness.stale) or (
+            transfers and self._needs_mutual_round(peer)
+        ):
             rounds.begin(is_mutual=True)
         elif id in transfers:
             rounds.begin(is_mutual=False)
 
-    def _needs_voucher(self, peer: _Peer) -> bool:
+    def _needs_mutual_round(self, peer: _Peer) -> bool:
         """Return whether a mutual round with `peer` may end a transfer that its source does not continue."""
         sources = (self._peers.get(source) for source in self.completeness.transfers if source != self._replica.own)
         is_abandoned = any(source is None or not source.responds for source in sources)
-        return is_abandoned and self._can_vouch(peer) and not self._freshness.stale
+        return is_abandoned and self._may_replace_source(peer) and not self._freshness.stale
 
     def _queue(self, peer: _Peer) -> None:
         session, rounds, replica = peer.session, peer.rounds, self._replica
@@ -327,7 +332,7 @@ class CatchUp:
             session.drops += 1
         if session.lapsed and session.is_idle():
             return
-        session.sync = session.sync or rounds.needs_digest
+        session.needs_digest = session.needs_digest or rounds.needs_digest
         if peer.older is None:
             session.has_report = rounds.has_ask or self._has_news(peer)
         elif rounds.is_open and (rounds.has_ask or peer.older.probe_at <= replica.now):
@@ -337,10 +342,17 @@ class CatchUp:
 
     def _has_news(self, peer: _Peer) -> bool:
         """Return whether the peer may be waiting for a change of the last report."""
-        told, marks = peer.told, peer.marks
-        if told is None or told.queued or not told.is_end or told.answering != marks.answering:
+        last_report, marks = peer.last_report, peer.marks
+        if (
+            last_report is None
+            or last_report.queued
+            or not last_report.is_end
+            or last_report.answering != marks.answering
+        ):
             return True
-        return told.sequence + 1 != marks.sequence or not told.incomplete <= self._replica.image.incomplete
+        return (
+            last_report.sequence + 1 != marks.sequence or not last_report.incomplete <= self._replica.image.incomplete
+        )
 
     def with_report(self, id: str, packet: LanPacket) -> LanPacket:
         """Return the packet that has just been dequeued for `id`, with this node's report."""
@@ -353,7 +365,7 @@ class CatchUp:
             return packet
         replica, session, sequence = self._replica, peer.session, peer.marks.sequence
         relayed = (entry.key for entry in packet.entries if entry.version.node != replica.own)
-        peer.told = LanProgress(
+        peer.last_report = LanProgress(
             sequence=sequence,
             ask=ask,
             compares=compares,
@@ -367,4 +379,4 @@ class CatchUp:
             incomplete=replica.image.incomplete,
             has_provisional=any(self.completeness.is_provisional(key, if_unknown=True) for key in relayed),
         )
-        return replace(packet, progress=peer.told)
+        return replace(packet, progress=peer.last_report)

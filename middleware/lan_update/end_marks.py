@@ -43,13 +43,13 @@ class MarkSender:
         """Place the mark that a packet asks for. The rest of that packet has been processed."""
         if progress.ask and progress.ask != self.answering:
             self.answering, self.since = progress.ask, self.sequence
-            self._buckets = list(self._session.describe) if progress.compares else []
+            self._buckets = list(self._session.buckets_to_list) if progress.compares else []
             self._keys = [] if progress.compares else list(self._session.dirty)
 
     def count_packet(self) -> bool:
         """Count the packet that has just been dequeued, and return whether it reaches the mark."""
         self._packets += 1
-        self._buckets = [bucket for bucket in self._buckets if bucket in self._session.describe]
+        self._buckets = [bucket for bucket in self._buckets if bucket in self._session.buckets_to_list]
         self._keys = [key for key in self._keys if key in self._session.dirty]
         return not (self._buckets or self._keys)
 
@@ -69,7 +69,7 @@ class _Round:
     """The peer's sequence number from which no packet may be missing."""
     is_asked: bool = False
     is_answered: bool = False
-    owed: list[str] = field(default_factory=list)
+    unsent_keys: list[str] = field(default_factory=list)
     """The keys that must be sent before the ask."""
 
 
@@ -83,7 +83,7 @@ class Rounds:
         self.is_in_step = False
         self.received = 0
         """The ticket at which the last finished round began: this node has all that the peer had then."""
-        self.given = 0
+        self.delivered = 0
         """The same for mutual rounds: the peer also has all that this node had then."""
         self.last: LanProgress | None = None
         """The peer's latest report."""
@@ -133,8 +133,8 @@ class Rounds:
         current, session = self._round, self._session
         if current is None or current.is_asked:
             return 0, False
-        current.owed = [key for key in current.owed if key in session.dirty]
-        if current.owed or (session.want and not current.compares):
+        current.unsent_keys = [key for key in current.unsent_keys if key in session.dirty]
+        if current.unsent_keys or (session.want and not current.compares):
             return 0, False
         current.is_asked = True
         return current.ask, current.compares
@@ -169,12 +169,12 @@ class Rounds:
         elif current.compares and (current.is_mutual or session.requests != current.requests):
             current.ask = next(self._tickets)
             current.compares = current.is_asked = current.is_answered = False
-            current.owed = list(session.dirty) if current.is_mutual else []
+            current.unsent_keys = list(session.dirty) if current.is_mutual else []
         else:
             self._round = None
             self.is_in_step = True
             self.received = current.began
-            self.given = current.began if current.is_mutual else self.given
+            self.delivered = current.began if current.is_mutual else self.delivered
 
     def _losses(self, is_mutual: bool) -> int:
         """Count the occasions on which this node may have failed to send something that the round depends on."""

@@ -8,12 +8,12 @@ A node is in one of three states:
   meanwhile. It refuses local updates, relays nothing, and sends no entry to a peer that lacks the key. A stored entry
   that a fresh peer lacks moves to lost+found. That includes tombstones, because relaying an old one would invite an
   even older entry from another stale node. The node becomes fresh when its digest equals that of a fresh peer.
-- *former*: it was stale, but so are all members, so none can have purged anything and all exchange everything. It has
-  no authority: its packets are still marked stale, and it neither accepts local updates nor purges. It becomes fresh
-  when its digest equals that of a fresh peer, or has equalled that of every member in turn. Until then it does not
-  store `alive`, so it is stale again after a restart.
+- *recovering*: it was stale, but so are all members, so none can have purged anything and all exchange everything. It
+  has no authority: its packets are still marked stale, and it neither accepts local updates nor purges. It becomes
+  fresh when its digest equals that of a fresh peer, or has equalled that of every member in turn. Until then it does
+  not store `alive`, so it is stale again after a restart. The status and the log call this state "former".
 
-A joining node starts as a former, but accepts local updates.
+A joining node starts as recovering, but accepts local updates.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ class Freshness:
 
     def __init__(self, replica: Replica, sessions: Sessions, settings: LanSettings) -> None:
         self.stale = False
-        self.former = False
+        self.is_recovering = False
         self._exempt = False
-        """True if this node accepts local updates while it is a former."""
+        """True if this node accepts local updates while it is recovering."""
         self._proven: dict[str, None] = {}
         """The keys that a fresh peer has confirmed while this node is stale."""
         self._replica = replica
@@ -42,23 +42,23 @@ class Freshness:
     @property
     def has_authority(self) -> bool:
         """True if this node is fresh."""
-        return not (self.stale or self.former)
+        return not (self.stale or self.is_recovering)
 
     @property
     def accepts_updates(self) -> bool:
-        """True if local updates are accepted. A former's updates would be in doubt after a restart."""
-        return self.has_authority or (self.former and self._exempt)
+        """True if local updates are accepted. A recovering node's updates would be in doubt after a restart."""
+        return self.has_authority or (self.is_recovering and self._exempt)
 
     def reports_stale(self) -> bool:
         """Return the `stale` flag for this node's packets."""
-        return self.stale or self.former
+        return self.stale or self.is_recovering
 
     def start(self) -> None:
         """Determine the initial state from the stored `alive` time."""
         replica = self._replica
         away = replica.wall - replica.image.alive
         if not replica.image.alive:
-            self.former = self._exempt = True
+            self.is_recovering = self._exempt = True
             self.advance()
         elif away > self._settings.stale_after:
             self.stale = True
@@ -77,30 +77,30 @@ class Freshness:
         return entry.key not in self._proven
 
     def advance(self) -> None:
-        """Become a former if all peers are stale, and fresh if every peer's digest has matched."""
+        """Start recovering if all peers are stale, and fresh if every peer's digest has matched."""
         sessions = self._sessions.members()
         if self.stale and all(session.reports_stale for session in sessions):
-            self._end(former=True)
-        if self.former and all(session.equal for session in sessions):
-            self._end(former=False)
+            self._end(is_recovering=True)
+        if self.is_recovering and all(session.equal for session in sessions):
+            self._end(is_recovering=False)
 
     def on_equal_digest(self, session: PeerSession) -> None:
         """Record that the peer's digest matches, and become fresh if the peer is fresh."""
         session.equal = True
-        if (self.stale or self.former) and not session.reports_stale:
-            self._end(former=False)
+        if (self.stale or self.is_recovering) and not session.reports_stale:
+            self._end(is_recovering=False)
 
     def declare(self) -> None:
         """Accept local updates, because the operator has declared that no fresh member remains."""
         self._exempt = True
         if self.stale:
-            self._end(former=True)
+            self._end(is_recovering=True)
 
-    def _end(self, former: bool) -> None:
+    def _end(self, is_recovering: bool) -> None:
         was_stale = self.stale
         self.stale = False
-        self.former = former
-        if not former:
+        self.is_recovering = is_recovering
+        if not is_recovering:
             self._replica.note_alive()
         if was_stale:
             self._proven = {}
@@ -108,4 +108,4 @@ class Freshness:
                 session.equal = False
                 session.drops += 1  # a stale node relays nothing
             self._sessions.sync_all()
-            self._replica.notice("info", "lan-fresh", former=former)
+            self._replica.notice("info", "lan-fresh", former=is_recovering)

@@ -26,7 +26,7 @@ REFUSALS = {
 }
 
 
-class Merging:
+class PacketMerger:
     """The processing of received packets at one node."""
 
     def __init__(
@@ -79,7 +79,7 @@ class Merging:
         elif not self._verify(entry, self._replica.entries):
             refused.setdefault("bad-signature", []).append(entry.key)
         else:
-            self._take(session, entry, held)
+            self._merge_entry(session, entry, held)
 
     def _is_well_formed(self, entry: Entry) -> bool:
         settings = self._settings
@@ -93,7 +93,7 @@ class Merging:
         self._replica.out.append(Reject(peer, code, text))
         self._replica.notice("warning", "lan-entries-refused", peer=peer, code=code, text=text)
 
-    def _take(self, session: PeerSession, entry: Entry, held: Entry | None) -> None:
+    def _merge_entry(self, session: PeerSession, entry: Entry, held: Entry | None) -> None:
         replica = self._replica
         if held is not None and entry.version < held.version:
             replica.note_loser(entry)
@@ -225,8 +225,8 @@ class Merging:
         own = replica.digest.sums
         differing = [bucket for bucket in range(BUCKETS) if sums[bucket] != own[bucket]]
         differing.sort(key=lambda bucket: bucket_of(f"{replica.own} {bucket}"))
-        queued = [bucket for bucket in session.describe if sums[bucket] != own[bucket]]
-        session.describe = dict.fromkeys([*queued, *differing])
+        queued = [bucket for bucket in session.buckets_to_list if sums[bucket] != own[bucket]]
+        session.buckets_to_list = dict.fromkeys([*queued, *differing])
         return not differing
 
 

@@ -33,7 +33,7 @@ from roamcast.middleware.lan_update.clock_guard import ClockGuard
 from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.freshness import Freshness
-from roamcast.middleware.lan_update.merging import Merging, Verify, is_well_formed
+from roamcast.middleware.lan_update.merging import PacketMerger, Verify, is_well_formed
 from roamcast.middleware.lan_update.purging import STEP_INTERVAL, purge
 from roamcast.middleware.lan_update.replica import Replica, Role
 from roamcast.middleware.lan_update.settings import LanSettings
@@ -79,7 +79,7 @@ class LanNode:
         self._sessions = Sessions(self._replica, settings, boot)
         self._freshness = Freshness(self._replica, self._sessions, settings)
         self._clock = ClockGuard(self._replica, self._sessions, settings)
-        self._merging = Merging(self._replica, self._sessions, self._freshness, settings, verify)
+        self._merger = PacketMerger(self._replica, self._sessions, self._freshness, settings, verify)
         self.catch_up = CatchUp(self._replica, self._sessions, self._freshness, settings, boot, stands_alone)
         self._sweep: deque[str] = deque()
         """The keys of the tombstones that `purge` has yet to examine."""
@@ -240,7 +240,7 @@ class LanNode:
 
     def _merge(self, peer: str, session: PeerSession, packet: LanPacket) -> None:
         replica = self._replica
-        merging = self._merging
+        merger = self._merger
         freshness = self._freshness
         changes = replica.changes
         session.clock = packet.wall - replica.now
@@ -248,20 +248,20 @@ class LanNode:
         self._sessions.resume(session, bool(packet.sums))
         if replica.unmentioned:
             replica.unmentioned -= {*(entry.key for entry in packet.entries), *(key for key, _, _ in packet.versions)}
-        merging.merge_entries(peer, session, packet.entries)
+        merger.merge_entries(peer, session, packet.entries)
         if replica.removed:
             self._stop_after_removal(peer)
             return
         if replica.is_removed(peer):
             return
-        merging.compare_versions(peer, session, packet)
-        merging.answer_requests(peer, session, packet.want)
-        if packet.sums and merging.compare_digest(session, packet.sums):
-            session.sync = session.sync or (packet.stale and not freshness.reports_stale())
+        merger.compare_versions(peer, session, packet)
+        merger.answer_requests(peer, session, packet.want)
+        if packet.sums and merger.compare_digest(session, packet.sums):
+            session.needs_digest = session.needs_digest or (packet.stale and not freshness.reports_stale())
             freshness.on_equal_digest(session)
         freshness.advance()
         if freshness.stale and replica.changes > changes:
-            session.sync = True
+            session.needs_digest = True
         self._clock.watch()
 
     def _stop_after_removal(self, informant: str) -> None:
@@ -389,12 +389,12 @@ class LanNode:
         skew = self._clock.skew()
         return {
             "stale": self._freshness.stale,
-            "former": self._freshness.former,
+            "former": self._freshness.is_recovering,
             "removed": replica.removed,
             "skew_s": None if skew is None else skew / SECOND,
             "lapsed": [peer for peer in replica.peers if sessions[peer].lapsed],
             "unsent": {peer: count for peer in replica.peers if (count := sessions[peer].unsent())},
             "entries": len(replica.entries),
             "tombstones": len(replica.tombstones),
-            "dropped": dict(self._merging.dropped),
+            "dropped": dict(self._merger.dropped),
         }

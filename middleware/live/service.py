@@ -157,7 +157,7 @@ class Live:
             if frame.tag:
                 station.send_to_host(channel, LiveRefused("unfounded", DROPPED["unfounded"], frame.tag))
             return
-        left = frame.deadline - station.held_up(session, frame.arrival)
+        left = frame.deadline - station.delay_of_frame(session, frame.arrival)
         if left <= 0 < frame.deadline:
             self.counts["expired"] += 1
             if frame.tag:

@@ -183,7 +183,7 @@ class Drain:
     def _detach_from_log(self, record: Record) -> None:
         """Save a record in a form that needs no position of this log, and that covers the host's causal past."""
         station, stream = self.station, record.stream
-        stream.settle(stream.acked_cursor, station.table.vector_at(stream.acked_cursor))
+        stream.set_final_cursor(stream.acked_cursor, station.table.vector_at(stream.acked_cursor))
         stream.extend_past(station.past())
         writes = station.spools.trim(record, stream.acked_cursor)
         if not stream.acked and station.registry.state(record.host_id[0]).stage is not Stage.PROVISIONAL:

@@ -84,6 +84,11 @@ FAMILIES_FROM = 1 << HOST_BITS
 subscription to all members. The member of host h has the number `family | h`. Presence is the family `PRESENCE`."""
 
 
+def enrolling_slot(host: int) -> int:
+    """Return the slot of the station that has enrolled the host with this number."""
+    return host >> 32
+
+
 def wildcard_of(topic: int) -> int:
     """Return the wildcard that covers `topic`, which may be that wildcard itself; 0 for an ordinary topic."""
     return topic & -FAMILIES_FROM

@@ -208,6 +208,11 @@ class LastValue:
     cleared: bool
     """True if the retained message was cleared. The record stays, so that an older message cannot replace it."""
 
+    @property
+    def is_offline(self) -> bool:
+        """On a presence topic, whether the host is offline."""
+        return bool(self.order[2])
+
 
 @dataclass(slots=True, unsafe_hash=True)  # never changed, but freezing slows its construction
 class PutRow:

@@ -53,16 +53,16 @@ def after_duplicate_change(state: HostState, row: Row, name: Callable[[int], str
     If one station has accepted the SUB and another has refused it, the subscription ends everywhere.
     """
     if row.kind is Kind.NOSUB:
-        accepted = [(topic, sub) for topic, sub in subs_ever(state) if sub.number == row.number]
+        accepted = [(topic, sub) for topic, sub in subs_since_floor(state) if sub.number == row.number]
         return _with_ends(state, [EndedSub(topic, row.number, sub.slot, sub.n, name(topic)) for topic, sub in accepted])
-    is_last = all(sub.number < row.number for topic, sub in subs_ever(state) if topic == row.addressee)
+    is_last = all(sub.number < row.number for topic, sub in subs_since_floor(state) if topic == row.addressee)
     if row.kind is Kind.SUB and row.number in state.refused and is_last:
         end = EndedSub(row.addressee, row.number, row.slot, row.n, name(row.addressee))
         return _with_ends(state, [end], report_all=True)
     return state
 
 
-def subs_ever(state: HostState, among: Collection[int] | None = None) -> list[tuple[int, Sub]]:
+def subs_since_floor(state: HostState, among: Collection[int] | None = None) -> list[tuple[int, Sub]]:
     """Return (topic, SUB) of the subscriptions that are in force at the floor, followed by those that begin later.
 
     `among` limits the result to these topics.
@@ -172,7 +172,7 @@ def after_progress(
         earlier = raised(earlier, update.floor)
     floor = _floor(earlier, state.joined_at, own)
     state = replace(state, floor=floor, own_floor=own, life=update.life or state.life, since=wall)
-    return _settled(state, covers)
+    return _apply_covered_changes(state, covers)
 
 
 def _after_own_progress(state: HostState, update: HostProgress, row: Row, covers: Covers) -> HostState:
@@ -222,7 +222,7 @@ def _with_ends(state: HostState, ends: Iterable[EndedSub], *, report_all: bool =
     return replace(state, subs=subs, changes=changes, ended=dict(list(ended.items())[-ENDED_MAX:]))
 
 
-def _settled(state: HostState, covers: Covers) -> HostState:
+def _apply_covered_changes(state: HostState, covers: Covers) -> HostState:
     """Apply the changes that the floor covers. A later SUB makes the report of an earlier end unnecessary."""
     if not state.changes or state.stage is Stage.PROVISIONAL:
         return state

@@ -119,7 +119,7 @@ class Queues:
         """Return the same as `bytes_of` for the refusals of the host's messages."""
         return 0 if self._senders is None else self._senders.refusals.get(host, 0)
 
-    def noted(self, write: Write) -> Write:
+    def track(self, write: Write) -> Write:
         """Return `write`, which changes the backlog, and remember it for `committed`."""
         self._uncommitted.append(write)
         return write
@@ -148,7 +148,7 @@ class Queues:
             if self._senders is not None and self._counted_to is None:
                 self._senders.add(row)
             entries.append(added)
-        return self.noted(PutBacklog(tuple(entries)))
+        return self.track(PutBacklog(tuple(entries)))
 
     def trim(self, audience: int, deleted: Iterable[BacklogEntry], head: BacklogEntry | None) -> Write:
         """Delete the entries `deleted` of `audience`: those before `head`, or all of them if it is None."""
@@ -168,9 +168,9 @@ class Queues:
                 family.queues -= 1
                 if not family.queues:
                     del self.families[wildcard_of(audience)]
-            return self.noted(TrimBacklog(audience, queue.last_position))
+            return self.track(TrimBacklog(audience, queue.last_position))
         queue.head = _header(head)
-        return self.noted(TrimBacklog(audience, head.position - 1))
+        return self.track(TrimBacklog(audience, head.position - 1))
 
     def clear(self) -> Write:
         """Delete the whole backlog, with the rest of an unfinished snapshot. Only a joining station does that."""

@@ -16,7 +16,7 @@ from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.unread import Unread
 
 BURST = SECOND
-"""The time's worth of its rates that an idle sender may use at once."""
+"""The capacity of a sender's token bucket, as a time: an idle sender may use this much of its rates at once."""
 REFUSAL_BYTES_MIN = 64 << 10
 """The size of unread refusals that a sender may have, however small `sender_backlog_max` is."""
 HOLD = "hold"
@@ -53,8 +53,8 @@ class Quotas:
         self._holds: dict[int, int] = {}
         """By host, the time at which its hold ends."""
         self._unread = Unread(station)
-        self._paid_at: dict[int, tuple[int, str]] = {}
-        """By host: the time by which its rates cover all that it has sent, and the setting that last charged it."""
+        self._refilled_at: dict[int, tuple[int, str]] = {}
+        """Each host's token bucket: the time at which it is full again, and the setting that last charged it."""
         self._retaining: dict[int, tuple[int, int]] = {}
         """By topic, (number, size) of this station's last retained message, until it is delivered."""
         self._limited: dict[tuple[int, str, str], int] = {}
@@ -63,12 +63,12 @@ class Quotas:
         self.configure()
 
     def configure(self) -> None:
-        """Apply the station's settings. New rates start with a clean slate, so that raising them helps at once."""
+        """Apply the station's settings. New rates start with full buckets, so that raising them helps at once."""
         station = self.station
         before, settings = self._settings, station.settings
         self._settings = settings
         if (before.sender_rate, before.sender_byte_rate) != (settings.sender_rate, settings.sender_byte_rate):
-            self._paid_at.clear()
+            self._refilled_at.clear()
         has_rates = settings.sender_rate or settings.sender_byte_rate
         self.is_on = bool(has_rates or settings.sender_backlog_max or settings.recipient_backlog_max or self._holds)
         station.table.count_recipients(settings.recipient_backlog_max > 0)
@@ -87,17 +87,17 @@ class Quotas:
         return host in self._holds and self._holds[host] > self.station.now and not self._is_exempt(host)
 
     def forget(self, host: int) -> None:
-        """Drop the account of a forgotten host."""
-        self._paid_at.pop(host, None)
+        """Drop the token bucket of a forgotten host."""
+        self._refilled_at.pop(host, None)
 
-    def paid_at(self, host: int) -> int:
+    def refilled_at(self, host: int) -> int:
         """Return the time from which the host may send a whole burst again."""
-        return self._paid_at.get(host, (0, ""))[0]
+        return self._refilled_at.get(host, (0, ""))[0]
 
     def exceeded_rate(self, host: int) -> str | None:
         """Return the setting of a rate that the host has used up, or None."""
-        paid_at, setting = self._paid_at.get(host, (0, ""))
-        return setting if paid_at >= self.station.now + BURST and not self._is_exempt(host) else None
+        refilled_at, setting = self._refilled_at.get(host, (0, ""))
+        return setting if refilled_at >= self.station.now + BURST and not self._is_exempt(host) else None
 
     def charge(self, host: int, size: int) -> None:
         """Count a message with a body of `size` bytes. It takes the time that the stricter rate gives it."""
@@ -105,8 +105,8 @@ class Quotas:
         by_count = -(-SECOND // settings.sender_rate) if settings.sender_rate else 0
         by_size = -(-SECOND * size // settings.sender_byte_rate) if settings.sender_byte_rate else 0
         if (by_count or by_size) and not self._is_exempt(host):
-            paid_at = max(self.paid_at(host), self.station.now) + max(by_count, by_size)
-            self._paid_at[host] = paid_at, "sender-rate" if by_count >= by_size else "sender-byte-rate"
+            refilled_at = max(self.refilled_at(host), self.station.now) + max(by_count, by_size)
+            self._refilled_at[host] = refilled_at, "sender-rate" if by_count >= by_size else "sender-byte-rate"
 
     def cause_of_delay(self, host: int, kind: Kind, size: int) -> str | None:
         """Return the setting for which the host's next message must wait, or None.

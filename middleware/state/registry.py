@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from roamcast.middleware.model.host_state import HostState, Stage
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import STATION_KINDS, HostId
+from roamcast.middleware.model.rows import STATION_KINDS, HostId, enrolling_slot
 from roamcast.middleware.model.writes import DurableState, PutHostState, Write
 
 NUMBERS_KEPT = 17
@@ -53,7 +53,7 @@ class Registry:
 
     def state(self, host: int) -> HostState:
         """Return the state of a host. Nothing has been kept for a host whose enrolment is unknown: it has expired."""
-        return self.states.get(host) or HostState(host, life=1, home=host >> 32)
+        return self.states.get(host) or HostState(host, life=1, home=enrolling_slot(host))
 
     def accepted(self, host_id: HostId) -> int:
         """Return the host's highest sequence number that has been delivered or entered at this station."""

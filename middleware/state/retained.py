@@ -111,7 +111,7 @@ class RetainedMessages:
         only while it is online, so that the host is still published as offline.
         """
         value = self._values.get(topic)
-        if value is not None and topic >= PRESENCE and value.order[2]:
+        if value is not None and topic >= PRESENCE and value.is_offline:
             return self.remove([topic])
         if value is None or value.cleared:
             return []

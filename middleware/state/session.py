@@ -87,7 +87,7 @@ class HostSession:
 
     # ---- changed by `delivery.places` ----
     sent: int
-    """The last position sent, unless the host is at the front. Use `Places.sent_to`."""
+    """The last position sent, unless the host is in `Places.at_broadcast`. Use `Places.sent_to`."""
 
     # ---- changed by `custody.uplink` ----
     last_received_at: int
@@ -108,7 +108,7 @@ class HostSession:
     """The bytes sent in frames for this host alone."""
 
     # ---- changed by `delivery.subscriptions` ----
-    ending: bool = False
+    is_paused: bool = False
     """True from the denial of a subscription until its end is delivered or it is permitted again. The stream waits."""
 
     # ---- changed by `state.backpressure` ----

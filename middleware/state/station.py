@@ -35,6 +35,7 @@ from roamcast.middleware.model.rows import (
     Row,
     Vector,
     covers,
+    enrolling_slot,
     owner_of,
 )
 from roamcast.middleware.model.settings import Settings
@@ -417,7 +418,7 @@ class StationState:
         The enrolling station (the upper 32 bits of the host number) always may. A substitute needs a settled
         generation, so it must wait until all removals are final.
         """
-        return host >> 32 == self.own or self.view.closed.keys() == self.view.final.keys()
+        return enrolling_slot(host) == self.own or self.view.closed.keys() == self.view.final.keys()
 
     def raise_join_order(self, order: int) -> None:
         """Make future join orders exceed `order`, which another station, possibly a removed one, has assigned."""
@@ -505,7 +506,7 @@ class StationState:
         """Return whether a freeze may have outdated what the station knew at `time`. Queued frames also look recent."""
         return self.thawed_at is not None and time < self.thawed_at + self.settings.down_after
 
-    def held_up(self, session: HostSession, arrival: int) -> int:
+    def delay_of_frame(self, session: HostSession, arrival: int) -> int:
         """Return how long a host's frame was held up, given its `arrival`. A step of the clock never adds to that."""
         return max(0, min(self.wall, self.now + session.clock_offset) - arrival) if arrival else 0
 

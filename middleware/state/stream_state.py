@@ -39,7 +39,7 @@ class StreamState:
         """The highest log position sent to an absent host during its stay."""
         return max(self.last_sent, self.sent_before)
 
-    def successor(self, base: Vector, past: Vector, at: int) -> StreamState:
+    def for_next_session(self, base: Vector, past: Vector, at: int) -> StreamState:
         """Return the state for the next session of the stay, whose positions begin after `at`."""
         return StreamState(base, past, base_cursor=at, acked_cursor=at, last_sent=at, sent_before=self.highest_sent)
 
@@ -59,7 +59,7 @@ class StreamState:
         """Note that the session has ended, and has sent nothing beyond the position `sent`."""
         self.last_sent = sent
 
-    def settle(self, cursor: int, vector: Vector) -> None:
+    def set_final_cursor(self, cursor: int, vector: Vector) -> None:
         """Take `cursor` as the host's final position. `vector` is DELIV there, which any station can interpret."""
         self.base_cursor = self.acked_cursor = cursor
         self.base = raised(self.base, vector)

@@ -13,7 +13,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.delivery_log import SUBSCRIBED
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
-from roamcast.middleware.model.rows import Kind, Row
+from roamcast.middleware.model.rows import Kind, Row, enrolling_slot
 from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
 from roamcast.middleware.state import contenders
 from roamcast.middleware.state.host_rules import (
@@ -59,7 +59,7 @@ class ControlEntries:
 
     def _provisional(self, host: int) -> HostState:
         """Return the state of a host that an entry from store format 4 introduces."""
-        return HostState(host, stage=Stage.PROVISIONAL, home=host >> 32, since=self.station.wall)
+        return HostState(host, stage=Stage.PROVISIONAL, home=enrolling_slot(host), since=self.station.wall)
 
     def _put_entry(self, entry: HostEntry) -> Write:
         self.station.hosts[entry.number] = entry

@@ -218,7 +218,7 @@ class StationCore:
         station = self.station
         if self.joining_station is None:
             self._advance_group()
-            self._delivery.settle()
+            self._delivery.run_and_admit()
             self.watermark.announce()
             if batches := station.fifo.pump(station.now):
                 station.out += self.live.tagged(batches)
@@ -239,7 +239,7 @@ class StationCore:
         elif isinstance(frame, Hello):
             self._routine_view = None
             self.admission.hello(channel, host, frame)
-            self._delivery.settle()
+            self._delivery.run_and_admit()
         elif isinstance(frame, Seen):
             self._routine_view = None
             self.admission.seen(channel, frame)
@@ -592,7 +592,7 @@ class StationCore:
         reason = self._closed_by_driver
         by = 0
         if reason is None and self.retention.full():
-            by = self.retention.holder()
+            by = self.retention.slowest_station()
             reason = "the log is full; a station holds back its collection"
         self.backpressure.reason = reason
         self.backpressure.blocking_slot = by

@@ -1,13 +1,13 @@
 """Delivery at a station: log entries get their positions, and each entry's consequences join the same write.
 
 Delivery changes the state of every part, so it never runs inside one. A part only appends entries, and `StationCore`
-delivers them once the part has returned:
+delivers them once the part has returned. Methods named `placed` tell a part that an entry has got its position.
 
 - `run` follows whatever may have made a stream deliverable from outside: a peer's entries, a new view, or the start.
 - `run_own` ends an input that writes own entries which later inputs of the tick must see: a frame of a session, a frame
   about custody or membership, a command about hosts or topics, or the timers.
-- `settle` ends a HELLO, which is then answered at once if it can be, and every tick. It delivers all remaining own
-  entries, including those that have got their second copy.
+- `run_and_admit` ends a HELLO, which is then answered at once if it can be, and every tick. It delivers all remaining
+  own entries, including those that have got their second copy.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Delivery:
         self._uplink = uplink
         self._control = control
 
-    def settle(self) -> None:
+    def run_and_admit(self) -> None:
         """Deliver this station's entries, and admit the hosts that waited for them, which may write further ones."""
         own = self.station.table.origins[self.station.own]
         self.run_own()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence, Set
 
-from roamcast.middleware.model.rows import PRESENCE, Vector, covers, is_wildcard
+from roamcast.middleware.model.rows import PRESENCE, Vector, covers, enrolling_slot, is_wildcard
 from roamcast.middleware.model.writes import DropHost, PutHighestForgotten
 from roamcast.middleware.state.station import StationState
 
@@ -57,7 +57,7 @@ class Forgetting:
 
     def _is_online(self, host: int) -> bool:
         value = self._station.retained.get(PRESENCE | host)
-        return self._station.topics.presence and value is not None and not value.order[2]
+        return self._station.topics.presence and value is not None and not value.is_offline
 
     def _has_subscriber(self, host: int, families: Sequence[int]) -> bool:
         station = self._station
@@ -67,7 +67,7 @@ class Forgetting:
     def forget(self, hosts: Set[int]) -> None:
         """Delete everything about `hosts`, which have no custody records."""
         station = self._station
-        highest = max((host for host in hosts if host >> 32 == station.own), default=0)
+        highest = max((host for host in hosts if enrolling_slot(host) == station.own), default=0)
         if highest > self.highest:
             self.highest = highest
             station.persist(PutHighestForgotten(highest))

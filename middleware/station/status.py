@@ -63,7 +63,7 @@ class CoreStatus:
             },
             "lean_rows": table.lean_total,
             "bodies_awaited": len(self.bodies),
-            "collection_held_by": self.retention.holder() if table.rows_total or station.queues.entries else 0,
+            "collection_held_by": self.retention.slowest_station() if table.rows_total or station.queues.entries else 0,
             "live": dict(sorted(self.live.counts.items())),
             "live_refused": self.live.refusal_reason(),
             "peers": [{"slot": slot, "live": fifo.is_live(slot, station.now)} for slot in fifo.peers],

@@ -26,7 +26,7 @@ LITERAL = frozenset(FAULTS)
 class PaperText(Rules):
     """The published rules with the errors in `faults`. Without any, they are the corrected rules, on sets."""
 
-    looks_at_held = False
+    waits_for_held = False
 
     def __init__(self, faults: frozenset[str]) -> None:
         self._faults = faults
@@ -36,7 +36,7 @@ class PaperText(Rules):
         found = super().awaited(mail)
         return [record for record in found if record[0] == mail.src] if "F3" in self._faults else found
 
-    def scans(self, mail: Mail) -> bool:
+    def rechecks_held(self, mail: Mail) -> bool:
         """Return whether held mail is examined after delivering `mail`, at the end of case (i)."""
         return "F4" not in self._faults or bool(self.awaited(mail))
 
@@ -47,14 +47,14 @@ class PaperText(Rules):
         own = set(records.items())
         carried = set(attached.items())
         if "F5" not in self._faults or self.awaited(mail):
-            own, carried = self._ruled(counts, records, mail, attached)
+            own, carried = self._after_rules(counts, records, mail, attached)
         after: dict[Key, int] = {}
         for key, number in [*own, *carried]:
             after[key] = max(number, after.get(key, 0))
         keys = {**records, **attached}
         return {key: after.get(key, 0) for key in keys if after.get(key, 0) != records.get(key, 0)}
 
-    def _ruled(
+    def _after_rules(
         self, counts: Mapping[int, int], records: Mapping[Key, int], mail: Mail, attached: Mapping[Key, int]
     ) -> tuple[set[tuple[Key, int]], set[tuple[Key, int]]]:
         """Return R and R(m) after the three rules."""

@@ -68,14 +68,14 @@ MUTANTS = (
         Edit(
             "middleware/custody/admission.py",
             "Admission.hello",
-            "attempt.alone_at = now if is_down else now + patience",
+            "attempt.failover_at = now if is_down else now + timeout",
             "pass",
         ),
     ),
     Mutant(
         "handoff_skipped",
         "A host with a token is admitted without waiting for a former station that is up.",
-        Edit("middleware/custody/admission.py", "Admission.hello", "now if is_down else now + patience", "now"),
+        Edit("middleware/custody/admission.py", "Admission.hello", "now if is_down else now + timeout", "now"),
     ),
     Mutant(
         "alone_without_failover",
@@ -103,7 +103,7 @@ MUTANTS = (
         Edit(
             "middleware/custody/admission.py",
             "Admission._send_wait",
-            "max(0, (attempt.alone_at or 0) - station.now) + station.settings.failover_timeout",
+            "max(0, (attempt.failover_at or 0) - station.now) + station.settings.failover_timeout",
             "1",
         ),
     ),
@@ -120,7 +120,7 @@ MUTANTS = (
     Mutant(
         "live_not_paused",
         "Live messages continue at once after an admission without the former station's answer.",
-        Edit("middleware/custody/arrival.py", "Arrival._follow_former", "self.sessions.live.pause()", "pass"),
+        Edit("middleware/custody/arrival.py", "Arrival._order_after_former", "self.sessions.live.pause()", "pass"),
     ),
     # Two copies.
     Mutant(
@@ -130,7 +130,7 @@ MUTANTS = (
             "middleware/custody/uplink.py",
             "Uplink._data",
             "station.registry.entered[session.host_id] = frame.number",
-            "...\nself._owe_uack(session)",
+            "...\nself._schedule_uack(session)",
         ),
         Edit(
             "middleware/custody/uplink.py",
@@ -172,7 +172,7 @@ MUTANTS = (
     Mutant(
         "copy_claim_delayed",
         "A second copy is confirmed only with the next regular CLAIMS.",
-        Edit("middleware/fifo_broadcast/announcing.py", "Announcing.confirm_copy", "", "return"),
+        Edit("middleware/fifo_broadcast/announcing.py", "ClaimsSender.confirm_copy", "", "return"),
     ),
     Mutant(
         "near_copies_only",
@@ -290,7 +290,7 @@ MUTANTS = (
         "Only the station of a host's last session keeps its backlog.",
         Edit(
             "middleware/custody/needs.py",
-            "Needs._active_state",
+            "RetentionLimits._active_state",
             "state.has_expired",
             "state.has_expired or state.home != self._station.own",
         ),
@@ -298,12 +298,12 @@ MUTANTS = (
     Mutant(
         "expired_still_kept",
         "Messages are still kept for a host that has expired.",
-        Edit("middleware/custody/needs.py", "Needs._active_state", "state.has_expired", "False"),
+        Edit("middleware/custody/needs.py", "RetentionLimits._active_state", "state.has_expired", "False"),
     ),
     Mutant(
         "aliases_not_checked",
         "A resent broadcast is kept until all floors cover it under the same id.",
-        Edit("middleware/custody/needs.py", "Needs.check_aliases", "self._released.add(row.id)", "pass"),
+        Edit("middleware/custody/needs.py", "RetentionLimits.check_aliases", "self._released.add(row.id)", "pass"),
     ),
     Mutant(
         "outbox_subs_ended_silently",

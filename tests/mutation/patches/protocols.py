@@ -33,7 +33,7 @@ MUTANTS = (
     Mutant(
         "held_unseen",
         "Held mail of a retired station does not block later mail once its s-record is gone.",
-        Edit("middleware/causal_unicast/holding.py", "Holding.__init__", "rules.looks_at_held", "False"),
+        Edit("middleware/causal_unicast/holding.py", "HeldMailIndex.__init__", "rules.waits_for_held", "False"),
     ),
     Mutant(
         "ack_early",
@@ -185,7 +185,7 @@ MUTANTS = (
         "Changes of the view are announced only within the station's own clusters.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._receivers",
+            "ClaimsSender._receivers",
             "",
             "return self._state.place.near if self._state.place.far else None",
         ),
@@ -195,18 +195,18 @@ MUTANTS = (
         "Lagging peers are not polled, so the loss of the last entry is never noticed.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._poll",
+            "ClaimsSender._poll",
             "now < self._overdue_at",
             "True",
         ),
-        Edit("middleware/fifo_broadcast/announcing.py", "Announcing.next_deadline", "self._lagging(now)", "[]"),
+        Edit("middleware/fifo_broadcast/announcing.py", "ClaimsSender.next_deadline", "self._lagging(now)", "[]"),
     ),
     Mutant(
         "own_for_all",
         "A gateway reports what it has stored itself instead of the minimum over its cluster.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._cluster_minima",
+            "ClaimsSender._cluster_minima",
             "state.accepted.seen",
             "self._own_vectors()[0]",
         ),
@@ -216,7 +216,7 @@ MUTANTS = (
         "A gateway reports its own GC watermark instead of the minimum over its cluster.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._cluster_minima",
+            "ClaimsSender._cluster_minima",
             "state.reduce.seen",
             "self._own_vectors()[2]",
         ),
@@ -226,7 +226,7 @@ MUTANTS = (
         "A gateway reports its own stability vector instead of the minimum over its cluster.",
         Edit(
             "middleware/fifo_broadcast/announcing.py",
-            "Announcing._cluster_minima",
+            "ClaimsSender._cluster_minima",
             "state.stable_claims.seen",
             "self._own_vectors()[1]",
         ),
@@ -253,7 +253,7 @@ MUTANTS = (
         "The send window also waits for stations that are down.",
         Edit(
             "middleware/fifo_broadcast/forwarding.py",
-            "Forwarding._pump_own",
+            "DataSender._pump_own",
             "[i for i in state.place.near if state.is_live(i, now)]",
             "state.place.near",
         ),
@@ -263,7 +263,7 @@ MUTANTS = (
         "The send window waits for the stations of other clusters.",
         Edit(
             "middleware/fifo_broadcast/forwarding.py",
-            "Forwarding._window",
+            "DataSender._window",
             "(state.accepted.claims[i][origin] + window for i in live)",
             "(minima[origin] + window for minima in state.accepted.beyond.values())",
         ),
@@ -302,7 +302,7 @@ MUTANTS = (
     Mutant(
         "former_speaks",
         "A node that was stale claims authority before it has caught up.",
-        Edit("middleware/lan_update/freshness.py", "Freshness.reports_stale", "self.former", "False"),
+        Edit("middleware/lan_update/freshness.py", "Freshness.reports_stale", "self.is_recovering", "False"),
     ),
     Mutant(
         "never_stale",
@@ -312,25 +312,33 @@ MUTANTS = (
     Mutant(
         "no_older_answer",
         "A peer that sends an older version does not get the newer one in reply.",
-        Edit("middleware/lan_update/merging.py", "Merging._take", "self._sessions.enqueue(session, entry.key)", "pass"),
+        Edit(
+            "middleware/lan_update/merging.py",
+            "PacketMerger._merge_entry",
+            "self._sessions.enqueue(session, entry.key)",
+            "pass",
+        ),
     ),
     Mutant(
         "purged_retaken",
         "A purged tombstone is accepted again, so nodes pass it back and forth forever.",
         Edit(
             "middleware/lan_update/merging.py",
-            "Merging._was_purged",
+            "PacketMerger._was_purged",
             "line is not None and self._replica.is_settled(line.entry)",
             "False",
         ),
         Edit(
-            "middleware/lan_update/merging.py", "Merging._handle_missing_at_peer", "replica.is_settled(entry)", "False"
+            "middleware/lan_update/merging.py",
+            "PacketMerger._handle_missing_at_peer",
+            "replica.is_settled(entry)",
+            "False",
         ),
     ),
     Mutant(
         "stale_relays",
         "A stale node relays the entries that it receives.",
-        Edit("middleware/lan_update/merging.py", "Merging._relay", "self._freshness.stale", "False"),
+        Edit("middleware/lan_update/merging.py", "PacketMerger._relay", "self._freshness.stale", "False"),
     ),
     Mutant(
         "no_boot",
@@ -358,8 +366,9 @@ MUTANTS = (
         Edit(
             "middleware/lan_update/node.py",
             "LanNode._merge",
-            "merging.answer_requests(peer, session, packet.want)",
-            "...\nif packet.described and not packet.stale and freshness.stale:\n    freshness._end(former=False)",
+            "merger.answer_requests(peer, session, packet.want)",
+            "...\nif packet.described and not packet.stale and freshness.stale:\n"
+            "    freshness._end(is_recovering=False)",
         ),
     ),
     Mutant(

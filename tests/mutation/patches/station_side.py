@@ -49,7 +49,7 @@ MUTANTS = (
     Mutant(
         "no_acked",
         "Entries are deleted although hosts have not acknowledged them.",
-        Edit("middleware/custody/needs.py", "Needs._active_state", "", "return None"),
+        Edit("middleware/custody/needs.py", "RetentionLimits._active_state", "", "return None"),
     ),
     Mutant(
         "claim_c_old",
@@ -139,7 +139,7 @@ MUTANTS = (
     Mutant(
         "wildcard_not_kept",
         "Messages on the members of a family are not kept for the subscribers of its wildcard.",
-        Edit("middleware/custody/needs.py", "Needs._inherited_limit", "", "return self._any_topic"),
+        Edit("middleware/custody/needs.py", "RetentionLimits._inherited_limit", "", "return self._any_topic"),
     ),
     Mutant(
         "pages_from_start",
@@ -309,7 +309,12 @@ MUTANTS = (
     Mutant(
         "ckpt_no_subs",
         "A subscription change that the host's floor has passed is not applied to its state.",
-        Edit("middleware/state/host_rules.py", "_settled", "applied(dict(state.subs), covered)", "state.subs"),
+        Edit(
+            "middleware/state/host_rules.py",
+            "_apply_covered_changes",
+            "applied(dict(state.subs), covered)",
+            "state.subs",
+        ),
     ),
     Mutant(
         "no_keep",
@@ -342,7 +347,7 @@ MUTANTS = (
         "Nothing is kept for the hosts of a lost station.",
         Edit(
             "middleware/custody/needs.py",
-            "Needs._active_state",
+            "RetentionLimits._active_state",
             "state.has_expired",
             "state.has_expired or state.home in self._station.view.lost",
         ),

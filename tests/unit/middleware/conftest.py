@@ -18,7 +18,7 @@ from roamcast.middleware.model.writes import DurableState, RecordImage
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.simulator.engine.items import decode_item, encode_item
 from roamcast.middleware.simulator.engine.links import on_the_wire
-from roamcast.middleware.state.host_rules import subs_ever
+from roamcast.middleware.state.host_rules import subs_since_floor
 from roamcast.middleware.station.core import StationCore
 from tests.mutation.fixtures import restore_mutated_code  # noqa: F401 (an autouse fixture)
 from tests.mutation.harness import use_mutants
@@ -108,7 +108,7 @@ class Net:
         ids = [(k, n) for record in self.records(slot, host) for _, k, n, *_ in disk.spools.get(record.key, [])]
         state = disk.host_states.get(host.number)
         if state is not None and not state.has_expired and not disk.hosts[host.number].gone:
-            audiences = {EVERYBODY, -host.number, *(topic for topic, _ in subs_ever(state))}
+            audiences = {EVERYBODY, -host.number, *(topic for topic, _ in subs_since_floor(state))}
             rows = [kept.row for kept in self.backlog(slot) if kept.audience in audiences and not kept.row.lean]
             ids += [row.id for row in rows if row.n > entry(state.floor, row.slot) and row.id not in ids]
         return [decode_item(self._load(slot, *message_id)).body for message_id in ids]

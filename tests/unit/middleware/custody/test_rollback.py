@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody.rollback import CLAIM_PATIENCE
+from roamcast.middleware.custody.rollback import CLAIM_TIMEOUT
 from roamcast.middleware.membership.restore import NUMBERS_SINCE, numbers_skipped
 from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.host_frames import Refused, Reset
@@ -94,7 +94,7 @@ def test_a_claim_that_nothing_confirms_ends_in_a_reset(lone):
     a.arrive(1)
     roll_back(net, copy, is_copied=False)
     a.hello(1)
-    net.run(CLAIM_PATIENCE)
+    net.run(CLAIM_TIMEOUT)
     (answer,) = a.hello(1)
     assert isinstance(answer, Reset) and evidence(net) == []
 

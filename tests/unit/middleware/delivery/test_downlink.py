@@ -17,7 +17,7 @@ from tests.unit.middleware.delivery.stored import backlog
 
 @pytest.fixture
 def crowd(make_net):
-    """A factory of one station with hosts a, b and c at the front and a sender w. It takes settings by keyword."""
+    """A factory of one station with the up-to-date hosts a, b and c and a sender w. It takes settings by keyword."""
 
     def build(**settings):
         net = make_net(1, **settings)
@@ -29,7 +29,7 @@ def crowd(make_net):
             host.ack()
             host.got.clear()
         net.run(12 * SECOND)
-        write(hosts[-1], b"second")  # the front passes the PROGRESS entries
+        write(hosts[-1], b"second")  # the shared frames pass the PROGRESS entries
         for host in hosts:
             host.ack()
             host.got.clear()
@@ -69,18 +69,18 @@ def test_one_frame_for_all_at_the_front(crowd):
     others = [net.enrol(f"x{i}") for i in range(50)]
     for host in others:
         host.arrive(1)
-    front = net.cores[1].places.position
+    shared_to = net.cores[1].places.position
     tick = write(w, b"1", b"2", b"3")
     assert len(tick) == 1
     names, prev, last, bodies = tick[0]
-    assert (prev, last, bodies) == (front, net.disks[1].last_position, [b"1", b"2", b"3"])
+    assert (prev, last, bodies) == (shared_to, net.disks[1].last_position, [b"1", b"2", b"3"])
     assert all(host.name in names for host in others)
     assert len(net.cores[1].station.channels) == 54
     assert all(host.got == [b"1", b"2", b"3"] for host in [*others, w])
 
 
 def test_a_direct_message_beside_a_broadcast(crowd):
-    """The addressee gets its own frame with the same range, and is at the front afterwards."""
+    """The addressee gets its own frame with the same range, and shares frames again afterwards."""
     _net, _, _, _, w = crowd()
     (shared, own) = write(w, b"1", (b"mail", "a"), b"2")
     assert shared[0] == "bcw" and shared[3] == [b"1", b"2"]
@@ -98,7 +98,7 @@ def test_the_front_passes_a_direct_message_at_the_end_of_the_tick(crowd):
 
 
 def test_a_direct_message_and_a_broadcast_in_separate_ticks(crowd):
-    """The addressee is beside the front after the first tick, and back at the front after the second."""
+    """The addressee is in `past_broadcast` after the first tick, and back in `at_broadcast` after the second."""
     _, _, _, _, w = crowd()
     (own,) = write(w, (b"mail", "a"))
     assert (own[0], own[3]) == ("a", [b"mail"])
@@ -237,7 +237,7 @@ def test_a_lost_frame_shows_in_pong(crowd):
 
 
 def test_a_host_that_is_ahead_of_the_log(make_net):
-    """It waits until the log covers it, receives nothing twice, and then joins the front."""
+    """It waits until the log covers it, receives nothing twice, and then shares frames."""
     net = make_net(1, 2, 3)
     a, b, c, d = net.enrol("a"), net.enrol("b"), net.enrol("c", 2), net.enrol("d", 3)
     for host, slot in ((a, 1), (b, 1), (c, 2), (d, 3)):

@@ -31,7 +31,7 @@ def busy(make_net):
             host.publish(SUB, name)
         host.ack()
     p.arrive(2)
-    p.write(b"all stand at the front")
+    p.write(b"all are now up to date")
     net.run(12 * SECOND)
     for host in hosts:
         host.got.clear()

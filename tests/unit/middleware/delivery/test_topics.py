@@ -37,7 +37,7 @@ def test_a_subscription_starts_at_its_position_in_the_order(net, crowd):
 
 
 def test_hosts_with_the_same_pending_entries_share_a_frame(net, crowd):
-    """This holds on a topic with and without a broadcast in the tick. The next broadcast returns all to the front."""
+    """This holds on a topic with and without a broadcast in the tick. The next broadcast reunites all the hosts."""
     a, b, c, p = crowd
     for host in (a, b):
         subscribe(net, host)
@@ -50,7 +50,7 @@ def test_hosts_with_the_same_pending_entries_share_a_frame(net, crowd):
     net.deliver()
     assert a.got[2:] == b.got[2:] == [b"m2", b"all"] and c.got == [b"all"]
     places = net.cores[1].places
-    assert len(places.front) == 3 and not places.beside
+    assert len(places.at_broadcast) == 3 and not places.past_broadcast
 
 
 def test_frames_on_a_topic_are_made_once(net, crowd, monkeypatch):

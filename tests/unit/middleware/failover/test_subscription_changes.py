@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody.needs import Needs
+from roamcast.middleware.custody.needs import RetentionLimits
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.state.host_rules import after_change
 from tests.unit.calls import counting_calls
@@ -73,7 +73,7 @@ def calls_for(count):
     station = net.cores[1].station
     state = station.registry.state(w.number)
     row = station.table.row_at(state.changes[-1].position)
-    needs = Needs(station, station.vector())
+    needs = RetentionLimits(station, station.vector())
     assert len(state.changes) == count and needs.is_needed(row, -w.number)
     with counting_calls() as calls:
         assert needs.is_needed(row, -w.number)

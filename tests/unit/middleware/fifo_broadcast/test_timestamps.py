@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.fifo_broadcast.timestamps import BEYOND, UNKNOWN_BASE, DeltaReference
+from roamcast.middleware.fifo_broadcast.timestamps import DELTA_OVERFLOW, UNKNOWN_BASE, DeltaReference
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import CLOCK_MAX, COUNTER_MAX, Kind, Row, Steps
 from roamcast.middleware.model.settings import MS, SECOND
@@ -106,9 +106,9 @@ def test_after_a_reset_values_are_sent_and_decoded() -> None:
         (Steps(0, ((3, 1),)), UNKNOWN_BASE),
         (Steps(0, ((2, 1), (3, 1))), UNKNOWN_BASE),
         (Steps(0, ((2, COUNTER_MAX - 9),)), None),
-        (Steps(0, ((2, COUNTER_MAX - 8),)), BEYOND),
+        (Steps(0, ((2, COUNTER_MAX - 8),)), DELTA_OVERFLOW),
         (Steps(CLOCK_MAX - WALL - 1, ()), None),
-        (Steps(CLOCK_MAX - WALL, ()), BEYOND),
+        (Steps(CLOCK_MAX - WALL, ()), DELTA_OVERFLOW),
     ],
 )
 def test_deltas_without_a_base_or_out_of_range_are_refused(steps: Steps, why: str | None) -> None:
