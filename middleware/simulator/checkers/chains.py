@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
+from roamcast.middleware.simulator.checkers.history import Identity, Sent
 
 
 def chain(identities: Sequence[Identity], by_label: Mapping[str, Sent], first: Sent, second: Sent) -> list[str]:

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
 from roamcast.middleware.simulator.checkers.chains import chain
+from roamcast.middleware.simulator.checkers.history import Identity, Sent
 from roamcast.middleware.simulator.checkers.lifetimes import Lifetimes
 from roamcast.middleware.simulator.checkers.losses import Losses
 from roamcast.middleware.simulator.checkers.resends import Resends

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from roamcast.middleware.simulator.checkers.accounts import Sent
+from roamcast.middleware.simulator.checkers.history import Sent
 from roamcast.middleware.simulator.engine.result import Violation
 
 

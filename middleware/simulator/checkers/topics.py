@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NoReturn, Protocol
 
-from roamcast.middleware.simulator.checkers.accounts import Identity, Sent
+from roamcast.middleware.simulator.checkers.history import Identity, Sent
 from roamcast.middleware.simulator.checkers.topic_names import configured, covering
 from roamcast.middleware.simulator.engine.result import Violation
 

@@ -253,7 +253,7 @@ class HostNode:
     def submit(self, label: str, body: bytes, to: str | None, known: bool | None, ttl: int = 0) -> None:
         """Send a broadcast or a direct message. It counts as sent once it is durable at the host.
 
-        `known` is the expected outcome; see `Sent.known` in `checkers/accounts.py`. A `ttl` of 0 is none.
+        `known` is the expected outcome; see `Sent.known` in `checkers/history.py`. A `ttl` of 0 is none.
         """
         self._enter(label, (body, to, Kind.BROADCAST), ttl, to, known)
 
