@@ -12,8 +12,8 @@ from typing import Any
 from roamcast.middleware.simulator.engine.result import Result, RunOptions
 from roamcast.middleware.simulator.scenarios.clusters.options import draw_clusters
 from roamcast.middleware.simulator.scenarios.clusters.run import run_clusters
-from roamcast.middleware.simulator.scenarios.lan.options import draw_keys
-from roamcast.middleware.simulator.scenarios.lan.run import run_keys
+from roamcast.middleware.simulator.scenarios.lan.options import draw_lan
+from roamcast.middleware.simulator.scenarios.lan.run import run_lan
 from roamcast.middleware.simulator.scenarios.live.options import draw_live
 from roamcast.middleware.simulator.scenarios.live.run import run_live
 from roamcast.middleware.simulator.scenarios.networks.options import draw_networks
@@ -52,7 +52,7 @@ TABLE: dict[str, Scenario] = dict(
         _full_system("failover", "any of these with resume tokens, old agents, and one station taken out"),
         _full_system("ttl", "like failover, with messages that expire"),
         _full_system("revocations", "like topics, with hosts that are revoked, erased and forgotten"),
-        ("lan", Scenario("configuration replication alone", draw_keys, run_keys)),
+        ("lan", Scenario("configuration replication alone", draw_lan, run_lan)),
         ("cmd", Scenario("causal unicast (station mail) alone", draw_unicast, run_unicast)),
         ("live", Scenario("delta-causal ordering alone", draw_live, run_live)),
         ("clusters", Scenario("the LOP reference protocol alone", draw_clusters, run_clusters)),

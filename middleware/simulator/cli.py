@@ -22,7 +22,7 @@ from roamcast.middleware.simulator.studies.clusters import study_clusters
 from roamcast.middleware.simulator.studies.handoff import study_handoff
 from roamcast.middleware.simulator.studies.lan import study_theorems, study_windows
 from roamcast.middleware.simulator.studies.max_cb import study_max_cb
-from roamcast.middleware.simulator.studies.reporting import Finding, Progress, show_progress
+from roamcast.middleware.simulator.studies.reporting import Progress, StudyResult, show_progress
 from roamcast.middleware.simulator.studies.s_records import study_records
 
 EXIT_CODES = "Exit codes: 0 no violation, 1 violation found, 2 usage error, 3 interrupted or I/O error."
@@ -33,7 +33,7 @@ ALIASES = {"mail": "cmd"}
 class Study:
     """One name for `roamcast-simulate study`."""
 
-    run: Callable[[range, Progress], Finding]
+    run: Callable[[range, Progress], StudyResult]
     summary: str
     default_seeds: int
 
@@ -179,11 +179,11 @@ def _study(options: argparse.Namespace) -> int:
     study = STUDIES[options.name]
     options.out.mkdir(parents=True, exist_ok=True)
     with show_progress(options.name, sys.stderr) as progress:
-        finding = study.run(range(1, (options.seeds or study.default_seeds) + 1), progress)
+        result = study.run(range(1, (options.seeds or study.default_seeds) + 1), progress)
     path = options.out / f"{options.name}.svg"
-    path.write_text(finding.chart, encoding="utf-8")
-    print(f"{finding.table}\nchart: {path}", flush=True)
-    return 1 if finding.broken else 0
+    path.write_text(result.chart, encoding="utf-8")
+    print(f"{result.table}\nchart: {path}", flush=True)
+    return 1 if result.broken else 0
 
 
 def _explain(result: Result, overrides: Sequence[str]) -> None:

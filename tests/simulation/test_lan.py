@@ -14,8 +14,8 @@ from roamcast.middleware.simulator.engine.lan_schedule import Schedule
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.lan import membership, membership_key, sign_as, verify
 from roamcast.middleware.simulator.scenarios.lan.faults import with_night
-from roamcast.middleware.simulator.scenarios.lan.options import STORIES, draw_keys
-from roamcast.middleware.simulator.scenarios.lan.run import KeysRun, run_keys
+from roamcast.middleware.simulator.scenarios.lan.options import STORIES, draw_lan
+from roamcast.middleware.simulator.scenarios.lan.run import LanRun, run_lan
 
 # ---- runs ----
 
@@ -24,14 +24,14 @@ from roamcast.middleware.simulator.scenarios.lan.run import KeysRun, run_keys
 @pytest.mark.parametrize("story", STORIES)
 def test_guarantees_hold_in_every_story(story: str) -> None:
     for seed in range(1, 4):
-        result = run_keys(seed, overrides={"story": story})
+        result = run_lan(seed, overrides={"story": story})
         assert (result.rule, result.witness) == ("", []), f"lan seed {seed}, story {story}"
         assert result.counts["updates"] > 0
 
 
 def test_guarantees_hold_under_random_seeds(seed: int) -> None:
     for run_seed in range(seed, seed + 5):
-        result = run_keys(run_seed)
+        result = run_lan(run_seed)
         replay = f"roamcast-simulate --scenario lan --seed {run_seed}"
         assert not result.rule, "\n".join([result.rule, *result.witness, *result.tail, replay])
 
@@ -42,7 +42,7 @@ def test_every_story_injects_its_faults() -> None:
     for story in STORIES:
         totals[story] = {}
         for seed in range(20, 25):
-            for name, count in run_keys(seed, overrides={"story": story}).counts.items():
+            for name, count in run_lan(seed, overrides={"story": story}).counts.items():
                 totals[story][name] = totals[story].get(name, 0) + count
     assert totals["plain"]["checks"] > 100 and totals["many"]["checks"] > 100 and totals["clocks"]["checks"] > 50
     assert totals["clocks"]["clock_off"] > 0
@@ -53,13 +53,13 @@ def test_every_story_injects_its_faults() -> None:
 
 
 def test_theorem_1_is_checked_and_fails_for_very_short_windows() -> None:
-    rules = [run_keys(seed, overrides={"story": "plain", "kind": "chain", "share": 0.1}).rule for seed in range(1, 16)]
+    rules = [run_lan(seed, overrides={"story": "plain", "kind": "chain", "share": 0.1}).rule for seed in range(1, 16)]
     assert rules.count("update late") > 5
 
 
 def test_the_command_prints_a_failure_and_how_to_reproduce_it(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["--scenario", "lan", "--seed", "1", "--set", "share=0.1", "--set", "days=5"]
-    chosen = next(seed for seed in range(1, 40) if run_keys(seed, overrides={"share": 0.1, "days": 5}).rule)
+    chosen = next(seed for seed in range(1, 40) if run_lan(seed, overrides={"share": 0.1, "days": 5}).rule)
     arguments[3] = str(chosen)
     assert main(arguments) == 1
     out = capsys.readouterr().out
@@ -74,8 +74,8 @@ def test_a_usage_error_exits_with_2(option: str, capsys: pytest.CaptureFixture[s
 
 
 def test_an_override_shifts_no_other_option() -> None:
-    drawn = draw_keys(7)
-    assert draw_keys(7, {"updates": 999}) == replace(drawn, updates=999)
+    drawn = draw_lan(7)
+    assert draw_lan(7, {"updates": 999}) == replace(drawn, updates=999)
 
 
 def test_a_night_stops_all_nodes_for_its_length() -> None:
@@ -179,7 +179,7 @@ def test_holders_must_not_shrink(checker: LanChecker) -> None:
 
 def test_a_stale_node_must_not_send_what_the_receiver_lacks() -> None:
     options = {"story": "night", "kind": "always", "nodes": 2, "crashes": 0, "crash_per_effect": 0.0}
-    run = KeysRun(1, draw_keys(1, options))
+    run = LanRun(1, draw_lan(1, options))
     run.set_up()
     node = run.nodes[0]
     node.disk.state.alive -= 2 * run.settings.stale_after

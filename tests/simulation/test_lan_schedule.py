@@ -11,9 +11,9 @@ import pytest
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
 from roamcast.middleware.simulator.engine.lan_schedule import (
     KINDS,
-    Power,
     Runs,
     Schedule,
+    UptimeController,
     draw_schedule,
     earliest_paths,
     joint_runs,
@@ -38,7 +38,7 @@ class Lan:
         self.got: list[tuple[int, int, int, str]] = []
         self.accepted_entry = True
         end = max(stop for one in runs for _, stop in one)
-        self.power = Power(
+        self.uptime = UptimeController(
             self.world,
             Random(1),
             Schedule("directed", runs, end),
@@ -46,7 +46,7 @@ class Lan:
             lambda node: self.events.append((self.world.now, "start", node)),
             lambda node: self.events.append((self.world.now, "stop", node)),
         )
-        self.medium = Medium(self.world, Random(2), MediumModel(timeout=TW, **model), self.power, self.deliver)
+        self.medium = Medium(self.world, Random(2), MediumModel(timeout=TW, **model), self.uptime, self.deliver)
         self.done: list[tuple[int, bool]] = []
 
     def deliver(self, target: int, source: int, packet: str) -> bool:
@@ -123,35 +123,35 @@ def test_a_schedule_is_played_as_planned(kind: str) -> None:
     for seed in range(20):
         schedule = drawn(kind, seed, crashes=4)
         world = World()
-        power = Power(world, Random(1), schedule, TW, lambda node: None, lambda node: None)
+        uptime = UptimeController(world, Random(1), schedule, TW, lambda node: None, lambda node: None)
         assert world.run_until(schedule.end, EVENTS_MAX)
-        assert power.runs() == schedule.runs, f"seed {seed}"
+        assert uptime.runs() == schedule.runs, f"seed {seed}"
 
 
 def test_a_crashed_node_comes_back_while_it_is_planned_to_run() -> None:
     lan = Lan(((0, 10_000),), ((0, 1_500), (2_500, 9_000)))
     lan.advance(1_000)
-    lan.power.crash(0)
-    lan.power.crash(1)
-    assert not lan.power.is_on(0)
+    lan.uptime.crash(0)
+    lan.uptime.crash(1)
+    assert not lan.uptime.is_on(0)
     lan.advance(20_000)
-    (first, crash), (again, stop) = lan.power.runs()[0]
+    (first, crash), (again, stop) = lan.uptime.runs()[0]
     assert (first, crash, stop) == (0, 1_000, 10_000)
     assert TW <= again - crash <= 4 * TW
-    assert lan.power.boots == [2, 2]
-    assert lan.power.runs()[1][1][0] >= 2_500
+    assert lan.uptime.boots == [2, 2]
+    assert lan.uptime.runs()[1][1][0] >= 2_500
     with pytest.raises(ValueError, match="node 0 is down already"):
-        lan.power.crash(0)
+        lan.uptime.crash(0)
 
 
 def test_all_on_overrides_the_schedule() -> None:
     lan = Lan(((0, 1_000),), ((0, 100),), ((0, 5_000),))
     lan.advance(1_000)
-    lan.power.all_on()
+    lan.uptime.all_on()
     lan.advance(50_000)
-    assert [runs[-1][1] for runs in lan.power.runs()] == [50_001] * 3
-    assert [runs[-1][0] for runs in lan.power.runs()] == [2_000, 1_100, 0]
-    assert lan.power.last_start == 2_000
+    assert [runs[-1][1] for runs in lan.uptime.runs()] == [50_001] * 3
+    assert [runs[-1][0] for runs in lan.uptime.runs()] == [2_000, 1_100, 0]
+    assert lan.uptime.last_start == 2_000
 
 
 # ---- medium ----
@@ -213,7 +213,7 @@ def test_a_packet_may_outlive_its_sender_which_gets_no_result(orphans: float, co
     lan.advance(1)
     for _ in range(20):
         lan.send(0, 1)
-    lan.power.crash(0)
+    lan.uptime.crash(0)
     lan.advance(10_000)
     assert (len(lan.got), lan.done) == (count, [])
 

@@ -142,7 +142,7 @@ def test_a_source_that_stops_before_its_first_send_sends_after_its_recovery() ->
     run = directed((((0, end),), ((0, end),)), [INITIAL, INITIAL], end=end, storing=10)
     run.medium.model = replace(run.medium.model, orphans=0.0)
     run.world.at(50 * TW, run.request, 0, "x")
-    run.world.at(50 * TW + 11, run.power.crash, 0)
+    run.world.at(50 * TW + 11, run.uptime.crash, 0)
     assert violated(run) == ""
     assert [node.stored[-1][1].data for node in run.nodes] == ["x", "x"]
     assert 51 * TW < run.nodes[1].stored[-1][0] < 60 * TW
@@ -153,7 +153,7 @@ def test_an_update_whose_store_has_not_ended_is_lost_with_its_node() -> None:
     end = 100 * TW
     run = directed((((0, end),), ((0, end),)), [INITIAL, INITIAL], end=end, storing=10)
     run.world.at(50 * TW, run.request, 0, "x")
-    run.world.at(50 * TW + 9, run.power.crash, 0)
+    run.world.at(50 * TW + 9, run.uptime.crash, 0)
     assert violated(run) == ""
     assert [len(node.stored) for node in run.nodes] == [1, 1]
 
@@ -192,9 +192,9 @@ def test_theorem_2_as_published_is_too_tight() -> None:
 
 def test_the_bounds_of_the_paper() -> None:
     options: SingleItemOptions = draw_single_item(1, {"nodes": 3, "timeout": TW, "computing": 10, "storing": 50})
-    assert options.passing == pytest.approx(2 + 5 * 2 * 10 / 980)
-    assert options.bound == int((3 * options.passing + 1) * TW) + 8 * 10 + 50 + 1
-    assert options.settling == 4 * TW + 6 * 2 * 10
+    assert options.pass_time == pytest.approx(2 + 5 * 2 * 10 / 980)
+    assert options.bound == int((3 * options.pass_time + 1) * TW) + 8 * 10 + 50 + 1
+    assert options.quiescence_bound == 4 * TW + 6 * 2 * 10
     assert options.queue_bound(3) == 8
 
 

@@ -95,5 +95,5 @@ def test_the_command_prints_the_table_and_draws_figure_9(
 def test_a_figure_that_differs_from_the_paper_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(study, "MEASURED", ())
     assert not study.study_clusters(range(1, 2), Progress()).broken
-    monkeypatch.setitem(study.SHAPES_1, 4, pairs(4))
+    monkeypatch.setitem(study.TABLE_1_SHAPES, 4, pairs(4))
     assert study.study_clusters(range(1, 2), Progress()).broken

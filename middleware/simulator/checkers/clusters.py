@@ -14,7 +14,7 @@ from roamcast.middleware.simulator.nodes.cluster_element import Entry, Place
 
 
 @dataclass(slots=True)
-class Seen:
+class ElementProgress:
     """The progress of one element in one cluster."""
 
     accepted: dict[int, int] = field(default_factory=dict)
@@ -32,7 +32,7 @@ class ClusterChecker:
 
     def __init__(self) -> None:
         self.entered: dict[int, list[Entry]] = {}
-        self.places: dict[Place, Seen] = {}
+        self.places: dict[Place, ElementProgress] = {}
         self.stations: dict[int, Place] = {}
         """Living stations. Their entries must reach level 3, and all entries must reach them."""
         self.ever_stations: set[int] = set()
@@ -45,7 +45,7 @@ class ClusterChecker:
 
     def joins(self, element: int, cluster: int, is_station: bool, sponsor: Place | None = None) -> None:
         """Record a new element. A joining station starts with the entries of its sponsor."""
-        seen = Seen()
+        seen = ElementProgress()
         if sponsor is not None:
             seen.base = dict(self.places[sponsor].accepted)
             seen.accepted = dict(seen.base)
@@ -71,7 +71,7 @@ class ClusterChecker:
 
     def accepted_entry(self, place: Place, entry: Entry) -> None:
         """Check that an accepted entry exists and is the next one of its station."""
-        if self._is_out(place):
+        if self._is_removed_gateway(place):
             return
         seen = self.places[place]
         rows = self.entered.get(entry.slot, [])
@@ -85,7 +85,7 @@ class ClusterChecker:
 
     def reported_level(self, place: Place, level: int, station: int, number: int) -> None:
         """Check a report that the entries of `station` up to `number` have reached `level`."""
-        if self._is_out(place):
+        if self._is_removed_gateway(place):
             return
         seen = self.places[place]
         if number > seen.accepted.get(station, 0):
@@ -114,7 +114,7 @@ class ClusterChecker:
                 witness = f"{place} reports level {level} of ({station}, {number}); {other} {what} up to {has}"
                 raise Violation(f"level {level} early", [witness])
 
-    def _is_out(self, place: Place) -> bool:
+    def _is_removed_gateway(self, place: Place) -> bool:
         """Return whether `place` belongs to a gateway that was removed but may not know it yet."""
         return place[0] in self.removed and place[0] not in self.ever_stations
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from roamcast.middleware.simulator.engine.result import Violation
 
-Name = tuple[int, int]
+LiveId = tuple[int, int]
 """The id of a message: (timestamp, sender)."""
 
 
@@ -21,7 +21,7 @@ Name = tuple[int, int]
 class Sent:
     """One sent message."""
 
-    name: Name
+    name: LiveId
     bit: int
     to: frozenset[int]
     is_broadcast: bool
@@ -55,7 +55,7 @@ class Waiting:
 
 
 @dataclass(slots=True)
-class Place:
+class StationRecord:
     """The state of one station."""
 
     reading: int = 0
@@ -67,12 +67,12 @@ class Place:
     """Bit set of the messages in the station's causal past, over all boots."""
     newest: int = 0
     """The highest timestamp among them."""
-    delivered: set[Name] = field(default_factory=set)
+    delivered: set[LiveId] = field(default_factory=set)
     """Delivered messages, over all boots."""
     passed: int = 0
     """Bit set of the predecessors of all delivered messages."""
-    accepted: set[Name] = field(default_factory=set)
-    waiting: dict[Name, Waiting] = field(default_factory=dict)
+    accepted: set[LiveId] = field(default_factory=set)
+    waiting: dict[LiveId, Waiting] = field(default_factory=dict)
 
 
 class LiveChecker:
@@ -97,112 +97,112 @@ class LiveChecker:
         self._allowance = allowance
         self._entries_max = entries_max
         self._rule = rule
-        self.places: dict[int, Place] = {}
-        self.messages: dict[Name, Sent] = {}
+        self.stations: dict[int, StationRecord] = {}
+        self.messages: dict[LiveId, Sent] = {}
         self.deliveries = 0
         self.waits = 0
         self.prompt = 0
         self.drops: dict[str, int] = {}
-        self._by_stamp: list[tuple[Name, Sent]] = []
+        self._by_stamp: list[tuple[LiveId, Sent]] = []
         self._delta_max = 0
 
     # ---- station events ----
 
     def started(self, slot: int, reading: int, delta: int, pause_from: int | None = None) -> None:
         """Record a start or a change of delta. For a change, `pause_from` is the old delta and the clock continues."""
-        place = self.places.setdefault(slot, Place())
+        station = self.stations.setdefault(slot, StationRecord())
         before = pause_from or delta
-        if pause_from is not None and place.waiting:
+        if pause_from is not None and station.waiting:
             raise Violation(
-                "held past deadline", [f"station {slot} forgets {sorted(place.waiting)} when delta changes"]
+                "held past deadline", [f"station {slot} forgets {sorted(station.waiting)} when delta changes"]
             )
-        place.reading = reading if pause_from is None else max(place.reading, reading)
-        place.quiet = place.reading + max(before, delta) + (2 if pause_from is None else 3) * self.skew + 1
-        place.delta = delta
-        place.waiting.clear()
-        place.accepted.clear()
+        station.reading = reading if pause_from is None else max(station.reading, reading)
+        station.quiet = station.reading + max(before, delta) + (2 if pause_from is None else 3) * self.skew + 1
+        station.delta = delta
+        station.waiting.clear()
+        station.accepted.clear()
 
-    def sent(self, slot: int, reading: int, time: int, name: Name, to: frozenset[int], is_broadcast: bool) -> None:
+    def sent(self, slot: int, reading: int, time: int, name: LiveId, to: frozenset[int], is_broadcast: bool) -> None:
         """Check the timestamp of a sent message, and record the message."""
-        place = self._at(slot, reading)
-        is_wrong = name[0] <= place.newest or name[0] < place.reading
+        station = self._at(slot, reading)
+        is_wrong = name[0] <= station.newest or name[0] < station.reading
         if name in self.messages or (is_wrong and self.invariants):
-            raise Violation("timestamp", [f"station {slot} stamps {name} at {place.reading} after {place.newest}"])
+            raise Violation("timestamp", [f"station {slot} stamps {name} at {station.reading} after {station.newest}"])
         bit = 1 << len(self.messages)
-        sent = Sent(name, bit, to, is_broadcast, place.delta, place.seen, time)
+        sent = Sent(name, bit, to, is_broadcast, station.delta, station.seen, time)
         self.messages[name] = sent
-        self._delta_max = max(self._delta_max, place.delta)
+        self._delta_max = max(self._delta_max, station.delta)
         insort(self._by_stamp, (name, sent), key=lambda entry: entry[0])
-        place.seen |= bit
-        place.newest = name[0]
+        station.seen |= bit
+        station.newest = name[0]
 
-    def arrived(self, slot: int, reading: int, time: int, name: Name, dropped: str) -> None:
+    def arrived(self, slot: int, reading: int, time: int, name: LiveId, dropped: str) -> None:
         """Check that an arriving copy may be accepted (`dropped` is empty) or dropped for the reason `dropped`."""
-        place = self._at(slot, reading)
+        station = self._at(slot, reading)
         sent = self.messages[name]
-        is_late = place.reading >= sent.expiry
+        is_late = station.reading >= sent.expiry
         if dropped:
-            self._check_drop(slot, place, sent, dropped, time)
+            self._check_drop(slot, station, sent, dropped, time)
             self.drops[dropped] = self.drops.get(dropped, 0) + 1
             return
         if is_late:
             raise Violation(
                 "accepted after deadline",
-                [f"station {slot} accepts {name} at {place.reading}, but it expires at {sent.expiry}"],
+                [f"station {slot} accepts {name} at {station.reading}, but it expires at {sent.expiry}"],
             )
-        if name in place.accepted or name in place.delivered:
+        if name in station.accepted or name in station.delivered:
             raise Violation("delivered twice", [f"station {slot} accepts {name} again"])
-        if name[0] > place.reading + self.skew:
-            raise Violation("ahead", [f"station {slot} accepts {name} at {place.reading}"])
+        if name[0] > station.reading + self.skew:
+            raise Violation("ahead", [f"station {slot} accepts {name} at {station.reading}"])
         ahead = max(0, name[0] - sent.time - self._spread)
         if self.clocks_bounded and time - sent.time > sent.delta + self._spread + ahead:
             raise Violation("age", [f"station {slot} accepts {name} at the true age of {time - sent.time}"])
         related = self._related(sent, slot)
-        awaited = [message for message in related if slot in message.to and self._is_open(place, message)]
-        place.accepted.add(name)
-        place.waiting[name] = Waiting(sent, awaited, self._is_prompt(related))
+        awaited = [message for message in related if slot in message.to and self._is_open(station, message)]
+        station.accepted.add(name)
+        station.waiting[name] = Waiting(sent, awaited, self._is_prompt(related))
         self.waits += bool(awaited)
 
-    def delivered(self, slot: int, reading: int, name: Name, is_flush: bool) -> None:
+    def delivered(self, slot: int, reading: int, name: LiveId, is_flush: bool) -> None:
         """Check a delivery. `is_flush` means that waiting messages are being flushed because delta changes."""
-        place = self._at(slot, reading)
-        waiting = place.waiting.pop(name, None)
-        if waiting is None or name in place.delivered:
+        station = self._at(slot, reading)
+        waiting = station.waiting.pop(name, None)
+        if waiting is None or name in station.delivered:
             raise Violation("delivered twice", [f"station {slot} delivers {name}, which is not waiting there"])
         sent = waiting.sent
-        if place.passed & sent.bit:
-            for other in place.delivered:
+        if station.passed & sent.bit:
+            for other in station.delivered:
                 after = self.messages[other]
                 if after.past & sent.bit and sent.expiry > other[0]:
                     raise Violation("causal order", [f"station {slot} delivers {name} after {other}"])
-        if not is_flush and (early := [message.name for message in waiting.awaited if self._is_open(place, message)]):
-            raise Violation("causal order", [f"station {slot} delivers {name} at {place.reading}, before {early}"])
-        place.delivered.add(name)
-        place.passed |= sent.past
-        place.seen |= sent.past | sent.bit
-        place.newest = max(place.newest, name[0])
+        if not is_flush and (early := [message.name for message in waiting.awaited if self._is_open(station, message)]):
+            raise Violation("causal order", [f"station {slot} delivers {name} at {station.reading}, before {early}"])
+        station.delivered.add(name)
+        station.passed |= sent.past
+        station.seen |= sent.past | sent.bit
+        station.newest = max(station.newest, name[0])
         self.deliveries += 1
         self.prompt += waiting.is_prompt
 
     def step_ended(self, slot: int, reading: int, due: int | None) -> None:
         """Check at the end of a step that no message waits too long, and that the timer `due` is early enough."""
-        place = self._at(slot, reading)
-        for name, waiting in place.waiting.items():
+        station = self._at(slot, reading)
+        for name, waiting in station.waiting.items():
             deadline = waiting.sent.expiry - 1
-            if place.reading >= deadline:
-                raise Violation("held past deadline", [f"station {slot} still holds {name} at {place.reading}"])
-            opened = [message for message in waiting.awaited if self._is_open(place, message)]
+            if station.reading >= deadline:
+                raise Violation("held past deadline", [f"station {slot} still holds {name} at {station.reading}"])
+            opened = [message for message in waiting.awaited if self._is_open(station, message)]
             if waiting.is_prompt:
                 if not opened:
                     raise Violation(
                         "held needlessly",
-                        [f"station {slot} holds {name} at {place.reading} without an open predecessor"],
+                        [f"station {slot} holds {name} at {station.reading} without an open predecessor"],
                     )
                 deadline = max(message.expiry for message in opened)
             if due is None or due > deadline:
                 raise Violation("timer", [f"station {slot} sets its timer to {due}, but {name} is due at {deadline}"])
 
-    def check_tag(self, slot: int, name: Name, entries: Iterable[Name], horizon: int, bound: int | None) -> None:
+    def check_tag(self, slot: int, name: LiveId, entries: Iterable[LiveId], horizon: int, bound: int | None) -> None:
         """Check that the list for `slot` in the tag of the message `name` is well-formed and complete."""
         if not self.invariants:
             return
@@ -231,16 +231,16 @@ class LiveChecker:
             reach = max(reach, entries[0][0])
         sent.reach[slot] = reach
         for message in self._related(sent, slot):
-            is_settled = message.name in self.places[slot].delivered or slot == sent.name[1]
+            is_settled = message.name in self.stations[slot].delivered or slot == sent.name[1]
             if slot in message.to and not is_settled and not covered & message.bit and message.name[0] > reach:
                 raise Violation("tag", [f"{sent.name} does not cover its predecessor {message.name} at station {slot}"])
 
     # ---- helpers ----
 
-    def _at(self, slot: int, reading: int) -> Place:
-        place = self.places[slot]
-        place.reading = max(place.reading, reading)
-        return place
+    def _at(self, slot: int, reading: int) -> StationRecord:
+        station = self.stations[slot]
+        station.reading = max(station.reading, reading)
+        return station
 
     def _related(self, sent: Sent, slot: int) -> list[Sent]:
         """Return the predecessors that the list for `slot` must cover. Pauses separate messages of different deltas."""
@@ -254,8 +254,8 @@ class LiveChecker:
             and message.is_in_list(slot)
         ]
 
-    def _is_open(self, place: Place, message: Sent) -> bool:
-        return place.reading < message.expiry and message.name not in place.delivered
+    def _is_open(self, station: StationRecord, message: Sent) -> bool:
+        return station.reading < message.expiry and message.name not in station.delivered
 
     def _is_prompt(self, related: list[Sent]) -> bool:
         """Return whether the list has room for all of the `related` predecessors."""
@@ -266,15 +266,15 @@ class LiveChecker:
             return len(related) < bound
         return len({message.name[1] for message in related}) <= bound
 
-    def _check_drop(self, slot: int, place: Place, sent: Sent, why: str, time: int) -> None:
-        reading = place.reading
+    def _check_drop(self, slot: int, station: StationRecord, sent: Sent, why: str, time: int) -> None:
+        reading = station.reading
         stamp = sent.name[0]
         is_true = {
             "late": reading >= sent.expiry,
-            "duplicate": sent.name in place.accepted,
-            "quiet": reading <= place.quiet,
+            "duplicate": sent.name in station.accepted,
+            "quiet": reading <= station.quiet,
             "ahead": stamp > reading + self.skew and not (self.clocks_bounded and self._allowance > 10_000),
-            "delta": sent.delta != place.delta,
+            "delta": sent.delta != station.delta,
         }
         if not is_true.get(why, False):
             raise Violation("dropped", [f"station {slot} drops {sent.name} at {reading}: {why}"])

@@ -45,7 +45,7 @@ class Identity:
     """The predecessors of the live messages that it received."""
     delivered: int = 0
     subs: set[str] = field(default_factory=set)
-    by: dict[str, int] = field(default_factory=dict)
+    latest_delivery: dict[str, int] = field(default_factory=dict)
     """Label of each live message that has arrived -> the latest time at which it may be delivered."""
 
 
@@ -168,8 +168,8 @@ class LiveOrder:
                 "live late", [f"station {slot} forwards {label} at {time} us; it was accepted at {accepted}"]
             )
 
-    def _received(self, time: int, host: str, label: str, by: int) -> None:
-        self._identities[host].by[label] = by
+    def _received(self, time: int, host: str, label: str, latest_delivery: int) -> None:
+        self._identities[host].latest_delivery[label] = latest_delivery
 
     def _live_delivered(self, time: int, host: str, label: str) -> None:
         identity = self._identities[host]
@@ -182,8 +182,10 @@ class LiveOrder:
             )
         if message.is_topic and identity.subs.isdisjoint(covering(message.to or "")):
             raise Violation("live wrong recipient", [f"{host} is not subscribed to {message.to}, and received {label}"])
-        if time > identity.by[label]:
-            raise Violation("live late", [f"{host} received {label} at {time}, not by {identity.by[label]} us"])
+        if time > identity.latest_delivery[label]:
+            raise Violation(
+                "live late", [f"{host} received {label} at {time}, not by {identity.latest_delivery[label]} us"]
+            )
         if identity.passed & message.bit:
             self._inverted(host, message)
         self._record_delivery(identity, message)

@@ -31,13 +31,13 @@ class PermissionHistory(Protocol):
 
 
 @dataclass(slots=True)
-class Interval:
+class Subscription:
     """A subscription, as the application sees it."""
 
     sub: Sent
-    firsts: dict[int, int] = field(default_factory=dict)
+    first_after_sub: dict[int, int] = field(default_factory=dict)
     """Identity number -> index of its first message that was delivered after the SUB."""
-    sure: bool = True
+    is_certain: bool = True
     """Whether the subscription certainly still exists: no permission change or gap can have ended it."""
     values: dict[str, str] = field(default_factory=dict)
     """Topic -> label of the retained message that came with the subscription."""
@@ -46,11 +46,11 @@ class Interval:
 
 
 @dataclass(slots=True)
-class Seen:
+class TopicState:
     """The topic state of one identity."""
 
-    subs: dict[str, Interval] = field(default_factory=dict)
-    changes: list[tuple[str, str, Interval | None]] = field(default_factory=list)
+    subs: dict[str, Subscription] = field(default_factory=dict)
+    changes: list[tuple[str, str, Subscription | None]] = field(default_factory=list)
     """(label, topic, resulting subscription) of each change, used to rebuild `subs` after a restart."""
     newest: dict[str, tuple[Stamp, str]] = field(default_factory=dict)
     """Topic -> (timestamp, label) of the newest retained message received."""
@@ -59,14 +59,14 @@ class Seen:
     """SUBs up to this index among the identity's own messages are void."""
     may_end: set[str | None] = field(default_factory=set)
     """Topics that may end without a revocation: a SUB was disputed, or sent before the end of all subscriptions."""
-    before_ends: list[tuple[dict[str, Interval], list[tuple[str, str, Interval | None]], int]] = field(
+    before_ends: list[tuple[dict[str, Subscription], list[tuple[str, str, Subscription | None]], int]] = field(
         default_factory=list
     )
     """The values of `subs`, `changes` and `ended_upto` before each end of a subscription."""
-    loose: set[str] = field(default_factory=set)
+    may_replay_earlier: set[str] = field(default_factory=set)
     """Topics for which the replay after a restart may begin before an unsubscription that was acknowledged late."""
 
-    def covering(self, topic: str) -> list[Interval]:
+    def covering(self, topic: str) -> list[Subscription]:
         """Return the subscriptions that cover a message on `topic`."""
         return [self.subs[name] for name in covering(topic) if name in self.subs]
 
@@ -80,14 +80,14 @@ class TopicChecker:
         self._identities = identities
         self._by_label = by_label
         self._is_gone = is_gone
-        self._seen: dict[int, Seen] = {}
+        self._seen: dict[int, TopicState] = {}
         self.permissions: PermissionHistory | None = None
         self.values = 0
         """Number of retained messages that were delivered with a subscription."""
 
-    def of(self, identity: Identity) -> Seen:
+    def of(self, identity: Identity) -> TopicState:
         """Return the topic state of an identity."""
-        return self._seen.setdefault(identity.number, Seen())
+        return self._seen.setdefault(identity.number, TopicState())
 
     def _fail(self, rule: str, *witness: str) -> NoReturn:
         raise Violation(rule, list(witness))
@@ -101,16 +101,18 @@ class TopicChecker:
             ended = message.index <= self.of(identity).ended_upto
             return same and (message.kind == "unsub" or (self._stays(message) and not ended))
         entered = message.delivered_to_any or (message.known is True and not message.refused)
-        intervals = self.of(identity).covering(message.topic or "")
-        return entered and any(interval.sure and self._follows(message, interval, identity) for interval in intervals)
+        subscriptions = self.of(identity).covering(message.topic or "")
+        return entered and any(
+            subscription.is_certain and self._follows(message, subscription, identity) for subscription in subscriptions
+        )
 
-    def _follows(self, message: Sent, interval: Interval, identity: Identity) -> bool:
+    def _follows(self, message: Sent, subscription: Subscription, identity: Identity) -> bool:
         """Return whether a message certainly follows the SUB of a subscription."""
         past = message.past
-        sub = interval.sub
+        sub = subscription.sub
         if past.get(sub.sender, 0) >= sub.index and sub.sender == identity.number:
             return True
-        return any(past.get(sender, 0) >= index for sender, index in interval.firsts.items())
+        return any(past.get(sender, 0) >= index for sender, index in subscription.first_after_sub.items())
 
     def _stays(self, sub: Sent) -> bool:
         """Return whether no permission change can have ended this SUB since it was sent."""
@@ -123,20 +125,20 @@ class TopicChecker:
         """Check a delivery. A topic message is allowed only between a SUB and the end of that subscription."""
         seen = self.of(identity)
         if message.kind in SENT_KINDS and message.topic:
-            intervals = seen.covering(message.topic)
-            if not intervals and not seen.loose.isdisjoint(covering(message.topic)):
+            subscriptions = seen.covering(message.topic)
+            if not subscriptions and not seen.may_replay_earlier.isdisjoint(covering(message.topic)):
                 return
-            if not intervals:
+            if not subscriptions:
                 what = f"{identity.host} received {message.label} on {message.topic}"
                 self._fail("not subscribed", what, "it is not subscribed there")
-            if any(interval.values.get(message.topic) == message.label for interval in intervals):
+            if any(subscription.values.get(message.topic) == message.label for subscription in subscriptions):
                 self._fail("retained twice", f"{message.label} already came with the subscription of {identity.host}")
             if message.kind == "retain":
                 self._know(seen, message, stamp)
-        for interval in seen.subs.values():
-            interval.firsts.setdefault(message.sender, message.index)
+        for subscription in seen.subs.values():
+            subscription.first_after_sub.setdefault(message.sender, message.index)
 
-    def _know(self, seen: Seen, message: Sent, stamp: Stamp) -> None:
+    def _know(self, seen: TopicState, message: Sent, stamp: Stamp) -> None:
         topic = message.topic or ""
         seen.retained.setdefault(topic, []).append(message)
         seen.newest[topic] = max(seen.newest.get(topic, ((0, 0), "")), (stamp, message.label))
@@ -146,11 +148,11 @@ class TopicChecker:
         seen = self.of(identity)
         topic = message.topic or ""
         seen.subs.pop(topic, None)
-        seen.loose.discard(topic)
-        interval = None
+        seen.may_replay_earlier.discard(topic)
+        subscription = None
         if state == "subscribed":
-            interval = seen.subs[topic] = Interval(message, sure=self._stays(message))
-        seen.changes.append((message.label, topic, interval))
+            subscription = seen.subs[topic] = Subscription(message, is_certain=self._stays(message))
+        seen.changes.append((message.label, topic, subscription))
 
     def refused(self, message: Sent) -> bool:
         """Return whether the refusal of a topic message may be correct."""
@@ -171,18 +173,18 @@ class TopicChecker:
             self._fail(
                 "not retained", f"{message.label} was sent without retain; {identity.host} received it as retained"
             )
-        interval = max(seen.covering(topic), key=lambda interval: interval.sub.index, default=None)
-        if interval is None:
+        subscription = max(seen.covering(topic), key=lambda subscription: subscription.sub.index, default=None)
+        if subscription is None:
             self._fail("not subscribed", f"{identity.host} received the retained message {message.label} of {topic}")
-        if topic in interval.fresh and interval.sub.topic != topic:
+        if topic in subscription.fresh and subscription.sub.topic != topic:
             self._fail("retained twice", f"the wildcard of {identity.host} had brought a retained message of {topic}")
         for known in seen.retained.get(topic, ()):
             older = known.past.get(message.sender, 0) >= message.index and known is not message
             if older and known.label in identity.delivered and not self._is_gone(known):
                 newer = f"{known.label} follows it, and {identity.host} had already received that"
                 self._fail("stale retained message", f"{message.label} came as the retained message of {topic}", newer)
-        interval.values[topic] = message.label
-        interval.fresh.add(topic)
+        subscription.values[topic] = message.label
+        subscription.fresh.add(topic)
         self._know(seen, message, stamp)
 
     def ended(self, identity: Identity, topic: str, excused: bool) -> None:
@@ -218,26 +220,26 @@ class TopicChecker:
     def permission_changed(self, host: str, topic: str) -> None:
         """Mark a host's subscriptions as uncertain because its permission on a configured topic has changed."""
         for identity in self._identities:
-            for name, interval in self.of(identity).subs.items():
+            for name, subscription in self.of(identity).subs.items():
                 if identity.host == host and configured(name) == topic:
-                    interval.sure = False
+                    subscription.is_certain = False
 
     def gap(self, identity: Identity) -> None:
         """Mark all subscriptions as uncertain, because they may have been discarded along with messages."""
-        for interval in self.of(identity).subs.values():
-            interval.sure = False
+        for subscription in self.of(identity).subs.values():
+            subscription.is_certain = False
 
     def restarted(self, identity: Identity) -> None:
         """Handle a process start: unacknowledged subscription changes are delivered again."""
         seen = self.of(identity)
-        seen.loose = {topic for _, topic, _ in seen.changes}
+        seen.may_replay_earlier = {topic for _, topic, _ in seen.changes}
         seen.changes = [change for change in seen.changes if identity.delivered.get(change[0])]
-        subs: dict[str, Interval] = {}
-        for _, topic, interval in seen.changes:
+        subs: dict[str, Subscription] = {}
+        for _, topic, subscription in seen.changes:
             subs.pop(topic, None)
-            if interval is not None:
-                subs[topic] = interval
-                interval.fresh.clear()
+            if subscription is not None:
+                subs[topic] = subscription
+                subscription.fresh.clear()
         seen.subs = subs
 
     # ---- end of the run ----
@@ -256,7 +258,7 @@ class TopicChecker:
         """
         seen = self.of(identity)
         for topic, (stamp, cleared) in values.items():
-            if not any(interval.sure for interval in seen.covering(topic)):
+            if not any(subscription.is_certain for subscription in seen.covering(topic)):
                 continue
             known = seen.newest.get(topic, ((0, 0), "none"))
             message = self._by_label.get(known[1])

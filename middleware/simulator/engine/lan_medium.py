@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from roamcast.middleware.simulator.engine.lan_schedule import Power
+from roamcast.middleware.simulator.engine.lan_schedule import UptimeController
 from roamcast.middleware.simulator.engine.world import World
 
 
@@ -34,14 +34,19 @@ class Medium:
     """
 
     def __init__(
-        self, world: World, rng: Random, model: MediumModel, power: Power, deliver: Callable[[int, int, Any], bool]
+        self,
+        world: World,
+        rng: Random,
+        model: MediumModel,
+        uptime: UptimeController,
+        deliver: Callable[[int, int, Any], bool],
     ) -> None:
         """`deliver(target, source, packet)` passes a packet to a running node; if it returns False, the send fails."""
         self.model = model
         self.sends = 0
         self._world = world
         self._rng = rng
-        self._power = power
+        self._uptime = uptime
         self._deliver = deliver
         self._side: frozenset[int] = frozenset()
 
@@ -52,18 +57,18 @@ class Medium:
     def send(self, source: int, target: int, packet: Any, done: Callable[[bool], None]) -> None:
         """Send a packet. `done(arrived)` is called within Tw, unless `source` has stopped or restarted by then."""
         self.sends += 1
-        boot = self._power.boots[source]
+        boot = self._uptime.boots[source]
         end = self._world.now + self.model.timeout
 
         def report(arrived: bool) -> None:
-            if self._power.is_on(source) and self._power.boots[source] == boot:
+            if self._uptime.is_on(source) and self._uptime.boots[source] == boot:
                 done(arrived)
 
         def arrive() -> None:
-            alive = self._power.is_on(source) and self._power.boots[source] == boot
+            alive = self._uptime.is_on(source) and self._uptime.boots[source] == boot
             orphan = not alive and self._rng.random() >= self.model.orphans
             cut = (source in self._side) != (target in self._side)
-            if not (orphan or cut) and self._power.is_on(target) and self._deliver(target, source, packet):
+            if not (orphan or cut) and self._uptime.is_on(target) and self._deliver(target, source, packet):
                 if self._rng.random() < self.model.unsure:
                     self._world.at(end, report, False)
                 else:

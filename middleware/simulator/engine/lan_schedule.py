@@ -1,8 +1,8 @@
 """Uptime schedules of LAN nodes, and the deadlines for updates that follow from them (Saitoh et al., theorem 1).
 
-`draw_schedule` derives a schedule from a seed. `Power` executes it, adds unplanned crashes and records the actual
-uptimes. From those, `earliest_paths` computes when each node must have an update. Nodes are numbered from 0, and times
-are virtual microseconds.
+`draw_schedule` derives a schedule from a seed. `UptimeController` executes it, adds unplanned crashes and records the
+actual uptimes. From those, `earliest_paths` computes when each node must have an update. Nodes are numbered from 0, and
+times are virtual microseconds.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ def _cut(rng: Random, runs: list[Run], window: int, timeout: int) -> None:
     runs[at : at + 1] = [(start, crash), (again, stop)] if again < stop else [(start, crash)]
 
 
-class Power:
+class UptimeController:
     """Executes a schedule by calling `start(node)` and `stop(node)`, and records the actual uptimes.
 
     `stop` discards the node's volatile state. A node stays down for at least `timeout` (Tw), regardless of the

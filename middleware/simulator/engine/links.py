@@ -83,16 +83,16 @@ class StationSide(Protocol):
 class Connection:
     """One TCP connection between a host and a station. `number` is also the station's channel id.
 
-    "Up" is towards the station and "down" towards the host. In each direction, `*_sent` and `*_here` count the frames
-    that were sent and that arrived, `*_at` is the arrival time of the last frame, and `*_limit` is the number of the
-    last frame that survives a break.
+    "Up" is towards the station and "down" towards the host. In each direction, `*_sent` and `*_arrived` count the
+    frames that were sent and that arrived, `*_at` is the arrival time of the last frame, and `*_limit` is the number of
+    the last frame that survives a break.
     """
 
     __slots__ = (
         "boot",
         "cut",
+        "down_arrived",
         "down_at",
-        "down_here",
         "down_limit",
         "down_sent",
         "dropped",
@@ -100,8 +100,8 @@ class Connection:
         "number",
         "refuses_from",
         "station",
+        "up_arrived",
         "up_at",
-        "up_here",
         "up_late",
         "up_limit",
         "up_sent",
@@ -114,9 +114,9 @@ class Connection:
         self.boot = station.boot
         self.cut = False
         self.up_sent = 0
-        self.up_here = 0
+        self.up_arrived = 0
         self.down_sent = 0
-        self.down_here = 0
+        self.down_arrived = 0
         self.up_limit: int | None = None
         self.down_limit: int | None = None
         self.up_at = now
@@ -184,7 +184,7 @@ class RadioNet:
             self._world.at(connection.up_late + index, self._deliver_up, connection, frame)
             return
         self._deliver_up(connection, frame)
-        connection.up_here = index
+        connection.up_arrived = index
 
     def _deliver_up(self, connection: Connection, frame: UpFrame) -> None:
         station = connection.station
@@ -204,7 +204,7 @@ class RadioNet:
         now = self._world.now
         if connection.refuses_from is not None and now >= connection.refuses_from:
             return "lost"
-        if connection.down_sent - connection.down_here >= self.model.queue_max:
+        if connection.down_sent - connection.down_arrived >= self.model.queue_max:
             return "full"
         if self.tap is not None:
             self.tap(frame)
@@ -219,10 +219,10 @@ class RadioNet:
         if connection.host.frozen_until > self._world.now:
             self._world.at(connection.host.frozen_until, self._arrive_down, connection, index, frame)
             return
-        if index != connection.down_here + 1:  # an earlier frame is waiting for a freeze that ends at this instant
+        if index != connection.down_arrived + 1:  # an earlier frame is waiting for a freeze that ends at this instant
             self._world.after(1, self._arrive_down, connection, index, frame)
             return
-        connection.down_here = index
+        connection.down_arrived = index
         if self._rng.random() < self.model.radio_loss:
             self._trace.note("vanish", connection.host.name, connection.station.slot, type(frame).__name__)
             return
@@ -241,7 +241,9 @@ class RadioNet:
             return
         self.cuts += 1
         self._cut(connection)
-        connection.down_limit = connection.down_here + self._rng.randint(0, connection.down_sent - connection.down_here)
+        connection.down_limit = connection.down_arrived + self._rng.randint(
+            0, connection.down_sent - connection.down_arrived
+        )
         if self._rng.random() >= self.model.silent_cut:
             connection.refuses_from = self._world.now + self._rng.randint(0, self.model.notice_max)
         if self._rng.random() >= self.model.silent_cut:
@@ -251,7 +253,7 @@ class RadioNet:
         if connection.cut:
             return
         connection.cut = True
-        connection.up_limit = connection.up_here + self._rng.randint(0, connection.up_sent - connection.up_here)
+        connection.up_limit = connection.up_arrived + self._rng.randint(0, connection.up_sent - connection.up_arrived)
         if self._rng.random() < 0.5:
             connection.up_late = self._world.now + self._rng.randint(0, self.model.radio_late)
 

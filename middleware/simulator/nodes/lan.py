@@ -92,7 +92,7 @@ class Environment(Protocol):
 
 
 class KeysNode:
-    """One LAN node across restarts. `Power` starts and stops it, and it may crash between any two effects."""
+    """One LAN node across restarts. `UptimeController` starts and stops it. It may crash between any two effects."""
 
     def __init__(
         self,

@@ -57,7 +57,7 @@ def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
     """Ignore an effect that is meant for the operator."""
 
 
-def _marks(host: int) -> tuple[tuple[str, tuple[int]], ...]:
+def _revocation_inputs(host: int) -> tuple[tuple[str, tuple[int]], ...]:
     """Return the inputs by which the configuration marks a host as revoked and erased."""
     return ("revoke", (host,)), ("erase", (host,))
 
@@ -164,7 +164,7 @@ class StationNode:
         if self._late is not None:
             self._late.start({number: name for number, name in self.known.items() if number >> 32 != self.slot})
         self._build()
-        self._seek_links(self.boot)
+        self._link_until_answered(self.boot)
         if self._restatement is not None:
             self.restate()
 
@@ -220,7 +220,7 @@ class StationNode:
         self.crash()
         self.ended = True
 
-    def _seek_links(self, boot: int) -> None:
+    def _link_until_answered(self, boot: int) -> None:
         """Keep trying to link until one peer answers."""
         if boot != self.boot or not self.up or self._linked:
             return
@@ -233,7 +233,7 @@ class StationNode:
                 self._linked = True
                 self.put("set_linked")
                 return
-        self._world.after(20_000, self._seek_links, boot)
+        self._world.after(20_000, self._link_until_answered, boot)
 
     def crash(self) -> None:
         """Kill the process, as with SIGKILL. All connections break, and unsynced writes may be lost."""
@@ -338,7 +338,7 @@ class StationNode:
     def forget(self, number: int) -> None:
         """Remove a revoked host from the configuration, and let the core delete its state."""
         self.known.pop(number, None)
-        self._configuration = [each for each in self._configuration if each not in _marks(number)]
+        self._configuration = [each for each in self._configuration if each not in _revocation_inputs(number)]
         self._forgetting.append(number)
         if self.up:
             self.put("forget", (number,))

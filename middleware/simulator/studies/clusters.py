@@ -9,12 +9,12 @@ from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.scenarios.clusters.layouts import Lines, layout, near_pencil, one_line, pairs, plane
 from roamcast.middleware.simulator.studies.cluster_costs import TABLE_1, Shares, shares
 from roamcast.middleware.simulator.studies.cluster_load import LoadModel, Measured
-from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Progress, StudyResult, seed_span
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
 STATIONS = 100
 """The number of stations, n, in table 1 and figure 9."""
-SHAPES_1: dict[int, Lines] = {1: one_line(4), 4: near_pencil(4), 6: pairs(4)}
+TABLE_1_SHAPES: dict[int, Lines] = {1: one_line(4), 4: near_pencil(4), 6: pairs(4)}
 CLUSTERS = range(2, 26)
 """The numbers of clusters, h, in figure 9."""
 MEASURED: tuple[tuple[int, str, int, Lines], ...] = (
@@ -36,7 +36,7 @@ COSTS = ((0.5, 0), (0.5, 100), (0.5, 500), (2.3, 100), (2.3, 500), (9.4, 500))
 """(R, F) for the model of the busiest process: control PDUs per round, and the fixed cost of a PDU."""
 
 
-def study_clusters(seeds: range, progress: Progress) -> Finding:
+def study_clusters(seeds: range, progress: Progress) -> StudyResult:
     """Recompute the paper's figures, measure the protocol over `seeds`, and estimate when clusters pay off."""
     progress.total = len(MEASURED) * len(seeds)
     figure = {clusters: shares(STATIONS, clusters, pairs(clusters)) for clusters in CLUSTERS}
@@ -49,7 +49,7 @@ def study_clusters(seeds: range, progress: Progress) -> Finding:
         for seed in progress.track(seeds, f"{number} stations, {name}"):
             LoadModel(layout(clusters, gateways, sizes), stream(seed, f"clusters {number} {name}"), measured).run(ROWS)
         lines.append(_measured(number, name, measured))
-    return Finding("\n".join([*lines, "", *_gain_table()]), _chart(figure), is_wrong)
+    return StudyResult("\n".join([*lines, "", *_gain_table()]), _chart(figure), is_wrong)
 
 
 def _table_1() -> tuple[list[str], bool]:
@@ -59,7 +59,7 @@ def _table_1() -> tuple[list[str], bool]:
     ]
     is_wrong = False
     for gateways, (entity, gateway) in TABLE_1.items():
-        got = shares(STATIONS, 4, SHAPES_1[gateways])
+        got = shares(STATIONS, 4, TABLE_1_SHAPES[gateways])
         is_wrong = is_wrong or f"{got.entity:.6f} {got.gateway:.4f}" != f"{entity:.6f} {gateway:.4f}"
         lines.append(f"{gateways:2}{got.entity:12.6f} / {entity:.6f}{got.gateway:12.4f} / {gateway:.4f}")
     return lines, is_wrong

@@ -15,7 +15,7 @@ from roamcast.middleware.simulator.studies.handoff_load import (
     Load,
     Measured,
 )
-from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Progress, StudyResult, seed_span
 from roamcast.middleware.simulator.studies.svg import Points, line_chart, linear_ticks, stacked
 
 BASE = Load(hosts=16, stations=4, rate=20)
@@ -33,7 +33,7 @@ PANELS: dict[str, tuple[str, Callable[[Measured], float]]] = {
 """The charts by title: (label of the y axis, plotted value)."""
 
 
-def study_handoff(seeds: range, progress: Progress) -> Finding:
+def study_handoff(seeds: range, progress: Progress) -> StudyResult:
     """Tabulate and chart each variable, with failover off and on."""
     loads = dict.fromkeys(
         _scaled(variable, factor, failover)
@@ -55,7 +55,7 @@ def study_handoff(seeds: range, progress: Progress) -> Finding:
                 )
     span = seed_span(seeds)
     lines = [*_head(span), *(_line(load, measured) for load, measured in sums.items()), *violations]
-    return Finding("\n".join(lines), stacked([_chart(title, sums, span) for title in PANELS]), bool(violations))
+    return StudyResult("\n".join(lines), stacked([_chart(title, sums, span) for title in PANELS]), bool(violations))
 
 
 def _scaled(variable: str, factor: float, failover: bool) -> Load:

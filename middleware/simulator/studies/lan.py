@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
-from roamcast.middleware.simulator.scenarios.lan.run import run_keys
+from roamcast.middleware.simulator.scenarios.lan.run import run_lan
 from roamcast.middleware.simulator.scenarios.lan.single_item_options import SingleItemOptions
 from roamcast.middleware.simulator.scenarios.lan.single_item_run import run_single_item
-from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Progress, StudyResult, seed_span
 from roamcast.middleware.simulator.studies.svg import line_chart
 
 SHARES = (1.0, 0.7, 0.5, 0.4, 0.34, 0.3, 0.2, 0.1)
@@ -56,7 +56,7 @@ def _many_keys(slow: bool, seed: int, share: float) -> bool:
         "crashes": 0,
         "crash_per_effect": 0.0,
     }
-    return run_keys(seed, overrides=overrides).rule == "update late"
+    return run_lan(seed, overrides=overrides).rule == "update late"
 
 
 CURVES = (
@@ -68,7 +68,7 @@ CURVES = (
 """Each curve is relative to its own bound. Only the single-item bound grows with the number of nodes."""
 
 
-def study_windows(seeds: range, progress: Progress) -> Finding:
+def study_windows(seeds: range, progress: Progress) -> StudyResult:
     """Measure how far the overlap of neighbours may fall below the bound of theorem 1 before updates are late."""
     progress.total = len(CURVES) * len(SHARES) * len(seeds)
     late: dict[str, list[int]] = {}
@@ -94,11 +94,11 @@ def study_windows(seeds: range, progress: Progress) -> Finding:
             for name, counts in late.items()
         },
     )
-    return Finding("\n".join(table), chart, any(counts[0] for counts in late.values()))
+    return StudyResult("\n".join(table), chart, any(counts[0] for counts in late.values()))
 
 
 @dataclass(slots=True)
-class _Sum:
+class _Totals:
     """Totals over all runs with the same number of nodes."""
 
     runs: int = 0
@@ -109,10 +109,10 @@ class _Sum:
     broken: list[str] = field(default_factory=list)
 
 
-def study_theorems(seeds: range, progress: Progress) -> Finding:
+def study_theorems(seeds: range, progress: Progress) -> StudyResult:
     """Check the corrected theorems under all kinds of schedule, and measure how close the runs come to the bounds."""
     progress.total = len(seeds)
-    sums = {nodes: _Sum() for nodes in NODES}
+    sums = {nodes: _Totals() for nodes in NODES}
     for seed in progress.track(seeds, "single item"):
         result = run_single_item(seed)
         total = sums[result.options.nodes]
@@ -145,4 +145,4 @@ def study_theorems(seeds: range, progress: Progress) -> Finding:
             "theorem 2 corrected, Tc = 0": [(nodes, 2 * (nodes - 1)) for nodes in NODES],
         },
     )
-    return Finding("\n".join([*table, *broken]), chart, bool(broken))
+    return StudyResult("\n".join([*table, *broken]), chart, bool(broken))

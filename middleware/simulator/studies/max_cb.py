@@ -8,7 +8,7 @@ from roamcast.middleware.delta_causal.settings import LiveSettings, Rule
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.studies.max_cb_load import DELTA, Load, LoadModel, Measured
-from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Progress, StudyResult, seed_span
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
 NUMBERS = (8, 16)
@@ -25,7 +25,7 @@ UNBOUNDED: Column = (Rule.HORIZON, None)
 COLUMNS: tuple[Column, ...] = (UNBOUNDED, *((rule, bound) for bound in BOUNDS for rule in (Rule.PAPER, Rule.HORIZON)))
 
 
-def study_max_cb(seeds: range, progress: Progress) -> Finding:
+def study_max_cb(seeds: range, progress: Progress) -> StudyResult:
     """Tabulate all loads, and chart the waiting times for the largest number of stations."""
     progress.total = 2 * len(NUMBERS) * len(GAPS) * len(COLUMNS) * len(seeds)
     sums: dict[tuple[Load, Column], Measured] = {}
@@ -39,7 +39,7 @@ def study_max_cb(seeds: range, progress: Progress) -> Finding:
     span = seed_span(seeds)
     lines = [*_head(span), *(_line(load, bound, sums) for load in _loads(sums) for bound in BOUNDS)]
     broken = any(_is_broken(load, column, measured) for (load, column), measured in sums.items())
-    return Finding("\n".join(lines), _chart(sums, span), broken)
+    return StudyResult("\n".join(lines), _chart(sums, span), broken)
 
 
 def _measured(load: Load, column: Column, seeds: Iterable[int]) -> Measured:

@@ -79,7 +79,7 @@ class LoadModel:
         self._rng = rng
         self._world = World()
         self._measured = Measured()
-        self._came: dict[tuple[int, Id], int] = {}
+        self._arrived_at: dict[tuple[int, Id], int] = {}
         settings = replace(settings, delta=DELTA, skew=MS)
         slots = range(load.stations)
         self._start = settings.quiet + 1
@@ -124,7 +124,7 @@ class LoadModel:
     def _arrive(self, slot: int, message: LiveMessage, is_measured: bool) -> None:
         now = self._world.now
         if is_measured and now <= message.stamp + DELTA:
-            self._came[slot, message.id] = now
+            self._arrived_at[slot, message.id] = now
         self._perform(slot, self._stations[slot].receive(message.src, message, now))
 
     def _expire(self, slot: int) -> None:
@@ -134,7 +134,7 @@ class LoadModel:
         measured = self._measured
         for effect in effects:
             if isinstance(effect, Deliver):
-                came = self._came.pop((slot, effect.message.id), None)
+                came = self._arrived_at.pop((slot, effect.message.id), None)
                 if came is not None:
                     measured.deliveries += 1
                     measured.waited += self._world.now - came

@@ -14,7 +14,7 @@ PROGRESS_INTERVAL_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class StudyResult:
     """The result of a study."""
 
     table: str

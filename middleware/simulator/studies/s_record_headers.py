@@ -93,7 +93,7 @@ class HeaderModel:
         traffic = self._traffic
         warm = 15 + 15 / traffic.rate
         for slot in range(traffic.stations):
-            self._next_occasion(slot)
+            self._schedule_send_event(slot)
         while self.sizes.mails < mails:
             self._now, _, action, arguments = heappop(self._events)
             self._measures = self._now >= warm
@@ -103,17 +103,17 @@ class HeaderModel:
     def _after(self, mean: float, action: Any, *arguments: Any) -> None:
         heappush(self._events, (self._now + self._rng.expovariate(1 / mean), next(self._sequence), action, arguments))
 
-    def _next_occasion(self, slot: int) -> None:
+    def _schedule_send_event(self, slot: int) -> None:
         """Schedule the next send event. An event with several destinations is proportionally rarer."""
         slots = range(self._traffic.stations)
         to = targets(self._traffic.pattern, slot, slots, self._rng)
         if to:
-            self._after(len(to) / self._traffic.rate, self._occasion, slot, to)
+            self._after(len(to) / self._traffic.rate, self._send_event, slot, to)
 
-    def _occasion(self, slot: int, to: list[int]) -> None:
+    def _send_event(self, slot: int, to: list[int]) -> None:
         for target in to:
             self._send(slot, target)
-        self._next_occasion(slot)
+        self._schedule_send_event(slot)
 
     def _send(self, slot: int, to: int) -> None:
         station = self._stations[slot]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from roamcast.middleware.simulator.engine.randomness import stream
-from roamcast.middleware.simulator.studies.reporting import Finding, Progress, seed_span
+from roamcast.middleware.simulator.studies.reporting import Progress, StudyResult, seed_span
 from roamcast.middleware.simulator.studies.s_record_headers import AT_ACK, AT_SEND, PLAIN, HeaderModel, Sizes, Traffic
 from roamcast.middleware.simulator.studies.svg import Points, line_chart
 
@@ -34,7 +34,7 @@ CURVES = {
 }
 
 
-def study_records(seeds: range, progress: Progress) -> Finding:
+def study_records(seeds: range, progress: Progress) -> StudyResult:
     """Tabulate all loads, and chart the variant that stations use."""
     progress.total = len(NUMBERS) * len(LOADS) * len(seeds)
     sums: dict[Traffic, Sizes] = {}
@@ -47,7 +47,7 @@ def study_records(seeds: range, progress: Progress) -> Finding:
                 sums[traffic].add(HeaderModel(traffic, rng).run(MAILS))
     span = seed_span(seeds)
     broken = any(most > (traffic.stations - 1) ** 2 for traffic, sizes in sums.items() for most in sizes.most.values())
-    return Finding("\n".join([*_head(span), *(_line(*item) for item in sums.items())]), _chart(sums, span), broken)
+    return StudyResult("\n".join([*_head(span), *(_line(*item) for item in sums.items())]), _chart(sums, span), broken)
 
 
 def _head(span: str) -> list[str]:

@@ -58,7 +58,7 @@ MUTANTS = (
     Mutant(
         "stranded_lost",
         "Entries of a closed station that only other clusters have are not returned to its cluster.",
-        Edit("middleware/simulator/reference/lop/gateway.py", "SubGateway.bring_home", "", "return False"),
+        Edit("middleware/simulator/reference/lop/gateway.py", "SubGateway.return_stranded", "", "return False"),
     ),
     Mutant(
         "gw_window_global",
@@ -66,7 +66,7 @@ MUTANTS = (
         Edit(
             "middleware/simulator/reference/lop/gateway.py",
             "SubGateway.pump",
-            "self.least_of_living(self.own, now)",
+            "self.minimum_of_reachable(self.own, now)",
             "self.stable_claims.minima[self.own]",
         ),
     ),
@@ -95,7 +95,7 @@ MUTANTS = (
         "A gateway waits for other gateways as well as for stations.",
         Edit(
             "middleware/simulator/reference/lop/gateway.py",
-            "SubGateway.least_of_stations",
+            "SubGateway.minimum_of_stations",
             "",
             "return min(row[stream] for row in self.accepted.rows.values())",
         ),
@@ -106,7 +106,7 @@ MUTANTS = (
         Edit(
             "middleware/simulator/reference/lop/gateway.py",
             "SubGateway.count",
-            "self.least_of_stations",
+            "self.minimum_of_stations",
             "lambda stream: self.table.streams[stream].stored",
         ),
     ),
@@ -117,7 +117,7 @@ MUTANTS = (
             "middleware/simulator/reference/lop/gateway.py",
             "SubGateway.count",
             "self.stable.__getitem__",
-            "self.least_of_stations",
+            "self.minimum_of_stations",
         ),
     ),
     Mutant(

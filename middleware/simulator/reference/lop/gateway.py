@@ -92,7 +92,7 @@ class SubGateway(Element):
             return None
         return self.table.streams[self._active].items[self._unmatched[0][0]]
 
-    def bring_home(self, item: Item, now: int) -> bool:
+    def return_stranded(self, item: Item, now: int) -> bool:
         """Return a stranded entry to this cluster, its home, and return whether that was possible.
 
         Its station was removed together with the gateway that had relayed it, so only other clusters have it. It must
@@ -111,7 +111,7 @@ class SubGateway(Element):
         """Send relays, up to `relay_window` beyond what the reachable stations of this cluster have stored."""
         if not self.may_send():
             return []
-        least = self.least_of_living(self.own, now)
+        least = self.minimum_of_reachable(self.own, now)
         unmatched = {name for _, name in self._unmatched}
         for name in list(self.queue):
             if self.table.streams[self.own].stored - least >= self.settings.relay_window:
@@ -143,18 +143,18 @@ class SubGateway(Element):
         streams = self.table.streams
         return tuple((s, self.flow_counter.limit(s, streams[s].stored)) for s in sorted(self.roster.stations))
 
-    def least_of_stations(self, stream: int) -> int:
+    def minimum_of_stations(self, stream: int) -> int:
         """Return minCAL: the prefix that all stations of this cluster have. Gateways do not count."""
         rows = self.accepted.rows
         stored = self.table.streams[stream].stored
         return min((rows[i][stream] for i in self.roster.living if i in self.roster.stations), default=stored)
 
-    def _least_known(self, stream: int) -> int:
+    def _minimum_known_stable(self, stream: int) -> int:
         rows = self.stable_claims.rows
         stable = self.stable[stream]
         return min((rows[i][stream] for i in self.roster.living if i in self.roster.stations), default=stable)
 
-    def least_of_living(self, stream: int, now: int) -> int:
+    def minimum_of_reachable(self, stream: int, now: int) -> int:
         """Return the prefix that all reachable stations of this cluster have. It serves only for flow control."""
         rows = self.accepted.rows
         living = (i for i in self.roster.peers if i in self.roster.stations and self.is_live(i, now))
@@ -167,11 +167,11 @@ class SubGateway(Element):
         known = {j: stream.floor for j, stream in self.table.streams.items()}
         moved = [
             self.stored_counter.count_home(self.stable.__getitem__),
-            self.stored_counter.count_relays(self.least_of_stations),
+            self.stored_counter.count_relays(self.minimum_of_stations),
             self.known_counter.count_home(known.__getitem__),
-            self.known_counter.count_relays(self._least_known),
+            self.known_counter.count_relays(self._minimum_known_stable),
             self.flow_counter.count_home(lambda stream: self.table.streams[stream].stored),
-            self.flow_counter.count_relays(lambda stream: self.least_of_living(stream, now)),
+            self.flow_counter.count_relays(lambda stream: self.minimum_of_reachable(stream, now)),
         ]
         return any(moved)
 
@@ -228,13 +228,13 @@ class Gateway:
 
     def _pump(self, now: int) -> list[Effect]:
         for sub in self.subs.values():
-            while (item := sub.stranded()) is not None and self._bring_home(item, now):
+            while (item := sub.stranded()) is not None and self._return_stranded(item, now):
                 pass
         return [effect for sub in self.subs.values() for effect in sub.pump(now)]
 
-    def _bring_home(self, item: Item, now: int) -> bool:
+    def _return_stranded(self, item: Item, now: int) -> bool:
         homes = [sub for sub in self.subs.values() if item.slot in sub.roster.stations]
-        return bool(homes) and homes[0].bring_home(item, now)
+        return bool(homes) and homes[0].return_stranded(item, now)
 
     def tick(self, now: int) -> list[Effect]:
         """Return the frames that are due at `now`, in all clusters."""

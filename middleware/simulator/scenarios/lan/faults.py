@@ -11,25 +11,25 @@ from roamcast.middleware.model.config_records import LanImage
 from roamcast.middleware.simulator.checkers.catch_up import CatchUpChecker
 from roamcast.middleware.simulator.checkers.lan import LanChecker
 from roamcast.middleware.simulator.engine.lan_medium import Medium
-from roamcast.middleware.simulator.engine.lan_schedule import Power, Run, Schedule
+from roamcast.middleware.simulator.engine.lan_schedule import Run, Schedule, UptimeController
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.lan import REMOVED, KeysNode, membership, membership_key
-from roamcast.middleware.simulator.scenarios.lan.options import KeysOptions
+from roamcast.middleware.simulator.scenarios.lan.options import LanOptions
 
 
-class Scene(Protocol):
+class RunParts(Protocol):
     """The parts of a run that the adversary uses."""
 
-    options: KeysOptions
+    options: LanOptions
     world: World
     trace: Trace
     checker: LanChecker
-    claims: CatchUpChecker
-    power: Power
+    catch_up_checker: CatchUpChecker
+    uptime: UptimeController
     medium: Medium
     schedule: Schedule
-    evening: int
+    night_start: int
     """The start of the night, the period in which all nodes are off."""
     nodes: list[KeysNode]
 
@@ -37,8 +37,8 @@ class Scene(Protocol):
 class Adversary:
     """Draws the updates and faults of a run from its seed and schedules them."""
 
-    def __init__(self, scene: Scene, seed: int) -> None:
-        self.scene = scene
+    def __init__(self, parts: RunParts, seed: int) -> None:
+        self.parts = parts
         self.refused = 0
         """Number of local updates that a node refused."""
         self.restored: dict[int, int] = {}
@@ -51,20 +51,20 @@ class Adversary:
 
     def begin(self) -> None:
         """Schedule the updates and faults of the first phase, which lasts until the end of the uptime schedule."""
-        scene = self.scene
-        options = self.scene.options
-        world = scene.world
-        end = scene.schedule.end
+        parts = self.parts
+        options = self.parts.options
+        world = parts.world
+        end = parts.schedule.end
         rng = self._rng("updates")
         for _ in range(options.updates):
             world.at(rng.randint(0, end), self._update, rng)
-        for node in scene.nodes if options.night else ():
-            world.at(scene.evening - rng.randint(1, options.timeout), self._put_something, node, rng)
+        for node in parts.nodes if options.night else ():
+            world.at(parts.night_start - rng.randint(1, options.timeout), self._put_something, node, rng)
         rng = self._rng("marks")
         for _ in range(options.updates // 4):
             world.at(rng.randint(0, end), self._ask_for_marks, rng)
         rng = self._rng("clocks")
-        for node in scene.nodes:
+        for node in parts.nodes:
             node.skew = rng.choice((-1, 0, 1)) * rng.randint(0, options.skew)
         for _ in range(options.steps):
             world.at(rng.randint(0, end), self._step, rng)
@@ -86,19 +86,19 @@ class Adversary:
 
     def begin_late(self, duration: int) -> None:
         """Schedule the phase in which tombstones age for `duration`: more updates, and restores of old backups."""
-        scene = self.scene
+        parts = self.parts
         rng = self._rng("late")
         for _ in range(rng.randint(0, 4)):
-            scene.world.after(rng.randint(0, duration), self._update, rng)
-        for _ in range(scene.options.old_backups):
+            parts.world.after(rng.randint(0, duration), self._update, rng)
+        for _ in range(parts.options.old_backups):
             soon = duration - rng.randint(0, duration // 10)
-            scene.world.after(rng.choice((soon, rng.randint(duration, 2 * duration))), self._restore_old)
+            parts.world.after(rng.choice((soon, rng.randint(duration, 2 * duration))), self._restore_old)
 
     def heal(self) -> None:
         """End all faults and correct the clocks."""
         self._healed = True
-        self.scene.medium.split(frozenset())
-        for node in self.scene.nodes:
+        self.parts.medium.split(frozenset())
+        for node in self.parts.nodes:
             node.skew = 0
             node.crash_per_effect = 0.0
 
@@ -109,31 +109,31 @@ class Adversary:
 
     def _update(self, rng: Random) -> None:
         """Make an update at a running node, and sometimes a concurrent one at the same or another node."""
-        awake = [node for node in self.scene.nodes if node.core is not None]
+        awake = [node for node in self.parts.nodes if node.core is not None]
         if not awake:
             return
         node = rng.choice(awake)
         key = self._key(rng)
         self.put(node, key, self._value(rng))
-        if rng.random() < self.scene.options.doubles:
+        if rng.random() < self.parts.options.doubles:
             self.put(rng.choice((node, rng.choice(awake))), key, self._value(rng))
 
     def _ask_for_marks(self, rng: Random) -> None:
         """Let a node confirm its configuration, as before it ends a subscription, or offer it, as before it retires."""
-        node = rng.choice(self.scene.nodes)
+        node = rng.choice(self.parts.nodes)
         if rng.random() < 0.5:
             node.act(lambda core: core.catch_up.fetch())
         else:
-            node.act(lambda core: self.scene.claims.offered(node, core.catch_up.offer()))
+            node.act(lambda core: self.parts.catch_up_checker.offered(node, core.catch_up.offer()))
 
     def _put_something(self, node: KeysNode, rng: Random) -> None:
         self.put(node, self._key(rng), self._value(rng))
 
     def _key(self, rng: Random) -> str:
-        return f"k{rng.randrange(self.scene.options.keys)}"
+        return f"k{rng.randrange(self.parts.options.keys)}"
 
     def _value(self, rng: Random) -> bytes | None:
-        if rng.random() < self.scene.options.deletes:
+        if rng.random() < self.parts.options.deletes:
             return None
         self._labels += 1
         return b"value %d" % self._labels
@@ -146,52 +146,52 @@ class Adversary:
             self.refused += 1
             return False
         if version is not None:
-            self.scene.trace.note("put", node.number, key, str(value))
-        return (key, version) in self.scene.checker.updates
+            self.parts.trace.note("put", node.number, key, str(value))
+        return (key, version) in self.parts.checker.updates
 
     # ---- faults ----
 
     def _step(self, rng: Random) -> None:
-        skew = self.scene.options.skew
-        rng.choice(self.scene.nodes).skew = rng.randint(-skew, skew)
+        skew = self.parts.options.skew
+        rng.choice(self.parts.nodes).skew = rng.randint(-skew, skew)
 
     def _partition(self, rng: Random) -> None:
         """Partition the nodes into two sets for a while."""
-        scene = self.scene
-        population = scene.options.population
+        parts = self.parts
+        population = parts.options.population
         side = frozenset(rng.sample(range(population), rng.randint(1, population - 1)))
-        scene.medium.split(side)
-        scene.trace.note("cut", *sorted(side))
-        scene.world.after(rng.randint(scene.options.timeout, 5 * scene.options.window), self._end_partition)
+        parts.medium.split(side)
+        parts.trace.note("cut", *sorted(side))
+        parts.world.after(rng.randint(parts.options.timeout, 5 * parts.options.window), self._end_partition)
 
     def _end_partition(self) -> None:
-        self.scene.medium.split(frozenset())
+        self.parts.medium.split(frozenset())
 
     def _back_up(self, number: int) -> None:
-        self._backups.setdefault(number, (self.scene.world.now, self.scene.nodes[number].disk.load()))
+        self._backups.setdefault(number, (self.parts.world.now, self.parts.nodes[number].disk.load()))
 
     def _restore_young(self) -> None:
         """Restore a backup younger than `stale_after`. With `clock_back`, also restore its clock and repeat updates."""
-        scene = self.scene
+        parts = self.parts
         for number, (time, image) in sorted(self._backups.items()):
-            age = scene.world.now - time
+            age = parts.world.now - time
             if number not in self.restored and age > 0:
                 self._restore(number, time, image)
-                if scene.options.clock_back:
-                    scene.nodes[number].skew -= age
+                if parts.options.clock_back:
+                    parts.nodes[number].skew -= age
                     self._repeat_updates(number, time, age)
                 return
 
     def _repeat_updates(self, number: int, since: int, age: int) -> None:
         """Repeat each update since the backup at the same reading of the node's clock, with a different value."""
-        for update in list(self.scene.checker.updates.values()):
+        for update in list(self.parts.checker.updates.values()):
             if update.node == number and update.time >= since and update.entry.key.startswith("k"):
-                self.scene.world.at(update.time + age, self._repeat_update, number, update.entry.key)
+                self.parts.world.at(update.time + age, self._repeat_update, number, update.entry.key)
 
     def _repeat_update(self, number: int, key: str) -> None:
         if not self._healed:
             self._labels += 1
-            self.put(self.scene.nodes[number], key, b"value %d" % self._labels)
+            self.put(self.parts.nodes[number], key, b"value %d" % self._labels)
 
     def _restore_old(self) -> None:
         """Restore a backup of any age."""
@@ -201,56 +201,56 @@ class Adversary:
                 return
 
     def _restore(self, number: int, time: int, image: LanImage) -> None:
-        scene = self.scene
-        scene.trace.note("restored", number, time)
-        if scene.power.is_on(number):
-            scene.power.crash(number)
-        scene.nodes[number].disk.reset(image)
-        scene.checker.replaced(scene.world.now, number, image)
-        scene.checker.rolled_back[number] = None
+        parts = self.parts
+        parts.trace.note("restored", number, time)
+        if parts.uptime.is_on(number):
+            parts.uptime.crash(number)
+        parts.nodes[number].disk.reset(image)
+        parts.checker.replaced(parts.world.now, number, image)
+        parts.checker.rolled_back[number] = None
         self.restored[number] = time
 
     # ---- members ----
 
     def _join(self, number: int, rng: Random) -> None:
         """Start a joining node with the membership entry of its sponsor, node 0, which may be down."""
-        scene = self.scene
-        sponsor = scene.nodes[0]
-        joiner = scene.nodes[number]
+        parts = self.parts
+        sponsor = parts.nodes[0]
+        joiner = parts.nodes[number]
         key = membership_key(sponsor.name)
         joiner.disk.reset(LanImage({key: sponsor.disk.load().entries[key]}, incomplete=frozenset({joiner.name})))
-        scene.trace.note("join", number)
+        parts.trace.note("join", number)
         self.enter(joiner)
-        if scene.options.sponsor_writes:
+        if parts.options.sponsor_writes:
             self._write_membership(sponsor, joiner)
-        if scene.power.is_on(number):
+        if parts.uptime.is_on(number):
             joiner.start()
-        if not scene.options.sponsor_writes:
+        if not parts.options.sponsor_writes:
             self._write_membership(joiner, joiner)
 
     def enter(self, node: KeysNode) -> None:
         """Count the node as a member, and allow it to start."""
         node.born = True
-        self.scene.checker.members[node.number] = node.name
-        self.scene.checker.replaced(self.scene.world.now, node.number, node.disk.load())
+        self.parts.checker.members[node.number] = node.name
+        self.parts.checker.replaced(self.parts.world.now, node.number, node.disk.load())
 
     def _write_membership(self, author: KeysNode, joiner: KeysNode) -> None:
         """Let `author` write the membership entry of the joining node, retrying until it is durable."""
         key = membership_key(joiner.name)
-        if key not in self.scene.checker.has(author.number) and not self.put(author, key, membership(joiner.name)):
-            self.scene.world.after(self.scene.options.timeout, self._write_membership, author, joiner)
+        if key not in self.parts.checker.has(author.number) and not self.put(author, key, membership(joiner.name)):
+            self.parts.world.after(self.parts.options.timeout, self._write_membership, author, joiner)
 
     def _remove(self, rng: Random) -> None:
         """Let a node remove another member, which may be down or be the only holder of an update."""
-        scene = self.scene
-        if scene.options.nodes < 3 or self.removed is not None:
+        parts = self.parts
+        if parts.options.nodes < 3 or self.removed is not None:
             return
-        number = rng.randrange(1, scene.options.nodes)
-        name = scene.nodes[number].name
-        others = [node for node in scene.nodes[: scene.options.nodes] if node.number != number]
+        number = rng.randrange(1, parts.options.nodes)
+        name = parts.nodes[number].name
+        others = [node for node in parts.nodes[: parts.options.nodes] if node.number != number]
         if self.put(rng.choice(others), membership_key(name), membership(name, REMOVED)):
             self.removed = number
-            scene.checker.removed(scene.world.now, number)
+            parts.checker.removed(parts.world.now, number)
 
 
 def with_night(schedule: Schedule, at: int, length: int) -> Schedule:

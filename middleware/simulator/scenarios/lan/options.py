@@ -12,13 +12,13 @@ from roamcast.middleware.simulator.scenarios.runner import Draw
 
 STORIES = ("plain", "clocks", "many", "partition", "backup", "night", "join", "mixed")
 """The kinds of fault on which a run can concentrate. "mixed" can include all of them."""
-LEGS = 4
+PACKETS_PER_HOP = 4
 """Number of packets that an update needs to cross a link: digests, versions, requests and entries."""
 NEVER = 1 << 60
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KeysOptions(RunOptions):
+class LanOptions(RunOptions):
     """The options of one seed. Times are microseconds; probabilities range from 0 to 1."""
 
     story: str
@@ -75,7 +75,7 @@ class KeysOptions(RunOptions):
     def bound(self) -> int:
         """A value just above the bound k Tw of theorem 1. Computing and storing take no time here."""
         packets = -(-(self.keys + self.population) // self.entries_max)
-        return (2 * (LEGS + packets) + 1) * self.timeout + 1
+        return (2 * (PACKETS_PER_HOP + packets) + 1) * self.timeout + 1
 
     @property
     def window(self) -> int:
@@ -105,9 +105,9 @@ class KeysOptions(RunOptions):
         )
 
 
-def draw_keys(seed: int, overrides: Mapping[str, Any] | None = None) -> KeysOptions:
+def draw_lan(seed: int, overrides: Mapping[str, Any] | None = None) -> LanOptions:
     """Return the options of a seed. Raises ValueError for an unknown option or story."""
-    draw = Draw(KeysOptions, seed, overrides)
+    draw = Draw(LanOptions, seed, overrides)
     pick = draw.pick
     between = draw.between
     story = draw.word("story", "plain", "plain", *STORIES)

@@ -17,7 +17,7 @@ from roamcast.middleware.simulator.checkers.catch_up import CatchUpChecker
 from roamcast.middleware.simulator.checkers.lan import LanChecker, line_of
 from roamcast.middleware.simulator.engine.disk import Disk, parse_disk_faults
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
-from roamcast.middleware.simulator.engine.lan_schedule import Power, Schedule, draw_schedule
+from roamcast.middleware.simulator.engine.lan_schedule import Schedule, UptimeController, draw_schedule
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.lan import (
@@ -30,7 +30,7 @@ from roamcast.middleware.simulator.nodes.lan import (
     sign_as,
 )
 from roamcast.middleware.simulator.scenarios.lan.faults import Adversary, with_night
-from roamcast.middleware.simulator.scenarios.lan.options import KeysOptions, draw_keys
+from roamcast.middleware.simulator.scenarios.lan.options import LanOptions, draw_lan
 from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 ROUNDS_MAX = 60
@@ -38,7 +38,7 @@ ROUNDS_MAX = 60
 QUIET_ROUNDS = 5
 
 
-class KeysRun(Run[KeysOptions]):
+class LanRun(Run[LanOptions]):
     """The nodes and the LAN of one seed. A directed test may supply the `schedule`."""
 
     EVENTS_MAX = 300_000
@@ -46,13 +46,13 @@ class KeysRun(Run[KeysOptions]):
     def __init__(
         self,
         seed: int,
-        options: KeysOptions,
+        options: LanOptions,
         disk_faults: frozenset[str] = frozenset(),
         schedule: Schedule | None = None,
     ) -> None:
         super().__init__(options)
         self.checker = LanChecker()
-        self.claims = CatchUpChecker(self.checker)
+        self.catch_up_checker = CatchUpChecker(self.checker)
         self.schedule = schedule or draw_schedule(
             options.kind,
             seed,
@@ -63,13 +63,15 @@ class KeysRun(Run[KeysOptions]):
             crashes=options.crashes,
         )
         self.settings = options.settings(self.schedule.end // options.days)
-        self.evening = stream(seed, "evening").randint(options.timeout, self.schedule.end)
+        self.night_start = stream(seed, "evening").randint(options.timeout, self.schedule.end)
         if options.night:
             length = self.settings.stale_after + 2 * options.timeout
-            self.schedule = with_night(self.schedule, self.evening, length)
-        self.power = Power(self.world, stream(seed, "power"), self.schedule, options.timeout, self._start, self._stop)
+            self.schedule = with_night(self.schedule, self.night_start, length)
+        self.uptime = UptimeController(
+            self.world, stream(seed, "power"), self.schedule, options.timeout, self._start, self._stop
+        )
         model = MediumModel(timeout=options.timeout, slow=options.slow, unsure=options.unsure)
-        self.medium = Medium(self.world, stream(seed, "medium"), model, self.power, self._deliver)
+        self.medium = Medium(self.world, stream(seed, "medium"), model, self.uptime, self._deliver)
         self.nodes = [self._make_node(seed, number, disk_faults) for number in range(options.population)]
         self.adversary = Adversary(self, seed)
         self.in_flight = [0] * options.population
@@ -92,18 +94,18 @@ class KeysRun(Run[KeysOptions]):
     def _stop(self, number: int) -> None:
         self.trace.note("stop", number)
         self.nodes[number].stop()
-        self.claims.stopped(number)
+        self.catch_up_checker.stopped(number)
         self.in_flight[number] = 0
 
     def crash(self, node: KeysNode) -> None:
         """Crash a node between two of its effects."""
-        self.power.crash(node.number)
+        self.uptime.crash(node.number)
 
     def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
         """Check a packet and pass it to the medium."""
         target = int(peer[1:])
         self.checker.sent(node, target, packet)
-        self.claims.sent(node, target, packet)
+        self.catch_up_checker.sent(node, target, packet)
         parts = (len(packet.sums), len(packet.described), len(packet.want), len(packet.entries))
         self.trace.note("send", node.number, target, packet.number, packet.stale, *parts)
         self.in_flight[node.number] += 1
@@ -126,11 +128,11 @@ class KeysRun(Run[KeysOptions]):
         """Check writes that have become durable."""
         self.trace.note("commit", node.number, *map(line_of, writes))
         self.checker.committed(self.world.now, node.number, node.name, writes)
-        self.claims.committed(node, writes)
+        self.catch_up_checker.committed(node, writes)
 
     def ticked(self, node: KeysNode) -> None:
         """Check what the node now believes of itself and its peers."""
-        self.claims.check(node)
+        self.catch_up_checker.check(node)
 
     # ---- phases ----
 
@@ -141,9 +143,9 @@ class KeysRun(Run[KeysOptions]):
         self.adversary.begin()
         self.advance_to(self.schedule.end)
         if options.is_theorem:
-            self.checker.check_theorem_1(self.power.runs(), options.window, self.world.now)
+            self.checker.check_theorem_1(self.uptime.runs(), options.window, self.world.now)
         self.adversary.heal()
-        self.power.all_on()
+        self.uptime.all_on()
         self._await_quiescence()
         if options.purges:
             duration = self.settings.purge_after + 3 * self.settings.exchange_interval
@@ -192,7 +194,11 @@ class KeysRun(Run[KeysOptions]):
             status = core.status()
             if status["stale"] or status["former"] or status["removed"] or status["lapsed"]:
                 return [f"{name}: {status}"]
-            if core.catch_up.behind() or core.catch_up.completeness.transfers or self.claims.has_open_offer(number):
+            if (
+                core.catch_up.behind()
+                or core.catch_up.completeness.transfers
+                or self.catch_up_checker.has_open_offer(number)
+            ):
                 return [f"{name} has not caught up, or has an unconfirmed offer: {core.catch_up.status()}"]
             if sorted(core.peers()) != sorted(other for other in self.checker.members.values() if other != name):
                 return [f"the members that {name} knows: {core.peers()}"]
@@ -216,7 +222,7 @@ class KeysRun(Run[KeysOptions]):
         return {
             "updates": len(self.checker.updates),
             "checks": self.checker.checks,
-            "claims": self.claims.checks,
+            "claims": self.catch_up_checker.checks,
             "packets": self.medium.sends,
             "commits": self.checker.commits,
             "purged": sum(self.checker.purged.values()),
@@ -226,16 +232,14 @@ class KeysRun(Run[KeysOptions]):
             "set_aside": notices.count("lan-set-aside"),
             "removed": notices.count("lan-removed"),
             "clock_off": notices.count("lan-clock-off"),
-            "lives": sum(self.power.boots),
+            "lives": sum(self.uptime.boots),
             "events": self.world.events_run,
         }
 
 
-def run_keys(
-    seed: int, disk_faults: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None
-) -> Result:
+def run_lan(seed: int, disk_faults: frozenset[str] = frozenset(), overrides: Mapping[str, Any] | None = None) -> Result:
     """Run and check one seed. Raises ValueError for an unknown option.
 
     `disk_faults` are the names of injected disk faults; see `parse_disk_faults`.
     """
-    return play("lan", seed, KeysRun(seed, draw_keys(seed, overrides), disk_faults))
+    return play("lan", seed, LanRun(seed, draw_lan(seed, overrides), disk_faults))

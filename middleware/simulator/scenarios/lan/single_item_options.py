@@ -42,7 +42,7 @@ class SingleItemOptions(RunOptions):
     """Whether every node starts with a different version of the item."""
 
     @property
-    def passing(self) -> float:
+    def pass_time(self) -> float:
         """K_B of lemma 5: the longest time for one pass over all nodes, in units of Tw."""
         others = self.nodes - 1
         return others + (2 * self.nodes - 1) * others * self.computing / (self.timeout - others * self.computing)
@@ -51,7 +51,7 @@ class SingleItemOptions(RunOptions):
     def bound(self) -> int:
         """Just above the bound k Tw of theorem 1, plus one Tw in which the receiver may be blocked in a send."""
         queue = self.queue_bound(self.nodes) * self.computing
-        return floor((3 * self.passing + 1) * self.timeout + queue + self.storing) + 1
+        return floor((3 * self.pass_time + 1) * self.timeout + queue + self.storing) + 1
 
     @property
     def window(self) -> int:
@@ -64,7 +64,7 @@ class SingleItemOptions(RunOptions):
         return (nodes + 1) * (nodes - 1)
 
     @property
-    def settling(self) -> int:
+    def quiescence_bound(self) -> int:
         """The corrected bound of theorem 2: the rest of a pass, a pass of answers, and the entries queued by then."""
         others = self.nodes - 1
         return 2 * others * self.timeout + (self.nodes + 3) * others * self.computing

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.simulator.engine.lan_medium import Medium, MediumModel
-from roamcast.middleware.simulator.engine.lan_schedule import Power, Schedule, draw_schedule, earliest_paths
+from roamcast.middleware.simulator.engine.lan_schedule import Schedule, UptimeController, draw_schedule, earliest_paths
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.reference.single_item import (
@@ -109,9 +109,11 @@ class SingleItemRun(Run[SingleItemOptions]):
             days=options.days,
             crashes=options.crashes,
         )
-        self.power = Power(self.world, stream(seed, "power"), self.schedule, options.timeout, self._start, self._stop)
+        self.uptime = UptimeController(
+            self.world, stream(seed, "power"), self.schedule, options.timeout, self._start, self._stop
+        )
         model = MediumModel(timeout=options.timeout, slow=options.slow, unsure=options.unsure)
-        self.medium = Medium(self.world, stream(seed, "medium"), model, self.power, self._deliver)
+        self.medium = Medium(self.world, stream(seed, "medium"), model, self.uptime, self._deliver)
         rng = stream(seed, "updates")
         for count in range(options.updates):
             time = rng.randint(0, self.schedule.end * 2 // 3)
@@ -158,7 +160,7 @@ class SingleItemRun(Run[SingleItemOptions]):
         if step is None or core is None:
             return
         if self._rng.random() < self._crash_per_step:
-            self.power.crash(node.number)
+            self.uptime.crash(node.number)
             return
         match step:
             case Dequeued():
@@ -184,7 +186,7 @@ class SingleItemRun(Run[SingleItemOptions]):
         """Check corollary 4, unless the pass that follows the last update may still be in progress."""
         self.longest = max(self.longest, length)
         limit = self.options.queue_bound(self.options.nodes)
-        if self.world.now > self._made + (self.options.passing + 1) * self.options.timeout and length > limit:
+        if self.world.now > self._made + (self.options.pass_time + 1) * self.options.timeout and length > limit:
             raise Violation("queue", [f"node {node.number} has {length} entries at {self.world.now} us, over {limit}"])
 
     # ---- phases and checks ----
@@ -194,9 +196,9 @@ class SingleItemRun(Run[SingleItemOptions]):
         self.commits = {node.stored[0][1]: 0 for node in self.nodes}
         self.advance_to(self.schedule.end)
         self._crash_per_step = 0.0
-        self.power.all_on()
+        self.uptime.all_on()
         options = self.options
-        self.advance_to(self.world.now + options.timeout + options.bound + options.settling)
+        self.advance_to(self.world.now + options.timeout + options.bound + options.quiescence_bound)
         self._check_theorem_1()
         self._check_quiescence()
 
@@ -207,7 +209,7 @@ class SingleItemRun(Run[SingleItemOptions]):
     def _check_theorem_1(self) -> None:
         """Check theorem 1 for paths from each update's origin, then from every node that actually had the update."""
         made = sorted(set(self.commits.values()))
-        runs = self.power.runs()
+        runs = self.uptime.runs()
         for time, following in zip(made, [*made[1:], self.world.now], strict=True):
             newest = max((mes for mes, since in self.commits.items() if since <= time), key=_age)
             had = {
@@ -241,10 +243,12 @@ class SingleItemRun(Run[SingleItemOptions]):
             raise Violation("unequal", [f"node {node.number} has {node.stored[-1][1]}" for node in self.nodes])
         if any(node.core is None or node.core.busy for node in self.nodes):
             raise Violation("no quiescence", [f"a node is down or busy at {self.world.now} us"])
-        begin = max(self.power.last_start, *(since for since, _ in stored))
+        begin = max(self.uptime.last_start, *(since for since, _ in stored))
         self.settled = max(0, self._idle_since - begin)
-        if self.settled > self.options.settling:
-            raise Violation("no quiescence", [f"{self.settled} us after all were equal, over {self.options.settling}"])
+        if self.settled > self.options.quiescence_bound:
+            raise Violation(
+                "no quiescence", [f"{self.settled} us after all were equal, over {self.options.quiescence_bound}"]
+            )
 
 
 def run_single_item(seed: int, overrides: Mapping[str, Any] | None = None) -> SingleItemResult:

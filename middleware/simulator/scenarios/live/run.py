@@ -146,10 +146,10 @@ class LiveRun(Run[LiveOptions]):
             self.world.at(time, self._send_random, self.nodes[rng.choice(slots)])
         self._plan()
         self.advance_to(1 << 50)
-        for slot, place in self.checker.places.items():
-            if place.waiting or self.nodes[slot].core.waiting:
+        for slot, station in self.checker.stations.items():
+            if station.waiting or self.nodes[slot].core.waiting:
                 raise Violation(
-                    "held past deadline", [f"station {slot} still holds {sorted(place.waiting)} at the end"]
+                    "held past deadline", [f"station {slot} still holds {sorted(station.waiting)} at the end"]
                 )
 
     def counts(self) -> dict[str, int]:

@@ -29,7 +29,7 @@ from roamcast.middleware.simulator.nodes.slow_link_host import RacingHost
 from roamcast.middleware.simulator.nodes.station import StationNode
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
 from roamcast.middleware.simulator.scenarios.networks.options import NetworkOptions, draw_networks
-from roamcast.middleware.simulator.scenarios.networks.silence import needless, token_timeout
+from roamcast.middleware.simulator.scenarios.networks.silence import token_timeout, why_unjustified
 from roamcast.middleware.simulator.scenarios.runner import Run, play
 
 SLOTS = (1, 2, 3)
@@ -257,7 +257,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         silences = self.phone.silences
         if not self.options.failover or not silences:
             raise Violation("working link dropped", [situation])
-        if (reason := needless(silences[0], self.options, self.radio)) is not None:
+        if (reason := why_unjustified(silences[0], self.options, self.radio)) is not None:
             raise Violation("working link dropped", [situation, reason])
         self._reconnects += 1
         self._expect_attached()

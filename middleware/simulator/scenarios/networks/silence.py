@@ -27,7 +27,7 @@ def line_time(size: int, rate: int) -> int:
     return 8 * (FRAMING_BYTES + size) * SECOND // rate
 
 
-def needless(silence: Silence, link: LinkShape, radio: ShapedRadio) -> str | None:
+def why_unjustified(silence: Silence, link: LinkShape, radio: ShapedRadio) -> str | None:
     """Return why `silence` does not justify the reconnect that ended it, or None if it does."""
     length = silence.until - silence.since
     if radio.working_time(silence.until) - radio.working_time(silence.since) == length:

@@ -16,9 +16,9 @@ from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.scenarios.runner import Draw, require_one_of
 
 SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover", "ttl", "revocations")
-FLAVOURS = ("mixed", "mixed", "mixed", "few", "few", "group")
+BASE_SCENARIOS = ("mixed", "mixed", "mixed", "few", "few", "group")
 """The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
-FAILOVER_FLAVOURS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
+FAILOVER_BASE_SCENARIOS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
 """The scenarios to which `failover` adds resume tokens and an outage. One is drawn for each seed."""
 OUTAGES = ("kill", "freeze", "cut", "stop")
 
@@ -283,8 +283,8 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     lifetimes = _draw_lifetimes(source) if scenario == "ttl" else {"expiring": 0.0}
     revocations = {"revocations_count": source.choice("revocations", 1, 2, 4)} if scenario == "revocations" else {}
     scenario = "topics" if revocations else scenario
-    scenario = source.choice("failover flavour", *FAILOVER_FLAVOURS) if is_failover else scenario
-    flavour = source.choice("flavour", *FLAVOURS) if scenario in ("topics", "mixed-live") else scenario
+    scenario = source.choice("failover flavour", *FAILOVER_BASE_SCENARIOS) if is_failover else scenario
+    flavour = source.choice("flavour", *BASE_SCENARIOS) if scenario in ("topics", "mixed-live") else scenario
     flavour = "group" if scenario == "composite" else flavour
     drawn = (
         _draw(flavour, source)

@@ -41,7 +41,7 @@ class UnicastRun(Run[UnicastOptions]):
         self.checker = MailChecker()
         self.nodes: dict[int, MailNode] = {}
         self.frames = 0
-        self._under_way = 0
+        self._in_flight = 0
         self._seed = seed
         self._disk_faults = disk_faults
         self._rules = rules or Rules()
@@ -82,11 +82,11 @@ class UnicastRun(Run[UnicastOptions]):
             return
         for _ in range(1 + (not self._healed and rng.random() < options.repeat)):
             most = 10 * options.delay if rng.random() < options.slow else options.delay
-            self._under_way += 1
+            self._in_flight += 1
             self.world.after(rng.randint(options.delay // 10, most), self._arrive, source, target, frame)
 
     def _arrive(self, source: int, target: int, frame: MailFrame) -> None:
-        self._under_way -= 1
+        self._in_flight -= 1
         if source not in self.checker.closed and target not in self.checker.closed:
             self.nodes[target].act(MailStation.receive, source, frame)
 
@@ -105,7 +105,7 @@ class UnicastRun(Run[UnicastOptions]):
 
     # ---- traffic ----
 
-    def _occasion(self) -> None:
+    def _send_event(self) -> None:
         """Let a random station send, if it is up."""
         options = self.options
         rng = self._traffic
@@ -140,7 +140,7 @@ class UnicastRun(Run[UnicastOptions]):
             node.start()
         rng = stream(self._seed, "occasions")
         for _ in range(options.messages):
-            self.world.at(rng.randint(0, options.duration), self._occasion)
+            self.world.at(rng.randint(0, options.duration), self._send_event)
         self.adversary.begin()
         self.advance_to(options.duration)
         self._healed = True
@@ -174,7 +174,7 @@ class UnicastRun(Run[UnicastOptions]):
                 return [f"station {node.slot} is down"]
             if image.held or image.inbox or any(image.outgoing.values()) or core.next_deadline() is not None:
                 return [f"station {node.slot}: {core.status()}"]
-        return self.adversary.left() or [f"{self._under_way} frames are in flight"] * bool(self._under_way)
+        return self.adversary.left() or [f"{self._in_flight} frames are in flight"] * bool(self._in_flight)
 
     def counts(self) -> dict[str, int]:
         """Return the activity counters."""

@@ -63,7 +63,7 @@ def body(holder) -> bytes:
     return decode_item(holder.item).body
 
 
-def test_one_frame_for_all_at_the_front(crowd):
+def test_one_frame_for_all_hosts_that_are_up_to_date(crowd):
     """This holds for any number of messages and hosts."""
     net, *_, w = crowd()
     others = [net.enrol(f"x{i}") for i in range(50)]
@@ -89,7 +89,7 @@ def test_a_direct_message_beside_a_broadcast(crowd):
     assert [sorted(names) for names, *_ in write(w, b"3")] == [sorted("abcw")]
 
 
-def test_the_front_passes_a_direct_message_at_the_end_of_the_tick(crowd):
+def test_the_shared_frame_passes_a_direct_message_at_the_end_of_the_tick(crowd):
     """A shared frame extends to the last position of its tick, direct messages included."""
     _, _, _, _, w = crowd()
     (shared, own) = write(w, b"1", (b"mail", "a"))
@@ -118,7 +118,7 @@ def test_hosts_without_pending_entries_get_no_frame(crowd):
     assert b.got == [b"3"]
 
 
-def test_the_only_empty_advance_is_to_the_front(crowd):
+def test_the_only_empty_advance_is_to_the_last_broadcast(crowd):
     net, a, _, _, w = crowd()
     write(w, b"1")
     a.ack()
@@ -181,7 +181,7 @@ def test_a_partial_acknowledgement_opens_as_much(crowd):
     assert a.got == [b"0", b"1", b"2"]
 
 
-def test_a_host_that_does_not_acknowledge_leaves_the_front(crowd):
+def test_a_host_that_does_not_acknowledge_stops_sharing_frames(crowd):
     """The check runs once per quarter of a window. Other hosts are not slowed, and the host returns once caught up."""
     _, a, b, c, w = crowd(window_entries=4)
     for i in range(20):

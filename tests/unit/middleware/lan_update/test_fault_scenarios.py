@@ -15,21 +15,21 @@ from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.simulator.engine.lan_schedule import Schedule
 from roamcast.middleware.simulator.nodes.lan import copy_image
-from roamcast.middleware.simulator.scenarios.lan.options import draw_keys
-from roamcast.middleware.simulator.scenarios.lan.run import KeysRun
+from roamcast.middleware.simulator.scenarios.lan.options import draw_lan
+from roamcast.middleware.simulator.scenarios.lan.run import LanRun
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_an_update_crosses_two_relays_with_minimal_overlaps(seed):
     wanted = {"nodes": 4, "keys": 1, "slow": True, "updates": 0, "crashes": 0, "crash_per_effect": 0.0}
-    options = draw_keys(seed, {"story": "plain", **wanted})
+    options = draw_lan(seed, {"story": "plain", **wanted})
     w = options.window
     runs = (((0, w + 1),), ((0, 2 * w + 2),), ((w + 1, 3 * w + 3),), ((2 * w + 2, 4 * w),))
-    run = KeysRun(seed, options, schedule=Schedule("chain", runs, 4 * w))
+    run = LanRun(seed, options, schedule=Schedule("chain", runs, 4 * w))
     run.set_up()
     run.world.at(0, run.adversary.put, run.nodes[0], "k0", b"1")
     run.advance_to(4 * w)
-    run.checker.check_theorem_1(run.power.runs(), w, 4 * w)
+    run.checker.check_theorem_1(run.uptime.runs(), w, 4 * w)
     assert run.checker.checks == 3, "one for each other node"
     assert run.checker.has(3)["k0"].value == b"1"
 
