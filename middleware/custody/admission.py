@@ -1,5 +1,7 @@
 """Admission: from a host's HELLO to its session (docs/internals/custody.md, docs/internals/failover.md).
 
+This is the new station's side of a handoff. `custody.handoff` follows a whole handoff through the code.
+
 A HELLO starts an *attempt*, identified by an epoch that the host increments. It also names the host's last session:
 station, epoch and cursor. An attempt takes three steps:
 
@@ -216,6 +218,7 @@ class Admission:
             self._stale(attempt, epoch)
 
     def _stale(self, attempt: Attempt, highest: int) -> None:
+        """Cancel an attempt, because the host has made one with the epoch `highest`, and tell the host."""
         station = self.station
         self.cancel(attempt)
         name = station.name_of(attempt.host_id[0])
@@ -274,6 +277,7 @@ class Admission:
                 self.station.refuse(attempt.channel, "bad-claim", text)
 
     def _state(self, attempt: Attempt, frame: State) -> None:
+        """Check the former station's STATE, store it in the attempt, and try to admit the host."""
         station = self.station
         stored = station.table.origins[station.own].stored
         if (known := entry(merged(frame.base, frame.past), station.own)) > stored:
@@ -399,6 +403,7 @@ class Admission:
         return self.attempts.get(attempt.host_id) is attempt
 
     def _run_timer(self, attempt: Attempt) -> None:
+        """Fail over or repeat the request if that is due, and keep the waiting host informed."""
         station = self.station
         if station.has_left(attempt.host_id[0]):
             self.cancel(attempt)

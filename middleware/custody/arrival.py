@@ -215,6 +215,7 @@ class Arrival:
         return update._replace(ended=tuple(ends.values()))
 
     def _open(self, attempt: Attempt, start: _Start, order: int, *, is_ordered: bool) -> None:
+        """Find or create the host's record, give it the spool, and open the session."""
         station = self.station
         hello = attempt.hello
         is_local = attempt.former == station.own

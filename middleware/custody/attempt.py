@@ -27,6 +27,7 @@ class Attempt:
     host_id: HostId
     hello: Hello
     channel: Channel
+    """The connection on which the HELLO has arrived."""
     former: int
     """The slot of the station that is asked for the host's position, or `LOST`."""
     since: int

@@ -1,15 +1,61 @@
-"""Handoff, at the former station: close the host's session and report its position (docs/internals/custody.md).
+"""Handoff: how a host continues at another station without losing, repeating or reordering messages.
 
-The protocol is the handoff of Ohori et al., without its ACCEPT, because every station keeps the host's backlog:
+This module is the former station's side of the protocol, and `custody.admission` is the new station's. The text below
+follows one handoff through both, for a host H that moves from station A to station B.
 
-    new station                     former station
-    HANDOFF_REQ  ---------------->  the session is closed; the host's cursor becomes a vector
-    wait for `past`  <------------  STATE, and a SPOOL_PART for each part of the spool
-    WELCOME to the host
+**The problem.** Every station stores every message, so no backlog has to move with H. But B must learn where H has
+stopped. H knows that only as a *position*, an index in A's log. The position means nothing to B, because each station
+puts concurrent messages into its log in an order of its own. So A translates the position into a *vector*, which
+counts the messages by the station at which they originated and has the same meaning everywhere.
 
-Nothing is handed over, so the request can be repeated, also by another station, and gets the same answer. The record
-is deleted when a PROGRESS entry shows that the host has confirmed a later session. `custody.admission` is the new
-station's side.
+    position    1    2    3
+    A's log     a1   b1   a2      a1 and a2 originated at A, and b1 at B
+    B's log     b1   a1           a2 is still on its way to B
+
+Here, H has acknowledged position 1. A translates that into the vector (A: 1, B: 0), so B will skip a1, and send b1 and
+a2. To make this translation, A keeps a *custody record* of H (`state.record`), which outlives H's connection.
+
+**The steps.** H numbers its attempts to attach. That number, the *epoch*, also identifies the resulting session.
+
+    H                       B (new station)             A (former station)
+    |-- 1. HELLO ---------->|                           |
+    |                       |-- HANDOFF_REQ ----------->| 2. close the session
+    |                       |<-- STATE (base, past) ----|
+    |                       | 3. deliver `past`         |
+    |<-- 4. WELCOME, MSG ---|                           |
+    |-- 5. ACK ------------>|                           |
+    |                       |-- PROGRESS entry -------->| 6. delete the record
+
+1. H's HELLO has a new epoch, and names the station, epoch and position (`cursor`) of its last session. At B,
+   `Admission.hello` starts an `Attempt`, and `Admission._request` sends HANDOFF_REQ to A.
+2. At A, `Handoff.answer` finds H's record and ends the old session. `Handoff._close` translates the position and saves
+   the record. `Handoff._state` then answers with two vectors: `base` covers what H need not receive again, and `past`
+   covers everything that H may have received or sent at A.
+3. At B, `Admission._state` stores the answer, and `Admission._proceed` waits until B's log has all of `past`. In the
+   example, B waits for a2. Whatever H sends at B is then ordered after everything that H has seen.
+4. `Arrival.admit` decides where H's stream starts, normally at `base`. `Sessions.open` saves a new record and sends
+   WELCOME. `delivery.downlink` then sends H the messages that are addressed to it and that `base` does not cover.
+5. H's first frame shows that WELCOME has arrived (`Sessions.confirm`). `ProgressPublisher.run_timers` publishes the
+   new session in a PROGRESS entry, which reaches all stations through the log like any message.
+6. When A delivers that entry, `ControlEntries._apply_to_records` deletes the old record.
+
+Frames reach these methods through `receive_host` and `receive_peer` of `station.core.StationCore`. No method sends or
+writes anything itself. It appends effects to a list, and the driver commits each write before it sends a later frame.
+
+**When something fails.** A gives nothing away before step 6, so every earlier step can be repeated.
+
+- If HANDOFF_REQ or STATE is lost, or A crashes, B repeats the request (`Admission._run_timer`) and sends H a WAIT.
+- If WELCOME is lost, or B crashes before it, H tries again with a higher epoch, at any station. It still names its
+  session at A, and A answers again. A request with an older epoch gets HANDOFF_NACK.
+- If A stays down, H waits. With failover, H instead carries the vectors itself in a *resume token*, and B admits it
+  when `Attempt.failover_at` has passed (docs/internals/failover.md).
+- If A is lost for good, H reports its own progress (`custody.recovery`).
+
+**Special cases**, which a first reading can skip. If H reconnects to A, A takes both roles and sends itself no frames.
+A device's first HELLO names no session, and goes to `Handoff._new_incarnation`. For a host without a resume token,
+STATE may be followed by a *spool* of messages that B must repeat in A's order (`custody.replay`).
+
+The protocol is the handoff of Ohori et al. without its ACCEPT. docs/internals/custody.md lists the differences.
 """
 
 from __future__ import annotations
@@ -146,6 +192,7 @@ class Handoff:
         station.save(record, *writes)
 
     def _state(self, asker: int, request: HandoffReq, record: Record | None, order: int = 0) -> State:
+        """Return the STATE for a closed record. Without a record, it has no position, but may have a join `order`."""
         station = self.station
         is_local = asker == station.own
         # This station knows its own undelivered entries, so a local attempt waits only for the one that binds the host.
