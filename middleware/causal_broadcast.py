@@ -41,6 +41,8 @@ class CausalDelivery:
         self.view = view
         self.table = table
         self.sent = table.vector("delivered")
+        # An own entry from store format 4 may still wait for its host's past, which DELIV does not cover yet. The next
+        # entry follows that one, so its timestamp must cover the same past.
         for row in table.origins[own].rows:
             for slot, value in row.stamp:
                 self.sent[slot] = max(self.sent[slot], value)
@@ -99,6 +101,9 @@ class CausalDelivery:
         while ready:
             slot = ready.pop()
             stream = self.table.origins[slot]
+            # An own entry waits for its second copy. Suppose that a host received it earlier, and this station then
+            # failed. The host's resume token would cover an entry that no other station has, so none of them could
+            # admit the host.
             while (row := stream.get(stream.delivered + 1)) is not None and (slot != self.own or row.n <= copied):
                 if (blocker := self._blocker(row)) is not None:
                     waiting = self._waiting.setdefault(blocker, [])
@@ -115,6 +120,9 @@ class CausalDelivery:
         """Return the first missing predecessor of `row`, ignoring those beyond the cut of a removed station."""
         for slot, n in row.stamp:
             delivered = self.table.origins[slot].delivered
+            # Suppose that m1 from station A has reached only B, that m2 from B follows m1, and that both stations are
+            # lost. m2 has arrived here, but no station has m1. Without the cut, m2 and all its successors would wait
+            # for ever.
             if delivered < n and delivered < (needed := self.view.cut_of(slot, n)):
                 return slot, needed
         return None

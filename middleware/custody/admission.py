@@ -109,6 +109,10 @@ class Admission:
             station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
             is_down = not station.fifo.is_live(former, now)
             if may_fail_over(station, frame):
+                # A former station that is up is awaited even if the token would suffice. Suppose that host H sends m at
+                # A, and moves here before A has confirmed it. Admitted at once, H would resend m, which would then have
+                # two log entries after an ordinary move. A's answer makes this station wait for the first entry
+                # instead.
                 timeout = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
                 attempt.failover_at = now if is_down else now + timeout
             elif is_down:
@@ -326,6 +330,9 @@ class Admission:
     def _past(self, attempt: Attempt) -> Vector:
         """Return the entries that must be delivered before the host is admitted."""
         station = self.station
+        # Suppose that host H receives a question at A and queues a reply. Then A fails, and H attaches here, where the
+        # question has not arrived. No STATE names the question, so only the token does. Without this wait, a host here
+        # would receive the reply before the question.
         past = merged(attempt.extra_past, _token_past(attempt.hello))
         if attempt.state is not None:
             past = merged(past, merged(attempt.state.past, attempt.state.base))
@@ -411,7 +418,9 @@ class Admission:
             return
         if not attempt.is_failover and attempt.failover_at is not None and attempt.failover_at <= station.now:
             attempt.is_failover = True
-            attempt.state = None  # the entries that it names may exist only at the former station
+            # Suppose that the former station has answered with a `past` that covers an entry which no peer has yet, and
+            # has then frozen. If that answer still counted, the host would wait for as long as the station is frozen.
+            attempt.state = None
             self._proceed(attempt)
         elif not attempt.is_answered and attempt.retry_at <= station.now:
             attempt.retry_delay = min(2 * attempt.retry_delay, station.settings.handoff_retry_max)
@@ -433,7 +442,9 @@ class Admission:
             reason = "fetching the backlog from the former station" if attempt.state else "former station"
         remaining = 0
         if may_fail_over(station, attempt.hello):
-            # Another station may already have the entries that this one lacks.
+            # Suppose that the host's former station has failed, and that its last entry has reached a third station but
+            # not this one. A WAIT without a limit would keep the host here, although the third station could admit it.
+            # With too short a limit, the host would leave before this station has given up on the former one.
             remaining = max(0, (attempt.failover_at or 0) - station.now) + station.settings.failover_timeout
         blocker = 0 if attempt.former == station.own else attempt.former
         station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))

@@ -70,8 +70,14 @@ class Arrival:
             self.reset(attempt)
             return Outcome.ANSWERED
         delivered = station.registry.delivered.get(attempt.host_id, 0)
+        # With two copies, a UACK can precede the commit that delivers its entry. Suppose that this station confirms a
+        # host's message 7 that way and crashes. After the restart, the entry is stored but not delivered. A WELCOME
+        # would then confirm only message 6, although the host has already removed 7 from its outbox.
         if delivered < min(attempt.hello.first_unacked - 1, station.registry.accepted(attempt.host_id)):
-            return Outcome.WAITING  # a crash has followed a UACK, and WELCOME must not confirm less than that did
+            return Outcome.WAITING
+        # Suppose that station A confirms a host's message 1, whose second copy is at C, and then fails. The host
+        # attaches here, where message 1 has not arrived. It will never resend that message, so this station could not
+        # accept message 2. The host must wait until message 1 has been fetched from C.
         if attempt.is_failover and (
             delivered < attempt.hello.first_unacked - 1 or (is_new and not self._may_join(attempt))
         ):
@@ -181,6 +187,9 @@ class Arrival:
 
     def _has_expired(self, state: HostState, base: Vector) -> bool:
         """Return whether the host has expired, now or since it was at `base`."""
+        # Suppose that an expired host returns at station B, which publishes the return, and that B's WELCOME is lost.
+        # At its next attempt, the host does not count as expired, but has not been told of the gap either. So the gap
+        # is reported until the host's position covers the entry that announced the expiry.
         slot, n = state.gap_entry
         return state.has_expired or n > max(entry(base, slot), entry(state.floor, slot))
 
@@ -256,6 +265,9 @@ class Arrival:
         station = self.station
         name = station.name_of(attempt.host_id[0])
         if attempt.state is None:
+            # Without STATE, this station does not know the host's live messages. Suppose that the host has sent x at
+            # its former station, which has failed since, and that x is delayed. If the host could send y here at once,
+            # y would not name x as a predecessor, and a recipient could get y before x.
             self.sessions.live.pause()
             if attempt.is_failover:
                 station.notice("info", "failover", host=name, epoch=attempt.hello.epoch, former=attempt.former)

@@ -66,6 +66,9 @@ class Expiry:
         self._known = tuple(fifo.known) if all_live else None
         for host in self.scan.visit(station.registry.states, grown):
             state = station.registry.states[host]
+            # Suppose that this station is frozen for longer than `away_max`, while one of its hosts attaches elsewhere.
+            # When it continues, old heartbeats in its sockets make all peers look live and up to date. Without the
+            # check for a freeze, it would expire that host before it had read the entry about the new session.
             cause = self._cause(state, is_informed and not station.was_frozen_since(previous_at))
             if cause is not None and station.may_write:
                 self.expire(state, cause)

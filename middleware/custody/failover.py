@@ -102,6 +102,8 @@ class Failover:
             return True
         stored = station.table.origins[station.own].stored
         live = [peer for peer in fifo.place.near if fifo.is_live(peer, station.now)]
+        # The hosts that were sent away name this station in their next HELLO. If it exited before it had answered for
+        # them, a planned restart would turn their ordinary handoffs into failovers.
         if live and station.now < self._answer_until and any(record.moved_to is None for record in self._sent_away):
             return False
         return all(fifo.copies_at.get(peer, 0) >= stored for peer in live)
@@ -154,6 +156,8 @@ class Failover:
         self._copied = copied
         if not self._is_on or fifo.copies < 2:
             return False
+        # Hearing the peers is not enough. Suppose that their frames arrive here, but this station's entries reach none
+        # of them. No entry then gets its second copy, so the hosts here get no receipts although every peer looks live.
         heard_at = max(self._started_at, *(fifo.last_heard.get(peer, 0) for peer in fifo.peers))
         timeout = station.settings.isolation_timeout + max(map(fifo.timing.allowance, fifo.peers))
         # A new entry queues behind the ones in transit, so a slow link gets twice the time to confirm it.

@@ -139,6 +139,9 @@ class Handoff:
         if request.epoch > highest + EPOCH_LEAP_MAX or host_id[1] == 0:
             station.out.append(Reject(asker, "bad-epoch", f"HANDOFF_REQ names attempt {request.epoch}"))
             return HandoffNack(host_id, request.epoch, "bad-claim")
+        # Suppose that host H leaves this station, tries station B with epoch 2, gives up, and attaches at C with epoch
+        # 3. B's request is delayed until after C's. Without this check, B would open a session that H has abandoned,
+        # and the record would name the wrong station as H's next one.
         if request.epoch <= highest and not is_repeated:
             return HandoffNack(host_id, request.epoch, "stale", highest)
         if not request.last_epoch and station.bound_order(host_id) is None:
@@ -147,6 +150,9 @@ class Handoff:
             if asker != station.own:
                 station.out.append(Reject(asker, "bad-claim", f"HANDOFF_REQ claims position {request.cursor}"))
             return HandoffNack(host_id, request.epoch, fault)
+        # Suppose that a message of host H is still on its way here when H moves. H resends it at the new station. If
+        # the old session stayed open, this station would accept the late copy after STATE has left. The new station
+        # would not wait for that entry, and would accept the same message again.
         for other in station.stays(host_id):
             self.sessions.end(other)
         if record is None:
@@ -177,6 +183,9 @@ class Handoff:
         station = self.station
         stream = record.stream
         cursor = stream.base_cursor
+        # A cursor counts only in the session that the request names. Suppose that host H has acknowledged position 5 in
+        # one session, and misses the WELCOME of the next, which has a spool at the positions -2 and -1. H's next HELLO
+        # still has the cursor 5. Applied to the newer session, it would acknowledge the spool, which H never received.
         if request.last_epoch == record.session_epoch:
             self.sessions.confirm(record)
             cursor = request.cursor - stream.shift
@@ -189,6 +198,8 @@ class Handoff:
             if not request.has_token and needs_replay(station, record):
                 writes += spool_in_flight(station, record)
         record.move_to(asker, request.epoch, station.now, station.wall)
+        # This write precedes STATE. Otherwise a crash after STATE would erase the epoch of this request, and the
+        # restarted station would answer a delayed request of an older attempt.
         station.save(record, *writes)
 
     def _state(self, asker: int, request: HandoffReq, record: Record | None, order: int = 0) -> State:
@@ -213,6 +224,9 @@ class Handoff:
             )
         gap = record.gap or (record.legacy is not None and record.legacy.expired)
         parts = 0 if is_local or request.has_token else len(self._parts(record))
+        # Suppose that host H receives a question here and moves to station B, which the question has not reached yet.
+        # If B admitted H at once, H's reply would get a timestamp that does not cover the question, and other hosts
+        # could receive the reply first. B therefore waits until it has delivered `past`.
         base, past = record.stream.base, merged(past, record.stream.past)
         return State(
             host_id=request.host_id,
@@ -249,6 +263,9 @@ class Handoff:
             if is_first and enrolment is not None and not enrolment.highest_epoch:
                 enrolment.note_attempt(request.epoch)
                 station.save(enrolment)
+            # Suppose that a device joins at a station whose clock is ten minutes ahead, and that its replacement joins
+            # at another station two seconds later. By those stations' clocks, the replaced device would keep the name.
+            # Both get their orders here instead, from one clock.
             return self._state(asker, request, None, self.sessions.next_join_order())
         if not station.may_write or (enrolment is not None and not self._migration.is_published(enrolment)):
             return None

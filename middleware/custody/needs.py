@@ -116,6 +116,9 @@ class RetentionLimits:
 
         Yield the number of hosts visited in each step.
         """
+        # Suppose that a broadcast was resent and has two entries. One absent host has acknowledged it under the first
+        # id, and another under the second. The minimum of their floors covers neither id, so without this check the
+        # message would be kept although both hosts have it.
         station = self._station
         duplicates = station.duplicates
         if audience < EVERYBODY or row.n > entry(self._settled, row.slot) or not duplicates.has_alias(row):

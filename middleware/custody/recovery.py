@@ -19,6 +19,8 @@ CLAIMED_NUMBER_MAX = 1 << 62
 
 def past_of_lost_stations(station: StationState) -> Vector:
     """Return a vector that covers everything that the hosts of all lost stations may have sent or received."""
+    # Suppose that a host has received x from station C at a station that is then lost, and that it attaches here before
+    # x has arrived. No STATE can name x. If the host were admitted at once, its next message could overtake x.
     past: Vector = ()
     for ending in station.view.final.values():
         if not ending.successor:

@@ -15,8 +15,14 @@ from roamcast.middleware.state.stream import PendingEntry, pending_entries, subs
 
 def needs_replay(station: StationState, record: Record) -> bool:
     """Return whether another station could order or name the host's unacknowledged messages differently."""
+    # Suppose that a resent message has two entries, and that this station has passed on the first and station B the
+    # second. A host receives it here, and moves to B without acknowledging it. B would send it under the other id, so
+    # the agent would not recognize it, and the application would get it twice.
     if station.settings.failover or station.duplicates:
         return True
+    # Suppose that this station has ordered a topic message before the host's SUB, and so has skipped it. The host moves
+    # before it has acknowledged the SUB. A station with the opposite order would then send the message, perhaps after
+    # the host has received a reply to it.
     return record.host_id in station.registry.entered or bool(subscriptions(station, record)[1])
 
 
@@ -27,6 +33,8 @@ def spool_in_flight(station: StationState, record: Record) -> list[Write]:
     Return the writes, which the caller persists atomically with the record.
     """
     settings = station.settings
+    # Earlier sessions count too. Suppose that a host receives m without acknowledging it, reconnects here, and moves on
+    # before the new session has sent anything. Its application still has m, so m belongs in the spool.
     end = min(record.stream.highest_sent, station.table.last_position)
     room = 2 * settings.window_bytes + settings.message_bytes_max
     entries: list[PendingEntry] = []

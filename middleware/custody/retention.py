@@ -170,12 +170,17 @@ class Retention:
         writes: list[Write] = [*station.retained.dropping(evicted), *self._save_numbers(senders)]
         if archived:
             writes.append(station.queues.append(archived))
+        # The copy to the backlog and the deletion are one write. A crash between a deletion and a later copy would lose
+        # the messages that absent hosts still need.
         station.persist(*writes, *(DropRows(slot, n) for slot, n in floors))
         station.next_tick.append(partial(self._drop, floors))  # until the commit, the backlog lacks these entries
         return True
 
     def _save_numbers(self, senders: dict[HostId, None]) -> Iterator[Write]:
         """Save the sequence numbers of entries that leave the table, so that a later duplicate is still recognized."""
+        # Suppose that station A stores a host's message m and fails before any peer has it. The host resends m here,
+        # and the recipient acknowledges it, so its entry is deleted. Then this station restarts, and A returns with its
+        # own entry. Without the saved number, that entry would look new, and the recipient would get m twice.
         registry = self.station.registry
         for host, incarnation in senders:
             state = registry.states.get(host)

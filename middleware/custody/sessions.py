@@ -111,6 +111,8 @@ class Sessions:
         ended = self._ended(record, hello)
         if not record.join:
             self._log_session(record, hello, opening.is_failover)
+        # This write precedes WELCOME. Otherwise, after a crash, the host would name a session of which no station has a
+        # record. It would be answered with RESET, and its application would be told that its state is lost.
         station.save(record, *writes)
         features = session.features
         if features.options:
@@ -263,6 +265,9 @@ class Sessions:
                 Kind.JOIN, *record.host_id, PutRecord(record.image()), number=order, sender_cursor=cursor, body=body
             )
         else:
+            # Suppose that a host moves here and confirms its session, that this station crashes before it has published
+            # that, and that the host does not return. Only this write lets the restarted station publish the session.
+            # Without it, the former station would keep its record.
             station.save(record)
             self._publish_still_running(record)
         if self._is_loss_unpublished(record) and station.may_write:  # otherwise another station repeats the gap

@@ -233,6 +233,9 @@ class Uplink:
     def _is_safe(self, row: Row) -> bool:
         """Return whether the receipt for an entry that has just been delivered holds even if this tick is lost."""
         station = self.station
+        # A peer's entry does not qualify. Suppose that the host has sent the message at a station that has failed
+        # since, and that its entry arrives here late. The second copy is then the one that this very tick has yet to
+        # commit.
         return row.slot == station.own and row.kind not in SUBSCRIPTION_KINDS and station.fifo.has_two_copies(row.n)
 
     def _schedule_uack(self, session: HostSession) -> None:
@@ -437,6 +440,9 @@ class Uplink:
 
     def _timestamp(self, frame: TopicData) -> int:
         """Return the agent's timestamp, or 0 if it has none or it lies too far in the future."""
+        # Suppose that a host publishes the retained message v1 at a station that is frozen. It resends v1 elsewhere,
+        # and then publishes v2. If stations set the timestamps, the frozen one would give its late copy of v1 the
+        # highest, and v1 would replace v2. The agent's timestamp is the same in both copies.
         station = self.station
         limit = max(station.wall + TIMESTAMP_LEAD, station.hlc + TIMESTAMP_STEP)
         if frame.timestamp > limit:  # the agent may have followed the clock of its former station
@@ -497,6 +503,8 @@ class Uplink:
 
     def _leave(self, session: HostSession) -> None:
         """End the host's membership: delete its record atomically with the LEAVE entry, then send LEFT."""
+        # Suppose that a host sends a message to a name that this station does not know yet, and then leaves. The
+        # message waits until the station has caught up. If the LEAVE overtook it, it would never be delivered.
         if self.backpressure.blocked_reason() is not None or session.wait_sent_at:
             self.backpressure.send_wait(session.channel)
             return

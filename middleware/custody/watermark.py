@@ -40,6 +40,9 @@ class Watermark:
                 self._unannounced = (station.vector(), station.table.origins[station.own].stored)
                 self._wants_newer = False
             vector, last_own = self._unannounced
+            # Suppose that a host subscribes here, and that a concurrent message m from station B is ordered after its
+            # SUB. The SUB is delayed on its way to B. If this station announced now, B would settle m, find no
+            # subscriber, and delete it. Should this station then fail, the host would continue at B and never get m.
             if station.fifo.stable[station.own] < last_own:
                 return
             station.fifo.announce_reduce(tuple(entry(vector, slot) for slot in range(station.table.width)))

@@ -249,6 +249,8 @@ class Bodies:
             station.persist(*writes)
             self._resume(waiting)
             station.next_tick.append(partial(self._resume, waiting))  # the backlog shows the bodies after the commit
+        # One station's answer proves nothing about the others. Suppose that the origin had sent the body to station B,
+        # the recipient's station at that time, and is then lost. C reports that it lacks the body, but B still has it.
         for n in frame.lacking if frame.since == self._since and frame.origin not in station.view.living else ():
             wanted = self._wanted.get((frame.origin, n))
             if wanted is not None:

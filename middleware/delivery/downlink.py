@@ -273,6 +273,9 @@ class Downlink:
 
     def _skipped(self, prev: int, last: int, entries: Entries) -> tuple[tuple[int, int, int], ...]:
         """Return `Msg.skipped`: the growth of DELIV in (prev, last] that the ids of `entries` do not show."""
+        # The token must also cover the entries that the host's stream has skipped. Suppose that this station orders a
+        # topic message m before the host's SUB, and then sends the host a message that follows m. The host fails over
+        # to a station that has m after the SUB. Unless the token covers m, the host gets m there, after its successor.
         vector_at = self.station.table.vector_at
         skipped: list[tuple[int, int, int]] = []
         reached = max(prev, 0)

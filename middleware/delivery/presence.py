@@ -153,6 +153,8 @@ class Presence:
             return set()  # the entries would be delivered only when they are no longer true
         found = set()
         for slot in silent:
+            # Suppose that only the link between stations A and C fails, while B hears both. If A and C did not ask what
+            # B hears, each would publish the other's hosts as offline, and all those hosts would have to attach again.
             witnesses = fifo.place.shape.near(slot, heard)
             if slot not in fifo.place.far and any(slot not in fifo.silent_at.get(peer, ()) for peer in witnesses):
                 return set()

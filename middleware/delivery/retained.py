@@ -45,6 +45,9 @@ def accompanying(station: StationState, record: Record, topic: int, sub: Message
             return n <= entry(base, slot) and not behind
         if n <= entry(base, slot) and (slot, n) not in station.duplicates:
             return True
+        # Suppose that the retained message was resent and has two entries, of which only the first is in any stream. A
+        # host whose SUB lies between the two gets the message only if it accompanies the SUB. A host whose SUB precedes
+        # both gets it in its stream, and would get it twice if it also accompanied the SUB.
         row = _in_streams(station, covered, position or record.stream.skip_to or 0)
         return row is None or (station.duplicates.covers(base, row) and row.id not in following)
 

@@ -325,6 +325,9 @@ class Subscriptions:
         def is_revoked(item: SpoolItem) -> bool:
             if not item.topic or item.sub == ALL_SUBS:
                 return False
+            # Suppose that a host brings a spool to a station that is catching up and lacks the host's permission. If
+            # that station deleted the spooled messages at once, the host would never get them, although nothing was
+            # revoked.
             is_certain = not station.catch_up.has_peers or (item.topic, item.sub) in (checked or ())
             is_denied = is_certain and self._is_denied(item, host)
             return is_denied or (item.topic in state.ended and item.sub not in in_force)
@@ -341,6 +344,9 @@ class Subscriptions:
         """
         station = self.station
         ended = station.registry.state(record.host_id[0]).ended if station.is_current(record.host_id) else {}
+        # Suppose that a host misses the report that its subscription was revoked, regains the permission, and
+        # subscribes again. If the report were repeated after that SUB, the application would take the new subscription
+        # for ended.
         renewed = stream.subs_after(station, record, sent) if ended else {}
         ends = [end for topic, end in ended.items() if topic not in renewed]
         record.reported_subs = tuple((slot, n) for slot, n, _ in self.listed(ends))

@@ -341,10 +341,15 @@ class Drain:
             station.out.append(Reject(peer, "bad-spool", "positions of an adopted spool do not ascend"))
             return
         station.raise_join_order(arriving.frame.join_order)
+        # The host's next HELLO names a position in the retiring station's log. Suppose that it has acknowledged two of
+        # three messages. Read as a position in this log, its cursor could cover the third as well, which it would then
+        # never get. The shift moves the retiring station's positions below all of this station's.
         record = Record.of(replace(image, base_cursor=image.base_cursor - shift, sent=0, shift=image.shift + shift))
         entries = [(position - shift, item) for position, item in spool]
         writes = station.spools.add(record, entries)
         station.held[key] = (peer, record)
+        # This write precedes ADOPTED, after which the retiring station may exit for good. If this station then
+        # restarted without the record, no station would know the position of the absent host.
         station.persist(PutHeld(peer, record.image()), *writes)
         station.send_to_peer(peer, Adopted(key))
 

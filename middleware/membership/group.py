@@ -82,6 +82,8 @@ class Group:
             return True
         if self._halt_if_removed(reported):
             return False
+        # Suppose that a sponsor has added a station, and that this one has not heard of it. The minima of the
+        # acknowledgements would omit the new member, so this station could delete entries that the member still needs.
         view = replace(view, members=tuple(sorted({*view.members, *reported.members})))
         for closing in reported.closings:
             if closing.slot != self.station.own:
@@ -159,6 +161,9 @@ class Group:
             claims[peer] = closing
         stored = station.table.origins[slot].stored
         cut = max([stored, *(closing.stored for closing in claims.values())])
+        # Suppose that the lost station's last entry has reached only station C, whose hosts have received it. If this
+        # station cut the stream at what it has itself, the two stations would keep different messages, and a reply to
+        # that entry would be delivered here without it. So the entry is fetched from C first.
         if stored < cut:
             return False
         cut = stored

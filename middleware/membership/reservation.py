@@ -126,4 +126,6 @@ class Reservation:
     def _note(self, slot: int, generation: int) -> None:
         ensure(slot not in self.reserved, f"slot {slot} is reserved for another station")
         self.reserved[slot] = generation
+        # Suppose that this station grants slot 4 to one sponsor and restarts. If it had forgotten the grant, it would
+        # also grant slot 4 to a second sponsor, for another joining station.
         self.station.persist(PutReservation(slot, generation))

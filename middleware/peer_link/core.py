@@ -251,6 +251,9 @@ class Links:
         """Return whether the rollback check allows this station to number new log entries and station mail."""
         if self._alone or not self._peers:
             return True
+        # Suppose that this store is a backup whose stream ends at entry 10, while the peers have entry 12. If the
+        # station accepted a message before any peer had checked its `Link`, the number 11 would stand for two different
+        # entries.
         answered = sum(peer.ever_answered for peer in self._peers.values())
         settled = self._first_sent_at is not None and now >= self._first_sent_at + SETTLE
         return answered == len(self._peers) or (answered > 0 and settled)
@@ -466,10 +469,15 @@ class Links:
 
     def _has_rolled_back(self, peer: LinkPeer, frame: Link) -> bool:
         """Return whether the peer's `Link` shows that the peer has rolled back."""
+        # Suppose that a healthy peer sends a `Link`, and then mail that overtakes it on another connection. The
+        # counters in the `Link` are then lower than those seen here. A process that has passed this check once is not
+        # suspected again.
         if frame.boot == peer.seen.boot and frame.starts == peer.seen.starts:
             return False
         seen = self._report(peer, frame)
         has_sent_less = frame.highest_own < seen.highest or frame.mail_own < seen.mail_sent
+        # Suppose that the peer acknowledges this station's mail, which is then deleted here, and is restored from an
+        # earlier backup. Its own numbers may be intact, but the mail exists nowhere, and only its sender can tell.
         has_received_less = bool(seen.entries_acked) or frame.mail_yours < seen.mail_acked
         return frame.starts <= seen.starts or has_sent_less or has_received_less
 

@@ -80,4 +80,7 @@ class Duplicates:
             return True
         if not self._aliases or row.kind is Kind.REFUSED or row.kind in STATION_KINDS:
             return False
+        # Suppose that a sender's message entered the log at both A and B, and that each station delivered its own entry
+        # first. A host receives the message at A, and moves to B. Its vector covers only A's entry, which is a
+        # duplicate at B. Without the alias, B would send its own entry, and the host would get the message twice.
         return self.covers_alias(vector, (row.host, row.incarnation, row.number))

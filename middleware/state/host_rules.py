@@ -165,6 +165,9 @@ def after_progress(
         state = replace(state, gap_entry=row.id)
     if update.life and not update.life % 2:
         state = replace(state, home=row.slot)
+    # Floors merge by maximum. Suppose that station A publishes a host's floor while it is cut off, and that the host
+    # acknowledges more at B. If A's late entry replaced the floor, the stations would keep messages that the host has
+    # already acknowledged.
     earlier, own = state.floor, state.own_floor
     if is_current:
         state, own = _after_own_progress(state, update, row, covers), raised(own, update.floor)

@@ -16,6 +16,8 @@ NUMBERS_KEPT = 17
 
 def _topics(state: HostState) -> set[int]:
     """Return the topics on which the host may need messages beyond its floor."""
+    # A SUB counts before the host has acknowledged it. Suppose that a host subscribes and goes offline at once. Its
+    # floor does not cover the SUB, so if only `subs` counted, the stations would delete the messages that follow it.
     return {*state.subs, *(change.topic for change in state.changes if change.subscribes)}
 
 

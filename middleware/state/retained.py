@@ -34,6 +34,8 @@ def order_of(row: Row) -> tuple[int, int, int]:
 
     Presence is compared by (join order, attach epoch, offline), so a late report about an old session loses.
     """
+    # Suppose that a host moves from A to B, and that A, whose clock is ahead, learns of that late. A publishes the host
+    # as offline after B has published it as online. By timestamp, the attached host would stay offline.
     if row.kind in PRESENCE_KINDS:
         return (row.sender_cursor[0], row.number, int(row.kind is Kind.OFFLINE))
     return (row.timestamp or row.hlc, row.slot, 0)
@@ -67,6 +69,8 @@ class RetainedMessages:
         """Apply a delivered entry of one of the `SETTING_KINDS`, if it is newer than the topic's retained message."""
         topic, order = row.addressee, order_of(row)
         before = self._values.get(topic)
+        # Two concurrent retained messages can reach two stations in opposite orders. If the last to arrive won, those
+        # stations would give new subscribers different messages for as long as the topic is not updated.
         if before is not None and order <= before.order:
             return []
         if before is None and (family := wildcard_of(topic)):
@@ -169,6 +173,9 @@ class RetainedMessages:
         value = self._values.get(topic)
         if value is None:
             return None
+        # The positions alone do not decide. Suppose that station A has the retained message w before a host's SUB, and
+        # this station has it after. The host has passed w at A, and its SUB is replayed here. Its base covers w, so w
+        # does not follow in its stream, and the host gets w only if it accompanies the SUB.
         before = position is not None and value.position < position
         return self.holder(topic) if before or has_passed(value.slot, value.n) else None
 

@@ -399,6 +399,9 @@ class StationState:
         """
         self.hlc = max(self.wall, self.hlc) + 1
         self.persist(PutClock(self.hlc))
+        # Suppose that the enrolling station, whose clock is an hour ahead, assigns an order and is then lost. The JOIN
+        # with that order has not arrived here when a newer device joins. By the clock alone, the older device would
+        # displace the newer one as soon as its JOIN arrived.
         generation = len(self.view.final)
         return generation * HLC_LIMIT + min(self.hlc, HLC_LIMIT - 1)
 

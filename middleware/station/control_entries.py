@@ -98,6 +98,8 @@ class ControlEntries:
         for record in station.records_of(row.host):
             if record.legacy is not None:
                 station.touched[record] = None  # it may have to be published now
+            # Suppose that a new device attaches here, misses the WELCOME, and joins at another station. It never names
+            # this session, so no handoff reaches its record, and the record would be left behind.
             is_bound_elsewhere = record.host_id == host_id and record.session_epoch < row.sender_cursor[0]
             is_overtaken = record.join and record.channel is None and record.join < row.number
             if is_bound_elsewhere or is_overtaken or record.is_enrolment:

@@ -86,6 +86,9 @@ class Delivery:
         return row.number <= self.station.registry.delivered.get((row.host, row.incarnation), 0)
 
     def _is_hidden(self, row: Row) -> bool:
+        # Suppose that station A accepts a message and fails, and that B refuses the resent copy because a permission
+        # has changed. B may deliver A's entry first. If the refusal were then hidden like other duplicates, the
+        # sender's receipt would stay `stored`, although some recipients may never get the message.
         return self._is_duplicate(row) and row.kind not in STATION_KINDS and row.kind is not Kind.REFUSED
 
     def _message_placed(self, row: Row, place: PlaceRow) -> None:
