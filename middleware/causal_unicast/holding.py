@@ -52,6 +52,9 @@ class HeldMailIndex:
         for sender, number in self._rules.awaited(mail):
             if counts.get(sender, 0) < number and self._awaits(sender):
                 return sender
+        # Suppose that A sends x to this station, and that Q's later mail z is held here until x arrives. Q then writes
+        # to B, with only the s-record of z, and is removed. B drops that s-record, so its next mail to this station
+        # names neither x nor z. Only its vector shows that it must wait.
         if self._waits_for_held and self._numbers:
             for sender, count in mail.vector:
                 numbers = self._numbers.get(sender)

@@ -204,6 +204,8 @@ class MailStation:
             self._reject(sender, *fault)
             return
         number = mail.number
+        # A duplicate is acknowledged again. If the first acknowledgement was lost, the sender would otherwise repeat
+        # the mail for ever, and never free its place in the window.
         if image.counts.get(sender, 0) >= number or mail.id in image.held:
             self._acks.setdefault(sender, {})[number] = None
             return
@@ -245,6 +247,9 @@ class MailStation:
             return
         self._write(DropOutgoing(sender, tuple(mail.number for mail in mails)))
         for mail in mails:
+            # Suppose that stations superseded at the send. A sends x to L and then writes to Q. Q sends z to L, which
+            # supersedes x, writes to B, and is lost with z. B's next mail to L has an s-record of neither x nor z. It
+            # overtakes x, and because its vector covers x, L drops x as a duplicate.
             self._supersede(mail)
             self._windows[sender].acknowledged(mail, self._now)
         self._emit_persist()
@@ -267,6 +272,8 @@ class MailStation:
     def _deliver(self, mail: Mail) -> None:
         """Move mail to the inbox. Merge R using the old V, then V; ignore the s-records of removed stations."""
         image = self._image
+        # Suppose that this station has removed Q, and that A, which does not know that yet, sends it mail with an
+        # s-record of Q's lost mail. Adopting it would restore a record of mail that can never be delivered.
         attached = {
             (sender, receiver): number
             for sender, receiver, number in mail.records

@@ -61,6 +61,8 @@ class LiveStation:
         self._clock = now
         self._last = 0
         """The largest timestamp in this station's causal past."""
+        # Suppose that this station delivers m1, restarts, and sends m2 at once. It has forgotten m1, so the tag of m2
+        # would omit it, and a station at which m1 is delayed would deliver m2 first. In the quiet period, m1 expires.
         self._begin(settings, settings.quiet)
 
     def _begin(self, settings: LiveSettings, pause: int) -> None:
@@ -261,6 +263,8 @@ class LiveStation:
     # ---- rules ----
 
     def _advance(self, now: int) -> None:
+        # Suppose that m2 was delivered because its predecessor m1 had expired, and that the clock is then set back. If
+        # the core followed the clock, a late copy of m1 would look fresh, and would be delivered after m2.
         self._clock = max(self._clock, now)
 
     def _check_send(self, to: tuple[int, ...] | None, body: bytes, stamp: int) -> None:
@@ -284,8 +288,12 @@ class LiveStation:
         settings = self._settings
         if clock <= self.quiet_until:
             return DropReason.QUIET
+        # Suppose that this station has a longer delta than station B. B delivers m1, and sends m2 once m1 has expired
+        # there, so the tag of m2 omits it. This station would deliver m2, and then still accept a late copy of m1.
         if message.delta != settings.delta:
             return DropReason.DELTA
+        # Suppose that the sender's clock is a day ahead. This station's timestamps must exceed those of the messages
+        # that it has delivered, so after accepting that message it could send nothing for a day.
         if message.stamp > clock + settings.skew:
             return DropReason.AHEAD
         if clock > message.stamp + settings.delta:
@@ -322,6 +330,9 @@ class LiveStation:
 
         The tag's list for this station is skipped, because everything in it is delivered or has expired.
         """
+        # Suppose that m1 has expired at a station with a fast clock, which then sends m2 here without naming m1. If
+        # this station's next message took its timestamp from the slower clock here, that could be within delta of m1's.
+        # The message would follow m1 without naming it, and another station could deliver it before m1.
         self._last = max(self._last, message.stamp)
         mine = self._lists
         carried = message.past

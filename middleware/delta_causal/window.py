@@ -139,7 +139,12 @@ class Window:
 
     def _block(self, awaited: Past, clock: int) -> Block | None:
         """Return the first obstacle in `awaited`: the horizon or an entry that is not expired, settled or delivered."""
+        # A message is still accepted at the very instant of its deadline, so it is awaited until one microsecond later.
+        # Otherwise its successor could be delivered at that instant, and the message itself right after it.
         oldest_awaited = max(clock - self._delta, self.settled + 1)
+        # Suppose that the lists {a, b} and {b, c} were merged into one of two entries, which has cut a. If only the
+        # listed messages were awaited, a message with that list would be delivered before a delayed a. The horizon
+        # covers a.
         if awaited.horizon >= oldest_awaited:
             return awaited.horizon + self._delta + 1, None
         for entry in awaited.entries:

@@ -186,6 +186,8 @@ class ClaimsSender:
 
     def _poll(self, now: int) -> tuple[int, ...]:
         """Return the peers to ask for full CLAIMS, and double the timeout if a poll is due."""
+        # Suppose that a station's last entry is lost, and so is the CLAIMS frame that announces it. No later entry
+        # reveals the gap, so without a poll the peers would not learn of the entry before the next heartbeat.
         state = self._state
         if self._want_all:
             return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
@@ -230,6 +232,9 @@ class ClaimsSender:
 
     def _cluster_minima(self) -> tuple[list[int], list[int], list[int]]:
         """Return the minima of the three vectors over this gateway's clusters."""
+        # Suppose that this gateway has delivered an entry which a station in one of its clusters still needs. Far
+        # stations hear of that station only through this report. If it held the gateway's own vectors, they would take
+        # the entry for stable and delete it too early.
         state = self._state
         return state.accepted.seen, state.stable_claims.seen, state.reduce.seen
 

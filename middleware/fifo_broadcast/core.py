@@ -165,6 +165,9 @@ class FifoEntity(PeerState):
                 continue
             if row.steps is None or row.n not in early:
                 early[row.n] = row
+            # Deltas are resolved in the order of the stream, not on arrival. Suppose that the entries 1, 2 and 3 have
+            # the values 5, 6 and 9 in one component, and that 3 arrives before 2. Its delta of 3 would be added to 5,
+            # giving 8.
             while (head := early.pop(rows.stored + 1, None)) is not None:
                 if (problem := self.stamps.resolve(head)) is not None:
                     undecodable = True
@@ -262,6 +265,9 @@ class FifoEntity(PeerState):
     def _merge_beyond(self, sender: int, beyond: Beyond) -> None:
         """Merge a gateway's minima, provided that it has the same layout and members as this station."""
         self.down[sender] = beyond.down
+        # Suppose that a change of the layout has reached the gateway but not this station. Here the gateway still seems
+        # to report for station S, which has left its clusters. If its minima counted, an entry that S lacks would
+        # become stable.
         if beyond.mark != self.place.mark:
             return
         for slot, value in beyond.stored:

@@ -77,6 +77,8 @@ class DataSender:
         if not state.peers:
             self.sent = stored
             return []
+        # Only live stations count. A stopped station acknowledges nothing, so if the window waited for it, every other
+        # station would stop sending after one window of entries.
         rows = self._window([i for i in state.place.near if state.is_live(i, now)], state.own, self.sent)
         if not rows:
             return []

@@ -162,6 +162,8 @@ class PeerState:
         leader = self.leader(group, now)
         if not leader:
             return False
+        # Suppose that this station hears the gateway, but the link between the gateway and `station` is broken. If it
+        # relied on the gateway nevertheless, `station` would get none of its entries for as long as that link is down.
         since, deaf = self.deaf.get(station, (0, ()))
         is_unreachable = leader in deaf and now - since < self.settings.down_after
         return not is_unreachable and {station, self.own}.isdisjoint(self.down.get(leader, ()))
@@ -191,6 +193,8 @@ class PeerState:
         origin = self.table.origins[self.own]
         if self.copies < 2 or not self.peers:
             return origin.stored
+        # Any serving peer can hold the second copy, also one in another cluster. Suppose that this station's only near
+        # peer is a gateway, which fails. If far stations did not count, none of its hosts would get a receipt.
         views = self.view_exchange.views
         serving = [n for peer, n in self.copies_at.items() if peer in views and views[peer].serving]
         return max(serving) if serving else origin.settled

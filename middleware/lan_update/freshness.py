@@ -51,6 +51,9 @@ class Freshness:
 
     def reports_stale(self) -> bool:
         """Return the `stale` flag for this node's packets."""
+        # A recovering node claims no authority. Suppose that all nodes were down for long, and that each has an update
+        # which the others lack. If the first to recover claimed to be fresh, a peer that is still stale would take the
+        # absence of its own update there for a deletion, and set the update aside.
         return self.stale or self.is_recovering
 
     def start(self) -> None:
@@ -61,6 +64,9 @@ class Freshness:
             self.is_recovering = self._exempt = True
             self.advance()
         elif away > self._settings.stale_after:
+            # Suppose that this node starts from a backup that has the key k, and that the group has since deleted k and
+            # purged its tombstone. As a fresh node, it would find that its peers lack k, and would restore k
+            # everywhere.
             self.stale = True
             replica.notice("warning", "lan-stale", away_s=away // SECOND)
             self.advance()
@@ -87,6 +93,9 @@ class Freshness:
     def on_equal_digest(self, session: PeerSession) -> None:
         """Record that the peer's digest matches, and become fresh if the peer is fresh."""
         session.equal = True
+        # Only an equal digest ends staleness. Suppose that a node became fresh after a version list that shows the
+        # tombstone of k, and that the peer purges this tombstone before the request for it arrives. The node would keep
+        # its old entry of k, and spread it as an update.
         if (self.stale or self.is_recovering) and not session.reports_stale:
             self._end(is_recovering=False)
 

@@ -122,6 +122,9 @@ class PacketMerger:
 
     def _relay(self, session: PeerSession, entry: Entry, received_holders: frozenset[str]) -> None:
         """Relay an entry to the other members unless this node is stale, and back to the sender if it lacks holders."""
+        # Suppose that two nodes start from old backups with different values of a key that the group has deleted and
+        # purged. One gets the newer value from the other. If it relayed that value like any update, the fresh nodes
+        # would accept it, and the deleted key would return.
         if self._is_initial_bulk(entry):
             self._sessions.compare_soon()
         elif not self._freshness.stale:

@@ -156,6 +156,9 @@ class LanNode:
     def _version(self, held: Entry | None) -> Version:
         """Return a version above that of the key's stored entry `held`, even if the clock is behind it."""
         wall = self._replica.wall
+        # Suppose that this node is restored from a backup, with its clock set back, and writes a key again at the same
+        # reading of its clock. Without the boot id, two values would have one version, and the nodes would never
+        # converge.
         if held is None or wall > held.version.time:
             return Version(wall, 0, self._own, self._boot)
         return self._version_after(held)
@@ -344,6 +347,8 @@ class LanNode:
         """
         replica = self._replica
         freshness = self._freshness
+        # Suppose that a partition hides an update, and heals while all nodes keep running. No node starts, so none
+        # sends its digest. Without this repetition, the two sides would stay different.
         self._sessions.repeat(everybody=freshness.reports_stale())
         if replica.removed:
             return

@@ -24,6 +24,9 @@ def purge(replica: Replica, sweep: deque[str], purge_after: int) -> None:
     for _ in range(min(len(sweep), TOMBSTONES_PER_STEP)):
         key = sweep.popleft()
         entry = replica.entries.get(key)
+        # Suppose that a member is down during a deletion, and returns with a wrong clock, so that it does not know
+        # itself to be stale. Had the others purged the tombstone by its age, that member's old entry would restore the
+        # key.
         if entry is None or entry.value is not None or not replica.is_settled(entry):
             continue
         since = replica.settled_since(entry)

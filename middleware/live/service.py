@@ -120,6 +120,9 @@ class Live:
         step = abs(self._clock_offset - before)
         if step > station.settings.live_skew:
             station.notice("warning", "live-begins-anew", clock_set_by_ms=step // MS)
+            # Suppose that a host here answers the live message x with a durable one, and that the clock steps before
+            # the answer is retransmitted. Without the horizon, the answer would travel without its tag, and a station
+            # at which x is delayed would deliver x after it.
             self._held.hold(self.core.bound(station.now + before))
             self._floors = FloorQueue(station)
             self._own = OwnQueue(station)
@@ -303,8 +306,11 @@ class Live:
         if left < 0:
             self.counts["expired"] += 1
             return "expired"
+        # Suppose that this message has expired at a station with a fast clock, whose host then sends a successor. The
+        # successor does not name it, and is delivered here at once. By this station's clock the message has not
+        # expired, so without this check it would follow its successor.
         if cast.stamp + cast.delta < self.core.newest:
-            self.counts["overtaken"] += 1  # a station with a fast clock may already have sent a successor
+            self.counts["overtaken"] += 1
             return "overtaken"
         self._emit_entries()
         groups: dict[int, list[Channel]] = {}
@@ -407,6 +413,9 @@ class Live:
         if self._own or self._floors:
             self.pump()
         past = self._tags.of(row)
+        # Suppose that a host at another station receives the live message x and answers with the durable `row`, while x
+        # is delayed on its way here. The answer must not wait. Unless its tag is settled now, hosts here get x after
+        # it.
         if past != NOTHING and row.slot != self.station.own:
             self._perform(self.core.settle(past, self.station.wall))
 
@@ -441,6 +450,9 @@ class Live:
 
     def extensions(self) -> dict[str, bytes]:
         """Return the STATE extension with the live messages that a host of this station may have received."""
+        # Suppose that a host receives the live message x here, moves, and answers with a durable message. If x has not
+        # reached its new station, only this extension puts x into the answer's tag. Without it, a third station could
+        # deliver x after the answer.
         past = self._held.applied_to(self.core.tail(self.station.wall))
         return {} if past == NOTHING else {EXTENSION: pack(past)}
 
