@@ -83,10 +83,12 @@ class MailStation:
         self._advanced_senders: dict[int, None] = {}
         """The senders whose count in V has risen since held mail was last examined."""
         self._postponed = 0
+        """The number of times since the start that mail was not accepted for lack of room."""
         self._now = 0
         self._writes: list[MailWrite] = []
         self._arrived: list[Arrived] = []
         self._acks: dict[int, dict[int, None]] = {}
+        """The numbers of the mail to acknowledge at the end of this tick, by sender."""
         self._out: list[MailEffect] = []
 
     # ---- ticks ----

@@ -69,8 +69,9 @@ class Admission:
         self._unresumed = 0
         """The number of attempts at the start of `_awaiting_entries` that have not been checked against that state."""
         self._resumes_left = STEPS_PER_TICK
+        """The number of attempts that this tick may still resume."""
         self._unchecked: deque[Attempt] = deque()
-        """The attempts whose timers have yet to be looked at, since one of all timers was due."""
+        """The attempts that the current pass over the timers has yet to check. A pass begins at `_due`."""
         self._due = 0
         """A lower bound of the timers of all other attempts."""
 
@@ -124,7 +125,7 @@ class Admission:
         self._request(attempt)
 
     def _refuse(self, channel: Channel, host_id: HostId, frame: Hello) -> bool:
-        """Answer a HELLO that cannot start an attempt, and return whether it is one."""
+        """If the HELLO cannot start an attempt, answer it and return True."""
         station = self.station
         host = host_id[0]
         older = self.attempts.get(host_id)
@@ -341,7 +342,7 @@ class Admission:
         return past if attempt.seen is None else merged(past, seen_vector(station, attempt.seen))
 
     def resume(self) -> None:
-        """Continue the attempts that wait for log entries, each once after a change. They take turns."""
+        """Retry each attempt that waits for log entries once after the log or the view has changed, oldest first."""
         station = self.station
         state = (station.table.last_position, station.view, station.linked) if self._awaiting_entries else ()
         if state != self._checked_state:

@@ -108,7 +108,7 @@ class Arrival:
         return is_enrolled and station.is_upgraded and station.bound_order(attempt.host_id) is None
 
     def _refuse(self, attempt: Attempt, state: HostState) -> bool:
-        """Answer an attempt that the host's replicated state shows as outdated, and return whether it is."""
+        """If the host's replicated state shows that the attempt is outdated, answer it and return True."""
         station = self.station
         hello = attempt.hello
         is_current = station.is_current(attempt.host_id)

@@ -46,6 +46,7 @@ class Expiry:
         self._view = station.view
         """The view at that sweep."""
         self._swept_at = 0
+        """The monotonic time of that sweep."""
         self._orphaned_at: dict[int, int] = {}
         """The monotonic time since which this station has been in charge of each host for which it has no record."""
 
@@ -78,9 +79,10 @@ class Expiry:
             yield HOST_COST if cause is None else EXPIRY_COST
 
     def _is_superseded(self, state: HostState) -> bool:
-        """Return whether this station has yet to expire a number of its own whose name another enrolment has won.
+        """Return whether this station must expire a host number that has lost its name to a concurrent enrolment.
 
-        The stations that never had the losing record know the number only from the log, and keep its backlog.
+        The station that assigned the number does so. Stations that never had the losing record in their configuration
+        know the number only from the log, and would otherwise keep its backlog.
         """
         station, host = self.station, state.number
         if (
@@ -102,7 +104,8 @@ class Expiry:
         for record in station.records_of(host):
             if not station.is_current(record.host_id) or station.has_left(host):
                 is_obsolete = record.is_enrolment or station.is_replaced(record.host_id) or station.has_left(host)
-                # An incarnation whose binding entry awaits delivery is about to be current, and then expires openly.
+                # An incarnation whose binding entry awaits delivery is about to be current. It is not deleted
+                # here, but expires later with a PROGRESS entry.
                 if is_obsolete or (self._away_too_long(record) and station.bound_order(record.host_id) is None):
                     self._sessions.discard(record)
             elif record.session_epoch >= state.epoch:

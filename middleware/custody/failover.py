@@ -15,6 +15,7 @@ from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
 CHECKS_PER_TIMEOUT = 4
+"""The number of checks for isolation per `Settings.failover_timeout`."""
 STATIONS_TO_KNOW = 3
 """A host that knows fewer of the current stations may find none that can serve it after a failure."""
 
@@ -27,16 +28,21 @@ class Failover:
         self._sessions = sessions
         self._admission = admission
         self.is_isolated = False
+        """True while the station is cut off from its peers, and sends away the hosts that can fail over."""
         self.is_stopping = False
+        """True once a planned stop has sent all hosts away."""
         self._check_at = 0
         """The time of the next check; 0 while there are none."""
         self._started_at = 0
+        """The monotonic time of the start, or of the end of a freeze. The peers' silence counts from here."""
         self._copied = 0
+        """The highest own entry that had a second copy at the last check."""
         self._copied_at = 0
         """The last time at which all entries had a second copy, or more of them than before."""
         self._sent_away: list[Record] = []
         """The records of the sessions that `stop` has ended."""
         self._answer_until = 0
+        """The monotonic time until which a stopping station waits for handoff requests about those hosts."""
 
     @property
     def _is_on(self) -> bool:

@@ -12,8 +12,9 @@ counts the messages by the station at which they originated and has the same mea
     A's log     a1   b1   a2      a1 and a2 originated at A, and b1 at B
     B's log     b1   a1           a2 is still on its way to B
 
-Here, H has acknowledged position 1. A translates that into the vector (A: 1, B: 0), so B will skip a1, and send b1 and
-a2. To make this translation, A keeps a *custody record* of H (`state.record`), which outlives H's connection.
+Suppose that all three messages are for H, which has acknowledged position 1. A translates that into the vector
+(A: 1, B: 0), so B will skip a1, and send b1 and a2. To make this translation, A keeps a *custody record* of H
+(`state.record`), which outlives H's connection.
 
 **The steps.** H numbers its attempts to attach. That number, the *epoch*, also identifies the resulting session.
 

@@ -30,6 +30,7 @@ class ProgressPublisher:
         self._sessions = sessions
         self._migration = migration
         self._arrivals_at: int | None = None
+        """The monotonic time at which the next sessions in `Sessions.arrived` are published, or None."""
 
     @property
     def _may_publish(self) -> bool:

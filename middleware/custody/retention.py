@@ -64,8 +64,11 @@ class Retention:
         self._steps: Iterator[int] | None = None
         """The remaining steps of the collection that is under way."""
         self._collected_at = 0
+        """The monotonic time at which the last collection began."""
         self._collected_to = station.table.last_position
+        """The end of the log at that time."""
         self._is_wanted = True
+        """True if the next collection must run at its regular time even if the log is empty."""
         self._marks: deque[tuple[int, int]] = deque()
         """(time, end of the log) of each collection within the last `spool_grace`."""
         self._old = 0

@@ -45,8 +45,11 @@ class RollbackEvidence:
     def __init__(self, station: StationState) -> None:
         self._station = station
         self._last_position = station.table.last_position
+        """The end of the log when the station started."""
         self._last_number = station.table.origins[station.own].stored
+        """The number of this station's last own entry at that time."""
         self._served: set[int] = set()
+        """The hosts that have had a session since the start."""
         self._copied_hosts: frozenset[int] | None = None
         """The hosts in the store at the start, if it was copied into place."""
         self._claimed_at: dict[int, int] = {}

@@ -89,6 +89,7 @@ class Sessions:
         self.evidence = RollbackEvidence(station)
         self.nameless = NamelessHosts(station)
         self._announced: tuple[int, ...] = ()
+        """The `View.lossy` for which the attached hosts were last made to attach again."""
 
     def next_join_order(self) -> int:
         """Assign a join order. With failover any station may do so, and all read the same clock: the fastest."""

@@ -26,6 +26,7 @@ SESSION_BYTES_MAX = 9 * MIB
 STATION_BYTES_MAX = 64 * MIB
 """The memory for all sessions. Beyond it, each session still keeps one message."""
 MESSAGE_OVERHEAD = 256
+"""The bytes that each waiting message counts in addition to its body."""
 MESSAGES_PER_TICK = 512
 INTERVAL = 50 * MS
 """The shortest time between two turns of a session, which lets its messages share commits."""
@@ -41,12 +42,16 @@ class _Queue:
 
     session: HostSession
     next_number: int
+    """The sequence number that the next queued message must have."""
     setting: str
     """The setting that causes the delay, or `HOLD`."""
     answered_at: int
+    """The monotonic time of the last frame that showed the host that its messages make progress."""
     messages: deque[Data | TopicData] = field(default_factory=deque)
     size: int = 0
+    """The memory that `messages` use, in bytes."""
     has_overflowed: bool = False
+    """True if a message was ignored for lack of room, so that the host must resend its outbox."""
     leave: Leave | None = None
     """A LEAVE that has followed the messages."""
 

@@ -25,6 +25,7 @@ class Watermark:
         self._unannounced: tuple[Vector, int] | None = None
         """A DELIV vector, and the last own entry at that time."""
         self._wants_newer = False
+        """True if the current DELIV vector is to be announced after `_unannounced`."""
         self._candidate: tuple[Vector, Vector] | None = None
         """The minimum of the announcements, and the stored entries at that time."""
 

@@ -55,6 +55,7 @@ class _BodyRequest:
     until: int = 0
     """The end of the lease: until then the body is needed even if no record waits for it."""
     tries: int = 0
+    """The number of PULLs sent for the body since the membership last changed."""
     lacking: set[int] = field(default_factory=set)
     """The remaining stations that have reported that they lack the body. Used only after the origin's removal."""
 
@@ -67,6 +68,7 @@ class Bodies:
         self._places = places
         self._wanted: dict[MessageId, _BodyRequest] = {}
         self._due = 0
+        """The monotonic time of the next PULL."""
         self._living = station.view.living
         self._since = 0
         """The time at which the current set of stations was first asked. PULL carries it and BODY echoes it."""

@@ -18,7 +18,9 @@ class Denials:
 
     def __init__(self) -> None:
         self._unchecked: dict[int, Subs] = {}
+        """The denials that no check covers yet."""
         self._checking: dict[int, Subs] = {}
+        """The denials that the current check covers."""
         self.needs_check = False
         """Whether the driver must begin a check."""
         self.local: dict[int, Subs] = {}

@@ -61,7 +61,9 @@ class Downlink:
         self._served_to = places.position
         """The end of the log at the last flush."""
         self._swept_at = places.position
+        """The end of the log when `_sweep` last looked for hosts that are a whole window behind."""
         self._bytes_since_sweep = 0
+        """The payload bytes delivered since `_sweep_bytes` last checked the hosts' windows."""
         self._unswept: dict[Channel, None] = {}
         """The channels with a shared frame since the last `_sweep`. No other host has fallen further behind."""
         self._unswept_bytes: dict[Channel, None] = {}

@@ -44,7 +44,9 @@ class ClaimsSender:
     def __init__(self, state: PeerState) -> None:
         self._state = state
         self.full_pending = True
+        """True if the next CLAIMS frame must carry the complete vectors."""
         self._want_all = True
+        """True if the next CLAIMS frame must ask all peers for theirs, as after a start."""
         self._far_requests: set[int] = set()
         """The far stations that have asked for full CLAIMS."""
         self._copy_requests: set[int] = set()
@@ -55,7 +57,9 @@ class ClaimsSender:
         self._sent = 0
         """The argument `sent` of the last tick."""
         self._claims_at = 0
+        """The time of the last CLAIMS frame."""
         self._full_at = 0
+        """The time of the last full one."""
 
     def wanted_by(self, station: int) -> None:
         """Schedule full CLAIMS for `station`, which has asked for them."""
@@ -133,7 +137,10 @@ class ClaimsSender:
 
     @property
     def _may_delay_rounds(self) -> bool:
-        """Whether no message depends on rounds. A station with a broken link learns of entries only from them."""
+        """Whether CLAIMS may wait longer than usual.
+
+        They must not while a peer reports a silent station, because it learns of that station's entries from them.
+        """
         return self._state.copies > 1 and not any(self._state.silent_at.values())
 
     def _is_awaited(self) -> bool:

@@ -26,7 +26,9 @@ class _Request:
     """The retry state for the missing entries of one stream."""
 
     due: int
+    """The monotonic time of the next request."""
     tries: int = 0
+    """The number of requests since entries last arrived."""
     asked_to: int = 0
     """The last number in the previous request."""
     target: int | None = None

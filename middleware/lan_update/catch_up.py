@@ -33,6 +33,7 @@ class _Peer:
     rounds: Rounds
     marks: MarkSender
     older: OlderPeer | None = None
+    """The substitute for the peer's reports if it runs a release without end marks; otherwise None."""
     last_report: LanProgress | None = None
     """This node's report in its last packet to the peer; None if that has failed."""
     failures: int = 0
@@ -40,6 +41,7 @@ class _Peer:
     linked: int = 0
     """The ticket of the last new link."""
     is_silent: bool = False
+    """True if the peer is unreachable or has stopped making progress, so that nothing waits for it."""
     silent_at: int | None = None
     """While a round is open, the monotonic time at which the peer counts as silent unless it makes progress."""
 
@@ -87,7 +89,7 @@ class CatchUp:
     # ---- queries ----
 
     def comparing(self) -> list[str]:
-        """Return the responsive peers with which the round after a start, a new link or a gap is unfinished.
+        """Return the responsive peers with which this node has not finished a round since a start, new link or gap.
 
         A peer that is about to stand in for the source of a partial transfer counts too.
         """
@@ -260,6 +262,7 @@ class CatchUp:
         )
 
     def _may_replace_source(self, peer: _Peer) -> bool:
+        """Return whether the peer is complete and up to date, so that it can end a transfer in its source's place."""
         last = peer.rounds.last
         return peer.older is None and peer.is_complete and peer.is_compared and last is not None and not last.queued
 

@@ -28,11 +28,15 @@ class MarkSender:
 
     def __init__(self, session: PeerSession, first: int) -> None:
         self.answering = 0
+        """The peer's last ask, which this node's packets answer."""
         self.since = 0
+        """The sequence number of the packet with which that answer began."""
         self._session = session
         self._packets = first
         self._buckets: list[int] = []
+        """The buckets that must be listed before the mark is set."""
         self._keys: list[str] = []
+        """The keys whose entries must be sent before the mark is set."""
 
     @property
     def sequence(self) -> int:
@@ -59,7 +63,9 @@ class _Round:
     began: int
     """The ticket of the first ask."""
     ask: int
+    """The ticket of the current ask."""
     compares: bool
+    """True while the round is in its first step, which compares digests."""
     is_mutual: bool
     requests: int
     """The session's `requests` at the beginning."""
@@ -81,6 +87,7 @@ class Rounds:
 
     def __init__(self, session: PeerSession, tickets: Iterator[int]) -> None:
         self.is_in_step = False
+        """True if no packet of the peer has been missed since the last finished round."""
         self.received = 0
         """The ticket at which the last finished round began: this node has all that the peer had then."""
         self.delivered = 0
@@ -91,6 +98,7 @@ class Rounds:
         self._tickets = tickets
         self._round: _Round | None = None
         self._gapless_from = 0
+        """The peer's sequence number from which all its packets have arrived."""
 
     @property
     def is_open(self) -> bool:

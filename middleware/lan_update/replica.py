@@ -55,7 +55,9 @@ class Replica:
         self.peers: tuple[str, ...] = ()
         """The sorted ids of the other active members."""
         self.now = 0
+        """The monotonic time of the current tick, in microseconds."""
         self.wall = 0
+        """The UTC time of the current tick, in microseconds."""
         self.changes = 0
         """The number of entries that this process has stored or dropped."""
         self.out: list[LanEffect] = []

@@ -62,11 +62,13 @@ class Drain:
         self._stored_before = station.table.vector("stored")
         """The vector of stored entries one round ago. It is frozen when the handover begins."""
         self._due = 0
+        """The monotonic time of the retirement's next round."""
         self._driver_obstacles: tuple[str, ...] = ()
         self._configuration_obstacles: tuple[str, ...] = ()
         self._announced = False
         """True once `HandedOver` has been emitted."""
         self._to_detach: list[Record] = []
+        """The records that later ticks must make independent of this log's positions (`_detach_from_log`)."""
         self._detached: dict[Record, RecordImage] = {}
         """The records that were prepared before the handover began, as they were then."""
         self._adopted: set[RecordKey] = set()

@@ -29,6 +29,7 @@ class Group:
     def __init__(self, station: StationState) -> None:
         self.station = station
         self._deliverable: list[int] = []
+        """The origins whose next entries a change of the view may have made deliverable."""
         self._view_sent_at: dict[int, int] = {}
         """The time at which the view was last sent to each non-member, by slot."""
         self._uncopied = set(station.fifo.peers if station.fifo.copies < 2 else ())

@@ -31,7 +31,9 @@ class _Proposal:
     id: str
     slot: int
     confirmed: set[int] = field(default_factory=set)
+    """The slots of the stations that have granted `slot`."""
     due: int = 0
+    """The monotonic time at which RESERVE is repeated."""
     refused: int = 0
     """The number of refusals so far."""
 

@@ -144,7 +144,7 @@ class Halt:
 
 @dataclass(slots=True)
 class SlotGiven:
-    """Admit a joining station with `StationCore.sponsor`: every station has confirmed the reservation of `slot`."""
+    """Admit a joining station with `StationCore.add_station`, because every station has reserved `slot` for it."""
 
     id: str
     """The joining station's id."""

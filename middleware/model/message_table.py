@@ -36,9 +36,11 @@ class OriginRows:
 
     def __init__(self, floor: int, delivered: int, settled: int = 0) -> None:
         self.floor = floor
+        """The highest number that has left the table, by deletion or into the backlog."""
         self.settled = settled
         """The highest number that all stations have delivered. Later entries up to `floor` are in the backlog."""
         self.delivered = delivered
+        """The highest number that has a position. It is at least `floor` and at most `stored`."""
         self.rows: list[Row] = []
 
     @property
@@ -81,6 +83,7 @@ class MessageTable:
         for slot, stream in image.streams.items():
             ensure(self.origins[slot].stored == max(stream.stored, stream.floor), f"stream {slot} lacks rows")
         self.last_position = image.last_position
+        """The position of the last delivered entry. Positions start at 1 and are never reused."""
         self._log_first = 1
         self._log: list[Row | None] = []
         self._bytes = [0]

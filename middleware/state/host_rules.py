@@ -118,9 +118,10 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
 
 
 def after_second_binding(state: HostState, row: Row, update: HostProgress) -> HostState:
-    """Return the state after a BIND or JOIN entry of the newest incarnation, by a station unaware of the first one.
+    """Return the state after a second BIND or JOIN entry of the newest incarnation.
 
-    It inherits only what both stations had delivered, because it may have subscribed at either.
+    Its origin did not know of the first entry. The incarnation may have subscribed at either station, so it inherits
+    the floor only as far as both stations had delivered.
     """
     joined_at = _inherited(state.joined_at, update.floor) or update.floor
     own_floor = state.own_floor

@@ -15,6 +15,7 @@ FIRST_PAGE = 4
 PAGE_MAX = 64
 """A reader that cannot tell how many entries it needs starts with small pages, because many need only the first."""
 COUNTED_PER_TICK = 512
+"""The most backlog entries that one tick adds to the senders' sums."""
 
 E = TypeVar("E", BacklogEntry, BacklogMessage)
 
@@ -78,7 +79,9 @@ class Queues:
                 family.queues += 1
                 family.extend(last)
         self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
+        """The number of entries in the backlog."""
         self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
+        """Their total payload size."""
         self._uncommitted: list[Write] = []
         self._senders: SenderBytes | None = None
         self._counted_to: int | None = None

@@ -20,7 +20,7 @@ BURST = SECOND
 REFUSAL_BYTES_MIN = 64 << 10
 """The size of unread refusals that a sender may have, however small `sender_backlog_max` is."""
 HOLD = "hold"
-"""The name that stands in place of a setting's when a hold is the cause."""
+"""The value that is reported in place of a setting's name when a hold delays a message."""
 HELD = "this host is held back until the backend has handled its earlier messages"
 REPORTED_FOR = 60 * SECOND
 REPORTED_MAX = 100

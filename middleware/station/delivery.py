@@ -83,9 +83,11 @@ class Delivery:
             self._live.placed()
 
     def _is_duplicate(self, row: Row) -> bool:
+        """Return whether a message with this sender and sequence number has been delivered under another id."""
         return row.number <= self.station.registry.delivered.get((row.host, row.incarnation), 0)
 
     def _is_hidden(self, row: Row) -> bool:
+        """Return whether the entry is a duplicate that no host receives."""
         # Suppose that station A accepts a message and fails, and that B refuses the resent copy because a permission
         # has changed. B may deliver A's entry first. If the refusal were then hidden like other duplicates, the
         # sender's receipt would stay `stored`, although some recipients may never get the message.

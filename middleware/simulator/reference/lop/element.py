@@ -203,7 +203,7 @@ class Element:
                 self._poll_delay = self.settings.poll_timeout
 
     def receive(self, sender: int, frame: Frame, now: int) -> list[Effect]:
-        """Process a frame from another element of the cluster. Accepted entries are appended to `taken`."""
+        """Process a frame from another element of the cluster. Accepted entries are appended to `received`."""
         if sender not in self.roster.members:
             return [Refused(self.roster.cluster, sender, "not of this cluster")]
         if sender in self.roster.closed:
