@@ -204,5 +204,5 @@ def test_a_queue_over_its_bound_is_noticed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_late_quiescence_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(SingleItemOptions, "settling", TW // 2)
+    monkeypatch.setattr(SingleItemOptions, "quiescence_bound", TW // 2)
     assert run_single_item(1).rule == "no quiescence"
