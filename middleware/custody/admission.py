@@ -1,5 +1,7 @@
 """Admission: from a host's HELLO to its session (docs/internals/custody.md, docs/internals/failover.md).
 
+This is the new station's side of a handoff. `custody.handoff` follows a whole handoff through the code.
+
 A HELLO starts an *attempt*, identified by an epoch that the host increments. It also names the host's last session:
 station, epoch and cursor. An attempt takes three steps:
 
@@ -28,7 +30,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.effects import Channel, Reject
 from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
-from roamcast.middleware.model.rows import HostId, Kind, Vector, entry, merged
+from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.state.backpressure import Backpressure
@@ -60,15 +62,16 @@ class Admission:
         self.attempts: dict[HostId, Attempt] = {}
         """The open attempts, at most one per incarnation."""
         self._by_channel: dict[Channel, Attempt] = {}
-        self._answered: dict[Attempt, None] = {}
+        self._awaiting_entries: dict[Attempt, None] = {}
         """The attempts that wait for log entries."""
-        self._checked: tuple[object, ...] = ()
+        self._checked_state: tuple[object, ...] = ()
         """The state of the log and the view when those were last checked."""
         self._unresumed = 0
-        """The number of attempts at the start of `_answered` that have not been checked against that state."""
+        """The number of attempts at the start of `_awaiting_entries` that have not been checked against that state."""
         self._resumes_left = STEPS_PER_TICK
+        """The number of attempts that this tick may still resume."""
         self._unchecked: deque[Attempt] = deque()
-        """The attempts whose timers have yet to be looked at, since one of all timers was due."""
+        """The attempts that the current pass over the timers has yet to check. A pass begins at `_due`."""
         self._due = 0
         """A lower bound of the timers of all other attempts."""
 
@@ -83,7 +86,7 @@ class Admission:
         station = self.station
         host_id = (host, frame.incarnation)
         if not frame.last_epoch:  # the credential may name another station, if two have enrolled the host at once
-            frame = replace(frame, last=host >> 32)
+            frame = replace(frame, last=enrolling_slot(host))
         self.channel_lost(channel)
         if self._refuse(channel, host_id, frame):
             return
@@ -107,8 +110,12 @@ class Admission:
             station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
             is_down = not station.fifo.is_live(former, now)
             if may_fail_over(station, frame):
-                patience = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
-                attempt.alone_at = now if is_down else now + patience
+                # A former station that is up is awaited even if the token would suffice. Suppose that host H sends m at
+                # A, and moves here before A has confirmed it. Admitted at once, H would resend m, which would then have
+                # two log entries after an ordinary move. A's answer makes this station wait for the first entry
+                # instead.
+                timeout = station.settings.failover_timeout + 2 * station.fifo.timing.allowance(former)
+                attempt.failover_at = now if is_down else now + timeout
             elif is_down:
                 attempt.wait_at = now
         elif former == station.own and not station.may_write:
@@ -118,7 +125,7 @@ class Admission:
         self._request(attempt)
 
     def _refuse(self, channel: Channel, host_id: HostId, frame: Hello) -> bool:
-        """Answer a HELLO that cannot start an attempt, and return whether it is one."""
+        """If the HELLO cannot start an attempt, answer it and return True."""
         station = self.station
         host = host_id[0]
         older = self.attempts.get(host_id)
@@ -142,8 +149,8 @@ class Admission:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
             station.refuse(channel, "bad-hello", "sequence number out of range")
-        elif (judged := self.sessions.evidence.judge(host_id, frame)) is not None:
-            self._answer_claim(channel, host, frame, *judged)
+        elif (assessment := self.sessions.evidence.assess(host_id, frame)) is not None:
+            self._answer_claim(channel, host, frame, *assessment)
         elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
             station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
             station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
@@ -207,7 +214,7 @@ class Admission:
     def cancel(self, attempt: Attempt) -> None:
         """Forget an attempt."""
         del self.attempts[attempt.host_id], self._by_channel[attempt.channel]
-        self._answered.pop(attempt, None)
+        self._awaiting_entries.pop(attempt, None)
 
     def overtake(self, host_id: HostId, epoch: int) -> None:
         """Cancel the host's attempt here if it is older than its attempt `epoch` at another station."""
@@ -216,6 +223,7 @@ class Admission:
             self._stale(attempt, epoch)
 
     def _stale(self, attempt: Attempt, highest: int) -> None:
+        """Cancel an attempt, because the host has made one with the epoch `highest`, and tell the host."""
         station = self.station
         self.cancel(attempt)
         name = station.name_of(attempt.host_id[0])
@@ -274,6 +282,7 @@ class Admission:
                 self.station.refuse(attempt.channel, "bad-claim", text)
 
     def _state(self, attempt: Attempt, frame: State) -> None:
+        """Check the former station's STATE, store it in the attempt, and try to admit the host."""
         station = self.station
         stored = station.table.origins[station.own].stored
         if (known := entry(merged(frame.base, frame.past), station.own)) > stored:
@@ -287,8 +296,8 @@ class Admission:
             station.out.append(Reject(attempt.former, "bad-state", str(error)))
             return
         if not frame.found and attempt.hello.last_epoch and station.view.successor_of(attempt.hello.last) == LOST:
-            attempt.former, attempt.alone_at = LOST, None  # the session was not at the lost station's replacement
-            attempt.prepared = merged(attempt.prepared, frame.past)
+            attempt.former, attempt.failover_at = LOST, None  # the session was not at the lost station's replacement
+            attempt.extra_past = merged(attempt.extra_past, frame.past)
             self._ask_host(attempt)
             return
         if attempt.state is None or attempt.state.parts != frame.parts:
@@ -317,12 +326,15 @@ class Admission:
         if self.station.has_delivered(self._past(attempt)) and self._arrival.admit(attempt) is Outcome.ANSWERED:
             self.cancel(attempt)
         else:
-            self._answered[attempt] = None
+            self._awaiting_entries[attempt] = None
 
     def _past(self, attempt: Attempt) -> Vector:
         """Return the entries that must be delivered before the host is admitted."""
         station = self.station
-        past = merged(attempt.prepared, _token_past(attempt.hello))
+        # Suppose that host H receives a question at A and queues a reply. Then A fails, and H attaches here, where the
+        # question has not arrived. No STATE names the question, so only the token does. Without this wait, a host here
+        # would receive the reply before the question.
+        past = merged(attempt.extra_past, _token_past(attempt.hello))
         if attempt.state is not None:
             past = merged(past, merged(attempt.state.past, attempt.state.base))
         if attempt.former == LOST:
@@ -330,17 +342,17 @@ class Admission:
         return past if attempt.seen is None else merged(past, seen_vector(station, attempt.seen))
 
     def resume(self) -> None:
-        """Continue the attempts that wait for log entries, each once after a change. They take turns."""
+        """Retry each attempt that waits for log entries once after the log or the view has changed, oldest first."""
         station = self.station
-        state = (station.table.last_position, station.view, station.linked) if self._answered else ()
-        if state != self._checked:
-            self._checked = state
-            self._unresumed = len(self._answered)
+        state = (station.table.last_position, station.view, station.linked) if self._awaiting_entries else ()
+        if state != self._checked_state:
+            self._checked_state = state
+            self._unresumed = len(self._awaiting_entries)
         if count := min(self._unresumed, self._resumes_left):
             self._unresumed -= count
             self._resumes_left -= count
-            for attempt in list(islice(self._answered, count)):
-                del self._answered[attempt]  # if it must wait further, it returns at the end
+            for attempt in list(islice(self._awaiting_entries, count)):
+                del self._awaiting_entries[attempt]  # if it must wait further, it returns at the end
                 self._proceed(attempt)
 
     # ---- stations ----
@@ -360,14 +372,14 @@ class Admission:
     def peer_is_down(self, slot: int) -> None:
         """Stop waiting for station `slot` on behalf of the hosts whose token suffices."""
         for attempt in self.attempts.values():
-            if attempt.former == slot and attempt.alone_at is not None:
-                attempt.alone_at = self._due = self.station.now
+            if attempt.former == slot and attempt.failover_at is not None:
+                attempt.failover_at = self._due = self.station.now
 
     # ---- timers ----
 
     def _next_timer(self, attempt: Attempt) -> int:
         due = attempt.wait_at if attempt.is_answered else min(attempt.wait_at, attempt.retry_at)
-        return due if attempt.alone or attempt.alone_at is None else min(due, attempt.alone_at)
+        return due if attempt.is_failover or attempt.failover_at is None else min(due, attempt.failover_at)
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` or `resume` must run, or None."""
@@ -399,14 +411,17 @@ class Admission:
         return self.attempts.get(attempt.host_id) is attempt
 
     def _run_timer(self, attempt: Attempt) -> None:
+        """Fail over or repeat the request if that is due, and keep the waiting host informed."""
         station = self.station
         if station.has_left(attempt.host_id[0]):
             self.cancel(attempt)
             station.refuse(attempt.channel, "gone", "this host has left")
             return
-        if not attempt.alone and attempt.alone_at is not None and attempt.alone_at <= station.now:
-            attempt.alone = True
-            attempt.state = None  # the entries that it names may exist only at the former station
+        if not attempt.is_failover and attempt.failover_at is not None and attempt.failover_at <= station.now:
+            attempt.is_failover = True
+            # Suppose that the former station has answered with a `past` that covers an entry which no peer has yet, and
+            # has then frozen. If that answer still counted, the host would wait for as long as the station is frozen.
+            attempt.state = None
             self._proceed(attempt)
         elif not attempt.is_answered and attempt.retry_at <= station.now:
             attempt.retry_delay = min(2 * attempt.retry_delay, station.settings.handoff_retry_max)
@@ -428,8 +443,10 @@ class Admission:
             reason = "fetching the backlog from the former station" if attempt.state else "former station"
         remaining = 0
         if may_fail_over(station, attempt.hello):
-            # Another station may already have the entries that this one lacks.
-            remaining = max(0, (attempt.alone_at or 0) - station.now) + station.settings.failover_timeout
+            # Suppose that the host's former station has failed, and that its last entry has reached a third station but
+            # not this one. A WAIT without a limit would keep the host here, although the third station could admit it.
+            # With too short a limit, the host would leave before this station has given up on the former one.
+            remaining = max(0, (attempt.failover_at or 0) - station.now) + station.settings.failover_timeout
         blocker = 0 if attempt.former == station.own else attempt.former
         station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))
 

@@ -16,8 +16,8 @@ CACHED_FROM = 256
 """The floors of a smaller audience are all read in each collection."""
 
 
-class Needs:
-    """The needs of all hosts during one collection, for the entries up to `settled`.
+class RetentionLimits:
+    """For each audience, the entries up to `settled` that none of its hosts needs. It lasts for one collection.
 
     The computation may take several ticks. That is safe: a host that enrols, joins, returns or subscribes later does
     not need entries that were already settled, and only a join lowers a floor.
@@ -116,6 +116,9 @@ class Needs:
 
         Yield the number of hosts visited in each step.
         """
+        # Suppose that a broadcast was resent and has two entries. One absent host has acknowledged it under the first
+        # id, and another under the second. The minimum of their floors covers neither id, so without this check the
+        # message would be kept although both hosts have it.
         station = self._station
         duplicates = station.duplicates
         if audience < EVERYBODY or row.n > entry(self._settled, row.slot) or not duplicates.has_alias(row):

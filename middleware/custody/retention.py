@@ -22,8 +22,8 @@ from functools import partial
 
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.floors import FloorCache
-from roamcast.middleware.custody.laps import Laps
-from roamcast.middleware.custody.needs import Needs
+from roamcast.middleware.custody.laps import RoundRobinScan
+from roamcast.middleware.custody.needs import RetentionLimits
 from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
@@ -58,14 +58,17 @@ class Retention:
         self._expiry = expiry
         self._bodies = bodies
         self._floors = FloorCache()
-        self._laps = Laps()
+        self._scan = RoundRobinScan()
         self._grown: dict[int, None] = {}
         """The hosts whose own queues the current collection has extended."""
         self._steps: Iterator[int] | None = None
         """The remaining steps of the collection that is under way."""
         self._collected_at = 0
+        """The monotonic time at which the last collection began."""
         self._collected_to = station.table.last_position
+        """The end of the log at that time."""
         self._is_wanted = True
+        """True if the next collection must run at its regular time even if the log is empty."""
         self._marks: deque[tuple[int, int]] = deque()
         """(time, end of the log) of each collection within the last `spool_grace`."""
         self._old = 0
@@ -86,8 +89,8 @@ class Retention:
             table.rows_total
             or station.touched
             or self._is_wanted
-            or self._laps.is_under_way
-            or self._expiry.laps.is_under_way
+            or self._scan.is_under_way
+            or self._expiry.scan.is_under_way
         ):
             return self._collected_at + settings.collect_interval
         has_hosts = bool(station.registry.states or station.records)  # they still expire as time passes
@@ -119,14 +122,14 @@ class Retention:
         settled = self._watermark.settle()
         # A backlog that a station still lacks can be trimmed without any new entry.
         self._is_wanted = settled != station.vector()
-        if table.rows_total or station.queues.entries or station.duplicates or self._laps.is_under_way:
-            needs = Needs(station, settled)
+        if table.rows_total or station.queues.entries or station.duplicates or self._scan.is_under_way:
+            limits = RetentionLimits(station, settled)
             changed, station.registry.changed = station.registry.changed, {}
             self._floors.begin(changed)
-            yield from needs.compute(self._floors)
-            while self._evict(needs):
+            yield from limits.compute(self._floors)
+            while self._evict(limits):
                 yield TICK_BUDGET
-            yield from self._trim(needs, changed)
+            yield from self._trim(limits, changed)
             yield from self._forget_duplicates()
             if station.lost_bodies:
                 self._bodies.prune_lost()
@@ -135,7 +138,7 @@ class Retention:
 
     # ---- the message table ----
 
-    def _evict(self, needs: Needs) -> bool:
+    def _evict(self, limits: RetentionLimits) -> bool:
         """Delete or archive the table's oldest entries, within one tick's budget. Return whether there were any."""
         station = self.station
         table = station.table
@@ -151,7 +154,7 @@ class Retention:
             if row is None:
                 continue
             audience = NOBODY if station.duplicates.is_hidden(row) else audience_of(row)
-            is_needed = needs.is_needed(row, audience)
+            is_needed = limits.is_needed(row, audience)
             if (is_needed and position > old) or cost + WRITE_COST * len(senders) >= TICK_BUDGET:
                 break
             cut[row.slot] = row.n
@@ -170,12 +173,17 @@ class Retention:
         writes: list[Write] = [*station.retained.dropping(evicted), *self._save_numbers(senders)]
         if archived:
             writes.append(station.queues.append(archived))
+        # The copy to the backlog and the deletion are one write. A crash between a deletion and a later copy would lose
+        # the messages that absent hosts still need.
         station.persist(*writes, *(DropRows(slot, n) for slot, n in floors))
         station.next_tick.append(partial(self._drop, floors))  # until the commit, the backlog lacks these entries
         return True
 
     def _save_numbers(self, senders: dict[HostId, None]) -> Iterator[Write]:
         """Save the sequence numbers of entries that leave the table, so that a later duplicate is still recognized."""
+        # Suppose that station A stores a host's message m and fails before any peer has it. The host resends m here,
+        # and the recipient acknowledges it, so its entry is deleted. Then this station restarts, and A returns with its
+        # own entry. Without the saved number, that entry would look new, and the recipient would get m twice.
         registry = self.station.registry
         for host, incarnation in senders:
             state = registry.states.get(host)
@@ -192,29 +200,29 @@ class Retention:
 
     # ---- the backlog ----
 
-    def _trim(self, needs: Needs, changed: Iterable[int]) -> Iterator[int]:
+    def _trim(self, limits: RetentionLimits, changed: Iterable[int]) -> Iterator[int]:
         """Delete unneeded entries at the heads of the shared queues, those of `changed` hosts, and a share of all."""
         queues = self.station.queues.queues
         urgent = [EVERYBODY, NOBODY, *self.station.queues.topics, *(-host for host in changed)]
-        for audience in self._laps.visit(queues, urgent):
+        for audience in self._scan.visit(queues, urgent):
             while audience in queues:
                 first = queues[audience].head.row
-                if needs.is_needed(first, audience):
-                    yield from needs.check_aliases(first, audience)
-                if needs.is_needed(first, audience):
+                if limits.is_needed(first, audience):
+                    yield from limits.check_aliases(first, audience)
+                if limits.is_needed(first, audience):
                     break
-                self._laps.found_work()
-                yield self._trim_head(needs, audience)
+                self._scan.found_work()
+                yield self._trim_head(limits, audience)
             yield 1
 
-    def _trim_head(self, needs: Needs, audience: int) -> int:
+    def _trim_head(self, limits: RetentionLimits, audience: int) -> int:
         """Delete a queue's entries up to the first needed one, within one tick's budget. Return the cost."""
         queues = self.station.queues
         head = None
         deleted = []
         cost = WRITE_COST
         for backlog_entry in queues.read(audience, queues.queues[audience].head.position - 1):
-            if cost >= TICK_BUDGET or needs.is_needed(backlog_entry.row, audience):
+            if cost >= TICK_BUDGET or limits.is_needed(backlog_entry.row, audience):
                 head = backlog_entry
                 break
             deleted.append(backlog_entry)
@@ -245,6 +253,6 @@ class Retention:
         settings = self.station.settings
         return table.bytes_total >= settings.retain_bytes or table.rows_total >= settings.retain_rows
 
-    def holder(self) -> int:
+    def slowest_station(self) -> int:
         """Return the slot of the station that holds back garbage collection most, or 0."""
-        return self._watermark.holder()
+        return self._watermark.slowest_station()

@@ -26,6 +26,7 @@ SESSION_BYTES_MAX = 9 * MIB
 STATION_BYTES_MAX = 64 * MIB
 """The memory for all sessions. Beyond it, each session still keeps one message."""
 MESSAGE_OVERHEAD = 256
+"""The bytes that each waiting message counts in addition to its body."""
 MESSAGES_PER_TICK = 512
 INTERVAL = 50 * MS
 """The shortest time between two turns of a session, which lets its messages share commits."""
@@ -41,12 +42,16 @@ class _Queue:
 
     session: HostSession
     next_number: int
+    """The sequence number that the next queued message must have."""
     setting: str
     """The setting that causes the delay, or `HOLD`."""
     answered_at: int
+    """The monotonic time of the last frame that showed the host that its messages make progress."""
     messages: deque[Data | TopicData] = field(default_factory=deque)
     size: int = 0
+    """The memory that `messages` use, in bytes."""
     has_overflowed: bool = False
+    """True if a message was ignored for lack of room, so that the host must resend its outbox."""
     leave: Leave | None = None
     """A LEAVE that has followed the messages."""
 
@@ -88,7 +93,7 @@ class SlowedSenders:
             queue = _Queue(session, frame.number, setting, station.now)
             self.queues[session.channel] = queue
             self._quotas.report(session.host_id[0], "slowed", setting)
-            self._schedule(queue, self._quotas.paid_at(session.host_id[0]) - BURST + 1)
+            self._schedule(queue, self._quotas.refilled_at(session.host_id[0]) - BURST + 1)
         size = len(frame.body) + MESSAGE_OVERHEAD
         has_room = queue.size + size <= SESSION_BYTES_MAX and self.size + size <= STATION_BYTES_MAX
         if frame.number == queue.next_number and not queue.has_overflowed and (has_room or not queue.messages):
@@ -148,15 +153,15 @@ class SlowedSenders:
         """Schedule the queue's next turn, or end it."""
         station = self.station
         session = queue.session
-        paid_at = self._quotas.paid_at(session.host_id[0])
+        refilled_at = self._quotas.refilled_at(session.host_id[0])
         wait = Wait(HELD if queue.setting == HOLD else f"this host is slowed down by settings/{queue.setting}", 0, 0)
         # A whole outbox is requested only when a whole burst of it can be accepted.
-        if queue.messages or (queue.has_overflowed and paid_at > station.now):
+        if queue.messages or (queue.has_overflowed and refilled_at > station.now):
             self._quotas.report(session.host_id[0], "slowed", queue.setting)
             if station.now - queue.answered_at >= KEEPALIVE:
                 queue.answered_at = station.now
                 station.send_to_host(session.channel, Progress() if session.features.progress else wait)
-            self._schedule(queue, paid_at - BURST + 1 if queue.messages else paid_at)
+            self._schedule(queue, refilled_at - BURST + 1 if queue.messages else refilled_at)
             return
         self._end(queue)
         if queue.has_overflowed:  # an agent that is leaving times out after its last UACK, and repeats its LEAVE

@@ -133,7 +133,7 @@ class Uplink:
         """The channels that get a UACK at the end of this tick, if they then still have a session of that stay."""
         self._early: dict[Channel, int] = {}
         """By channel, the last sequence number delivered in this tick; 0 if any confirmation must await the commit."""
-        self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._owe_uack)
+        self.slowed = SlowedSenders(station, quotas, self._accept_slowed, self._schedule_uack)
         self._progress: dict[Channel, None] = {}
         """Channels that get a PROGRESS at the end of this tick."""
         self.silence_at = 0
@@ -226,22 +226,25 @@ class Uplink:
         for session in self.downlink.sessions_of(row.host):
             if session.host_id[1] == row.incarnation:
                 session.last_id = (row.slot, row.n)
-                self._owe_uack(session)
+                self._schedule_uack(session)
                 is_early = self._early.get(session.channel) != 0 and self._is_safe(row)
                 self._early[session.channel] = row.number if is_early else 0
 
     def _is_safe(self, row: Row) -> bool:
         """Return whether the receipt for an entry that has just been delivered holds even if this tick is lost."""
         station = self.station
+        # A peer's entry does not qualify. Suppose that the host has sent the message at a station that has failed
+        # since, and that its entry arrives here late. The second copy is then the one that this very tick has yet to
+        # commit.
         return row.slot == station.own and row.kind not in SUBSCRIPTION_KINDS and station.fifo.has_two_copies(row.n)
 
-    def _owe_uack(self, session: HostSession) -> None:
+    def _schedule_uack(self, session: HostSession) -> None:
         self._uack[session.channel] = session.record
 
     def resume(self) -> None:
         """Send a UACK to each host that was sent WAIT, which makes it retransmit."""
         for session in self.backpressure.release():
-            self._owe_uack(session)
+            self._schedule_uack(session)
 
     def close_silent(self) -> None:
         """Close the channels that have been silent for twice their ping interval plus `silence_slack`."""
@@ -353,7 +356,7 @@ class Uplink:
         if frame.number != station.registry.accepted(session.host_id) + 1:
             if frame.number < 1:
                 station.refuse(channel, "bad-number", f"sequence number {frame.number} is not positive")
-            self._owe_uack(session)  # a duplicate or a gap: acknowledge what is stored
+            self._schedule_uack(session)  # a duplicate or a gap: acknowledge what is stored
             return
         if not JOINED_AT <= frame.cursor <= self.places.sent_to(session):
             station.refuse(channel, "bad-number", f"DATA names position {frame.cursor}, which was never sent")
@@ -432,11 +435,14 @@ class Uplink:
     def _expiry(self, session: HostSession, frame: Data | TopicData) -> int:
         """Return the UTC time at which a message with a lifetime expires."""
         station = self.station
-        left = frame.lifetime - station.held_up(session, frame.arrival)
+        left = frame.lifetime - station.delay_of_frame(session, frame.arrival)
         return min(station.wall + left, CLOCK_MAX) if left > 1 else max(1, station.wall - OVERDUE)
 
     def _timestamp(self, frame: TopicData) -> int:
         """Return the agent's timestamp, or 0 if it has none or it lies too far in the future."""
+        # Suppose that a host publishes the retained message v1 at a station that is frozen. It resends v1 elsewhere,
+        # and then publishes v2. If stations set the timestamps, the frozen one would give its late copy of v1 the
+        # highest, and v1 would replace v2. The agent's timestamp is the same in both copies.
         station = self.station
         limit = max(station.wall + TIMESTAMP_LEAD, station.hlc + TIMESTAMP_STEP)
         if frame.timestamp > limit:  # the agent may have followed the clock of its former station
@@ -497,6 +503,8 @@ class Uplink:
 
     def _leave(self, session: HostSession) -> None:
         """End the host's membership: delete its record atomically with the LEAVE entry, then send LEFT."""
+        # Suppose that a host sends a message to a name that this station does not know yet, and then leaves. The
+        # message waits until the station has caught up. If the LEAVE overtook it, it would never be delivered.
         if self.backpressure.blocked_reason() is not None or session.wait_sent_at:
             self.backpressure.send_wait(session.channel)
             return

@@ -25,6 +25,7 @@ class Watermark:
         self._unannounced: tuple[Vector, int] | None = None
         """A DELIV vector, and the last own entry at that time."""
         self._wants_newer = False
+        """True if the current DELIV vector is to be announced after `_unannounced`."""
         self._candidate: tuple[Vector, Vector] | None = None
         """The minimum of the announcements, and the stored entries at that time."""
 
@@ -40,6 +41,9 @@ class Watermark:
                 self._unannounced = (station.vector(), station.table.origins[station.own].stored)
                 self._wants_newer = False
             vector, last_own = self._unannounced
+            # Suppose that a host subscribes here, and that a concurrent message m from station B is ordered after its
+            # SUB. The SUB is delayed on its way to B. If this station announced now, B would settle m, find no
+            # subscriber, and delete it. Should this station then fail, the host would continue at B and never get m.
             if station.fifo.stable[station.own] < last_own:
                 return
             station.fifo.announce_reduce(tuple(entry(vector, slot) for slot in range(station.table.width)))
@@ -65,7 +69,7 @@ class Watermark:
                 origin.settled = max(origin.settled, n)
             self._candidate = None
 
-    def holder(self) -> int:
+    def slowest_station(self) -> int:
         """Return the slot of the station whose announcement lags most behind this station's log, or 0."""
         fifo = self.station.fifo
         table = self.station.table

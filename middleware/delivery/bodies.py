@@ -42,7 +42,7 @@ LEASE = 10 * SECOND
 
 
 @dataclass(slots=True)
-class _Wanted:
+class _BodyRequest:
     """An outstanding request for a body."""
 
     row: Row
@@ -55,6 +55,7 @@ class _Wanted:
     until: int = 0
     """The end of the lease: until then the body is needed even if no record waits for it."""
     tries: int = 0
+    """The number of PULLs sent for the body since the membership last changed."""
     lacking: set[int] = field(default_factory=set)
     """The remaining stations that have reported that they lack the body. Used only after the origin's removal."""
 
@@ -65,8 +66,9 @@ class Bodies:
     def __init__(self, station: StationState, places: Places) -> None:
         self.station = station
         self._places = places
-        self._wanted: dict[MessageId, _Wanted] = {}
+        self._wanted: dict[MessageId, _BodyRequest] = {}
         self._due = 0
+        """The monotonic time of the next PULL."""
         self._living = station.view.living
         self._since = 0
         """The time at which the current set of stations was first asked. PULL carries it and BODY echoes it."""
@@ -87,11 +89,11 @@ class Bodies:
             if record not in wanted.records:
                 wanted.records.append(record)
 
-    def _want(self, row: Row) -> _Wanted:
+    def _want(self, row: Row) -> _BodyRequest:
         wanted = self._wanted.get(row.id)
         if wanted is None:
             now = self.station.now
-            wanted = self._wanted[row.id] = _Wanted(row, now, self.station.settings.pull_retry)
+            wanted = self._wanted[row.id] = _BodyRequest(row, now, self.station.settings.pull_retry)
             self._due = now
         return wanted
 
@@ -99,7 +101,7 @@ class Bodies:
         stored = self.station.table.find(row.slot, row.n)
         return stored is not None and stored.lean
 
-    def _is_needed(self, wanted: _Wanted) -> bool:
+    def _is_needed(self, wanted: _BodyRequest) -> bool:
         is_awaited = wanted.until > self.station.now or any(record.channel is not None for record in wanted.records)
         return is_awaited and self._is_missing(wanted.row)
 
@@ -159,7 +161,7 @@ class Bodies:
             wanted.lacking.clear()
             wanted.due, wanted.tries, wanted.delay = self.station.now, 0, self.station.settings.pull_retry
 
-    def _target(self, wanted: _Wanted) -> int | None:
+    def _target(self, wanted: _BodyRequest) -> int | None:
         """Return the station to ask next, or None if none is left.
 
         The origin is asked first. After two tries the reachable stations take turns, since any may have the body.
@@ -243,12 +245,14 @@ class Bodies:
             del self._wanted[wanted.row.id]
             if (row := station.table.origins[frame.origin].get(item.n)) is not None:
                 station.table.fill(row, item.item)
-            writes.append(station.queues.noted(PutBody(wanted.row, item.item)))
+            writes.append(station.queues.track(PutBody(wanted.row, item.item)))
             waiting += [record for record in wanted.records if record not in waiting]
         if writes:
             station.persist(*writes)
             self._resume(waiting)
             station.next_tick.append(partial(self._resume, waiting))  # the backlog shows the bodies after the commit
+        # One station's answer proves nothing about the others. Suppose that the origin had sent the body to station B,
+        # the recipient's station at that time, and is then lost. C reports that it lacks the body, but B still has it.
         for n in frame.lacking if frame.since == self._since and frame.origin not in station.view.living else ():
             wanted = self._wanted.get((frame.origin, n))
             if wanted is not None:
@@ -269,12 +273,12 @@ class Bodies:
 
     # ---- lost bodies and retirement ----
 
-    def _is_lost(self, wanted: _Wanted) -> bool:
+    def _is_lost(self, wanted: _BodyRequest) -> bool:
         """Return whether a body that all peers lack is lost: its origin is removed, and all removals are final."""
         view = self.station.view
         return wanted.row.slot not in view.living and view.closed.keys() == view.final.keys()
 
-    def _declare_lost(self, wanted: _Wanted) -> None:
+    def _declare_lost(self, wanted: _BodyRequest) -> None:
         """Raise an alarm for a lost body, and let the streams skip its entry."""
         station = self.station
         row = wanted.row

@@ -38,13 +38,15 @@ def routine_interval(settings: Settings, peers: int, multiple: int = 1) -> int:
     return settings.claims_tick * min(multiple * (peers * peers or 1), settings.claims_ticks_max)
 
 
-class Announcing:
+class ClaimsSender:
     """The sender of one station's CLAIMS frames."""
 
     def __init__(self, state: PeerState) -> None:
         self._state = state
         self.full_pending = True
+        """True if the next CLAIMS frame must carry the complete vectors."""
         self._want_all = True
+        """True if the next CLAIMS frame must ask all peers for theirs, as after a start."""
         self._far_requests: set[int] = set()
         """The far stations that have asked for full CLAIMS."""
         self._copy_requests: set[int] = set()
@@ -55,7 +57,9 @@ class Announcing:
         self._sent = 0
         """The argument `sent` of the last tick."""
         self._claims_at = 0
+        """The time of the last CLAIMS frame."""
         self._full_at = 0
+        """The time of the last full one."""
 
     def wanted_by(self, station: int) -> None:
         """Schedule full CLAIMS for `station`, which has asked for them."""
@@ -125,15 +129,18 @@ class Announcing:
         if is_polling or self.full_pending or self._far_requests or (state.dirty and self._is_awaited()):
             interval = state.settings.claims_tick
         elif state.dirty:
-            multiple = (INTERVALS_WITH_DATA if has_data else INTERVALS_ALONE) if self._may_linger else 1
+            multiple = (INTERVALS_WITH_DATA if has_data else INTERVALS_ALONE) if self._may_delay_rounds else 1
             interval = routine_interval(state.settings, len(state.place.near), multiple)
         else:
             return self.full_due
         return min(self._claims_at + interval, self.full_due)
 
     @property
-    def _may_linger(self) -> bool:
-        """Whether no message depends on rounds. A station with a broken link learns of entries only from them."""
+    def _may_delay_rounds(self) -> bool:
+        """Whether CLAIMS may wait longer than usual.
+
+        They must not while a peer reports a silent station, because it learns of that station's entries from them.
+        """
         return self._state.copies > 1 and not any(self._state.silent_at.values())
 
     def _is_awaited(self) -> bool:
@@ -186,6 +193,8 @@ class Announcing:
 
     def _poll(self, now: int) -> tuple[int, ...]:
         """Return the peers to ask for full CLAIMS, and double the timeout if a poll is due."""
+        # Suppose that a station's last entry is lost, and so is the CLAIMS frame that announces it. No later entry
+        # reveals the gap, so without a poll the peers would not learn of the entry before the next heartbeat.
         state = self._state
         if self._want_all:
             return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
@@ -202,7 +211,9 @@ class Announcing:
     def _overdue_at(self) -> int:
         """The time at which acknowledgements are overdue on an instant link. A peer and a gateway may delay them."""
         state = self._state
-        is_relaxed = self._may_linger and state.copied >= state.table.origins[state.own].stored  # no receipt waits
+        is_relaxed = (
+            self._may_delay_rounds and state.copied >= state.table.origins[state.own].stored
+        )  # no receipt waits
         interval = routine_interval(state.settings, len(state.peers), INTERVALS_ALONE if is_relaxed else 1)
         delay = interval - state.settings.claims_tick
         return state.progress + state.patience + 2 * delay
@@ -228,6 +239,9 @@ class Announcing:
 
     def _cluster_minima(self) -> tuple[list[int], list[int], list[int]]:
         """Return the minima of the three vectors over this gateway's clusters."""
+        # Suppose that this gateway has delivered an entry which a station in one of its clusters still needs. Far
+        # stations hear of that station only through this report. If it held the gateway's own vectors, they would take
+        # the entry for stable and delete it too early.
         state = self._state
         return state.accepted.seen, state.stable_claims.seen, state.reduce.seen
 

@@ -26,7 +26,9 @@ class _Request:
     """The retry state for the missing entries of one stream."""
 
     due: int
+    """The monotonic time of the next request."""
     tries: int = 0
+    """The number of requests since entries last arrived."""
     asked_to: int = 0
     """The last number in the previous request."""
     target: int | None = None
@@ -41,7 +43,7 @@ class Repair:
     def __init__(self, state: PeerState) -> None:
         self._state = state
         self._requests: dict[int, _Request] = {}
-        self._asked_third: dict[int, int] = {}
+        self._third_party_asked: dict[int, int] = {}
         """For each origin, the last station other than the origin that was asked."""
 
     @property
@@ -51,7 +53,7 @@ class Repair:
 
     def was_asked(self, station: int, origin: int) -> bool:
         """Return whether `station` is the last third party that was asked for entries of `origin`."""
-        return self._asked_third.get(origin) == station
+        return self._third_party_asked.get(origin) == station
 
     def update(self, origin: int, now: int, supplier: int | None = None) -> None:
         """Start, reschedule or cancel the request for a stream. `supplier` sent the entries just stored, if any."""
@@ -59,7 +61,7 @@ class Repair:
         stored = state.table.origins[origin].stored
         if origin == state.own or stored >= state.known[origin]:
             self._requests.pop(origin, None)
-            self._asked_third.pop(origin, None)
+            self._third_party_asked.pop(origin, None)
             return
         request = self._requests.get(origin)
         if request is None:
@@ -131,7 +133,7 @@ class Repair:
         else:
             target = self._target(origin, request, first, now)
         if target != origin:
-            self._asked_third[origin] = target
+            self._third_party_asked[origin] = target
         allowance = state.timing.allowance(target)
         delay = min(settings.nack_timeout << min(request.tries, 16), settings.poll_timeout_max)
         self._requests[origin] = _Request(now + delay + allowance, request.tries + 1, last, target)
@@ -162,6 +164,8 @@ class Repair:
         state = self._state
         closed = origin in state.view_exchange.view.closed
         target = state.own if closed else state.leader(state.place.forwarders_of(origin), now) or origin
+        # Suppose that station A sends an entry that reaches only C, and then fails. A's host moves here, and cannot be
+        # admitted without that entry. If only the origin were asked, the host would wait until A returns.
         if closed or request.tries >= 2:
             place = state.place
             claims = state.accepted.claims

@@ -62,11 +62,13 @@ class Drain:
         self._stored_before = station.table.vector("stored")
         """The vector of stored entries one round ago. It is frozen when the handover begins."""
         self._due = 0
+        """The monotonic time of the retirement's next round."""
         self._driver_obstacles: tuple[str, ...] = ()
         self._configuration_obstacles: tuple[str, ...] = ()
         self._announced = False
         """True once `HandedOver` has been emitted."""
         self._to_detach: list[Record] = []
+        """The records that later ticks must make independent of this log's positions (`_detach_from_log`)."""
         self._detached: dict[Record, RecordImage] = {}
         """The records that were prepared before the handover began, as they were then."""
         self._adopted: set[RecordKey] = set()
@@ -183,7 +185,7 @@ class Drain:
     def _detach_from_log(self, record: Record) -> None:
         """Save a record in a form that needs no position of this log, and that covers the host's causal past."""
         station, stream = self.station, record.stream
-        stream.settle(stream.acked_cursor, station.table.vector_at(stream.acked_cursor))
+        stream.set_final_cursor(stream.acked_cursor, station.table.vector_at(stream.acked_cursor))
         stream.extend_past(station.past())
         writes = station.spools.trim(record, stream.acked_cursor)
         if not stream.acked and station.registry.state(record.host_id[0]).stage is not Stage.PROVISIONAL:
@@ -341,10 +343,15 @@ class Drain:
             station.out.append(Reject(peer, "bad-spool", "positions of an adopted spool do not ascend"))
             return
         station.raise_join_order(arriving.frame.join_order)
+        # The host's next HELLO names a position in the retiring station's log. Suppose that it has acknowledged two of
+        # three messages. Read as a position in this log, its cursor could cover the third as well, which it would then
+        # never get. The shift moves the retiring station's positions below all of this station's.
         record = Record.of(replace(image, base_cursor=image.base_cursor - shift, sent=0, shift=image.shift + shift))
         entries = [(position - shift, item) for position, item in spool]
         writes = station.spools.add(record, entries)
         station.held[key] = (peer, record)
+        # This write precedes ADOPTED, after which the retiring station may exit for good. If this station then
+        # restarted without the record, no station would know the position of the absent host.
         station.persist(PutHeld(peer, record.image()), *writes)
         station.send_to_peer(peer, Adopted(key))
 

@@ -53,16 +53,16 @@ def after_duplicate_change(state: HostState, row: Row, name: Callable[[int], str
     If one station has accepted the SUB and another has refused it, the subscription ends everywhere.
     """
     if row.kind is Kind.NOSUB:
-        accepted = [(topic, sub) for topic, sub in subs_ever(state) if sub.number == row.number]
+        accepted = [(topic, sub) for topic, sub in subs_since_floor(state) if sub.number == row.number]
         return _with_ends(state, [EndedSub(topic, row.number, sub.slot, sub.n, name(topic)) for topic, sub in accepted])
-    is_last = all(sub.number < row.number for topic, sub in subs_ever(state) if topic == row.addressee)
+    is_last = all(sub.number < row.number for topic, sub in subs_since_floor(state) if topic == row.addressee)
     if row.kind is Kind.SUB and row.number in state.refused and is_last:
         end = EndedSub(row.addressee, row.number, row.slot, row.n, name(row.addressee))
         return _with_ends(state, [end], report_all=True)
     return state
 
 
-def subs_ever(state: HostState, among: Collection[int] | None = None) -> list[tuple[int, Sub]]:
+def subs_since_floor(state: HostState, among: Collection[int] | None = None) -> list[tuple[int, Sub]]:
     """Return (topic, SUB) of the subscriptions that are in force at the floor, followed by those that begin later.
 
     `among` limits the result to these topics.
@@ -118,9 +118,10 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
 
 
 def after_second_binding(state: HostState, row: Row, update: HostProgress) -> HostState:
-    """Return the state after a BIND or JOIN entry of the newest incarnation, by a station unaware of the first one.
+    """Return the state after a second BIND or JOIN entry of the newest incarnation.
 
-    It inherits only what both stations had delivered, because it may have subscribed at either.
+    Its origin did not know of the first entry. The incarnation may have subscribed at either station, so it inherits
+    the floor only as far as both stations had delivered.
     """
     joined_at = _inherited(state.joined_at, update.floor) or update.floor
     own_floor = state.own_floor
@@ -165,6 +166,9 @@ def after_progress(
         state = replace(state, gap_entry=row.id)
     if update.life and not update.life % 2:
         state = replace(state, home=row.slot)
+    # Floors merge by maximum. Suppose that station A publishes a host's floor while it is cut off, and that the host
+    # acknowledges more at B. If A's late entry replaced the floor, the stations would keep messages that the host has
+    # already acknowledged.
     earlier, own = state.floor, state.own_floor
     if is_current:
         state, own = _after_own_progress(state, update, row, covers), raised(own, update.floor)
@@ -172,7 +176,7 @@ def after_progress(
         earlier = raised(earlier, update.floor)
     floor = _floor(earlier, state.joined_at, own)
     state = replace(state, floor=floor, own_floor=own, life=update.life or state.life, since=wall)
-    return _settled(state, covers)
+    return _apply_covered_changes(state, covers)
 
 
 def _after_own_progress(state: HostState, update: HostProgress, row: Row, covers: Covers) -> HostState:
@@ -222,7 +226,7 @@ def _with_ends(state: HostState, ends: Iterable[EndedSub], *, report_all: bool =
     return replace(state, subs=subs, changes=changes, ended=dict(list(ended.items())[-ENDED_MAX:]))
 
 
-def _settled(state: HostState, covers: Covers) -> HostState:
+def _apply_covered_changes(state: HostState, covers: Covers) -> HostState:
     """Apply the changes that the floor covers. A later SUB makes the report of an earlier end unnecessary."""
     if not state.changes or state.stage is Stage.PROVISIONAL:
         return state

@@ -15,6 +15,7 @@ FIRST_PAGE = 4
 PAGE_MAX = 64
 """A reader that cannot tell how many entries it needs starts with small pages, because many need only the first."""
 COUNTED_PER_TICK = 512
+"""The most backlog entries that one tick adds to the senders' sums."""
 
 E = TypeVar("E", BacklogEntry, BacklogMessage)
 
@@ -78,7 +79,9 @@ class Queues:
                 family.queues += 1
                 family.extend(last)
         self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
+        """The number of entries in the backlog."""
         self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
+        """Their total payload size."""
         self._uncommitted: list[Write] = []
         self._senders: SenderBytes | None = None
         self._counted_to: int | None = None
@@ -119,7 +122,7 @@ class Queues:
         """Return the same as `bytes_of` for the refusals of the host's messages."""
         return 0 if self._senders is None else self._senders.refusals.get(host, 0)
 
-    def noted(self, write: Write) -> Write:
+    def track(self, write: Write) -> Write:
         """Return `write`, which changes the backlog, and remember it for `committed`."""
         self._uncommitted.append(write)
         return write
@@ -148,7 +151,7 @@ class Queues:
             if self._senders is not None and self._counted_to is None:
                 self._senders.add(row)
             entries.append(added)
-        return self.noted(PutBacklog(tuple(entries)))
+        return self.track(PutBacklog(tuple(entries)))
 
     def trim(self, audience: int, deleted: Iterable[BacklogEntry], head: BacklogEntry | None) -> Write:
         """Delete the entries `deleted` of `audience`: those before `head`, or all of them if it is None."""
@@ -168,9 +171,9 @@ class Queues:
                 family.queues -= 1
                 if not family.queues:
                     del self.families[wildcard_of(audience)]
-            return self.noted(TrimBacklog(audience, queue.last_position))
+            return self.track(TrimBacklog(audience, queue.last_position))
         queue.head = _header(head)
-        return self.noted(TrimBacklog(audience, head.position - 1))
+        return self.track(TrimBacklog(audience, head.position - 1))
 
     def clear(self) -> Write:
         """Delete the whole backlog, with the rest of an unfinished snapshot. Only a joining station does that."""

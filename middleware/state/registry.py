@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from roamcast.middleware.model.host_state import HostState, Stage
 from roamcast.middleware.model.message_table import MessageTable
-from roamcast.middleware.model.rows import STATION_KINDS, HostId
+from roamcast.middleware.model.rows import STATION_KINDS, HostId, enrolling_slot
 from roamcast.middleware.model.writes import DurableState, PutHostState, Write
 
 NUMBERS_KEPT = 17
@@ -16,6 +16,8 @@ NUMBERS_KEPT = 17
 
 def _topics(state: HostState) -> set[int]:
     """Return the topics on which the host may need messages beyond its floor."""
+    # A SUB counts before the host has acknowledged it. Suppose that a host subscribes and goes offline at once. Its
+    # floor does not cover the SUB, so if only `subs` counted, the stations would delete the messages that follow it.
     return {*state.subs, *(change.topic for change in state.changes if change.subscribes)}
 
 
@@ -53,7 +55,7 @@ class Registry:
 
     def state(self, host: int) -> HostState:
         """Return the state of a host. Nothing has been kept for a host whose enrolment is unknown: it has expired."""
-        return self.states.get(host) or HostState(host, life=1, home=host >> 32)
+        return self.states.get(host) or HostState(host, life=1, home=enrolling_slot(host))
 
     def accepted(self, host_id: HostId) -> int:
         """Return the host's highest sequence number that has been delivered or entered at this station."""
