@@ -19,7 +19,12 @@ from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Msg, Welcome
+from roamcast.middleware.model.host_frames import (
+    PROTOCOL_VERSION,
+    Hello,
+    Msg,
+    Welcome,
+)
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.curve import generate
@@ -185,3 +190,9 @@ def loaded(make_agent, station):
         return agent
 
     return make
+
+
+@pytest.fixture
+def quick_repair(monkeypatch):
+    """Retry a failed write of the state after 20 ms instead of a second."""
+    monkeypatch.setattr("roamcast.mh_agent.driver.REPAIR_INTERVAL", 20_000)

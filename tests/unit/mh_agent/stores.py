@@ -93,3 +93,16 @@ class GatedStore(RepairableStore):
 
     def bodies(self) -> list[bytes]:
         return [body for _, body, _ in self.image().outbox.values()]
+
+
+class MinimalStore:
+    """A store with only the required methods."""
+
+    def __init__(self, content: bytes = b"") -> None:
+        self.content = content
+
+    def load(self) -> bytes:
+        return self.content
+
+    def append(self, data: bytes) -> None:
+        self.content += data

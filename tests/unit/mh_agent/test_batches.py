@@ -21,8 +21,8 @@ from roamcast.mh_agent import (
 from roamcast.middleware.model.delivery_log import LOST, SENT
 from roamcast.middleware.model.host_frames import Data, LiveMsg, Refused, TopicData, Uack
 from roamcast.middleware.model.rows import Kind
+from tests.unit.mh_agent.journals import delivery_at, recorded
 from tests.unit.mh_agent.stores import GatedStore
-from tests.unit.mh_agent.test_journal import delivery_at, recorded
 
 
 def bodies(events):

@@ -9,7 +9,7 @@ import pytest
 
 from roamcast.mh_agent import Agent, AsyncAgent
 from roamcast.middleware.model.host_frames import Data, Grant, Ping, Pong, Uack
-from tests.unit.mh_agent.test_token import NOON, deliver, grant
+from tests.unit.mh_agent.token_sessions import NOON, deliver, grant
 
 
 def drain_with_agent(credential, call):

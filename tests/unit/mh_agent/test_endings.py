@@ -15,6 +15,7 @@ import pytest
 from roamcast.mh_agent import Agent, AgentClosed, AgentSettings, StateError
 from roamcast.mh_agent.state.file import MAGIC
 from roamcast.middleware.model.host_frames import Ack, Data, Hello
+from tests.unit.mh_agent.stores import MinimalStore
 
 
 @pytest.mark.parametrize("content", [MAGIC + bytes(50), b"something else"])
@@ -59,19 +60,6 @@ def test_a_failed_final_write_still_releases_the_state(make_agent, station, cred
     make_agent()
 
 
-class Appended:
-    """A state in memory."""
-
-    def __init__(self) -> None:
-        self.kept = b""
-
-    def load(self) -> bytes:
-        return self.kept
-
-    def append(self, data: bytes) -> None:
-        self.kept += data
-
-
 LISTENER = """
 import os, signal, sys, threading
 from roamcast.mh_agent import Agent
@@ -107,7 +95,7 @@ def test_interrupt_at_any_moment_of_a_call_is_not_dropped_and_leaves_nothing_loc
     """Python handles signals on function entry and return. Interrupt at each such point in turn."""
     receipt = None
     for moment in itertools.count():
-        agent = Agent(credential, state=None if moment % 2 else Appended())
+        agent = Agent(credential, state=None if moment % 2 else MinimalStore())
         left = moment // 2
 
         def interrupt(frame: object, event: str, argument: object) -> None:
@@ -153,7 +141,7 @@ def test_an_interrupted_close_releases_the_state(make_agent, monkeypatch):
 
 
 def test_an_interrupted_call_stops_the_agent(make_agent, station):
-    class Interrupting(Appended):
+    class Interrupting(MinimalStore):
         interrupted = False
 
         def append(self, data: bytes) -> None:

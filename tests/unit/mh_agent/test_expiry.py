@@ -9,7 +9,7 @@ from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.mh_agent.stores import Store
-from tests.unit.mh_agent.test_token import NOON
+from tests.unit.mh_agent.token_sessions import NOON
 
 
 @pytest.mark.parametrize("acknowledge", ["auto", "manual"])

@@ -23,7 +23,7 @@ from roamcast.mh_agent.cli import main
 from roamcast.middleware.mobile_host.state import FAILED_MAX
 from roamcast.middleware.model.host_frames import Data, Hello, Rejected, Replaced, Reset, Uack
 from tests.unit.mh_agent.stores import GatedStore, RepairableStore, Store
-from tests.unit.mh_agent.test_syncing import behind_a_sync, fail_the_sync_after_the_next
+from tests.unit.mh_agent.sync_faults import behind_a_sync, fail_the_sync_after_the_next
 
 CALLS = {
     "send": lambda agent, body, **key: agent.send("bob", body, **key),

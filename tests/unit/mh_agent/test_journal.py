@@ -17,39 +17,14 @@ from roamcast.mh_agent.state import journal as journal_module
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.delivery_log import GAP, GIVEN, LOST, SENT
 from roamcast.middleware.model.host_frames import Ack, Data, Hello, Reset, Uack
-from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.files import FolderInUse
-from roamcast.transport.segment.reader import read_segment
 from tests.support.waiting import until
-
-ORDER = {GIVEN: ("e", "c", "slot", "n", "host32", "number"), SENT: ("number", "e", "c", "addressee"), GAP: ("e", "c")}
+from tests.unit.mh_agent.journals import delivery_at, recorded, segments
 
 
 @pytest.fixture
 def journal(tmp_path) -> Path:
     return tmp_path / "journal"
-
-
-def segments(journal: Path) -> list[Segment]:
-    contents = [file.read_bytes() for file in sorted(journal.glob("*.rclog"))]
-    return [read_segment(content) for content in contents if content]  # one may just have been made
-
-
-def recorded(journal: Path) -> list[tuple]:
-    """Return (event, values) from all segments, in order."""
-    rows = []
-    for at, segment in enumerate(segments(journal)):
-        for event in segment.names:
-            columns = segment.columns(event)
-            values = [columns[name] for name in ORDER.get(event, ())]
-            for i, seq in enumerate(columns["seq"]):
-                rows.append(((at, seq), event, *[column[i] for column in values]))
-    return [row[1:] for row in sorted(rows)]
-
-
-def delivery_at(position: int, e: int = 1) -> tuple:
-    """Return the event for the message that `StationEnd.deliver` sends at this position."""
-    return (GIVEN, e, position, 2, position, 7, position)
 
 
 def test_acknowledged_messages_are_recorded_in_order_with_their_position(make_agent, station, journal):
@@ -168,7 +143,7 @@ def test_it_is_written_while_the_agent_runs(make_agent, station, journal):
 
 def test_it_is_written_when_enough_waits(make_agent, station, journal, monkeypatch):
     monkeypatch.setattr(journal_module, "BATCH_AGE", 1 << 50)
-    agent = make_agent(journal=journal, state=Appended())
+    agent = make_agent(journal=journal, state=FillableStore())
     until(lambda: recorded(journal) == [(LOST,)], "the start is written")
     for _ in range(255):
         agent.broadcast(b"x")
@@ -195,7 +170,7 @@ def test_a_new_run_continues_in_the_next_segment(make_agent, station, journal):
 
 def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, station, journal, caplog, monkeypatch):
     monkeypatch.setattr(journal_module, "BATCH_AGE", 50_000)
-    agent = make_agent(journal=journal, state=Appended())
+    agent = make_agent(journal=journal, state=FillableStore())
     until(lambda: recorded(journal) == [(LOST,)], "the start is written")
     assert agent.status["journal"] == {"problem": None, "unwritten": 0}
     station.welcome()
@@ -229,8 +204,8 @@ def test_a_folder_that_cannot_be_used_is_an_error_at_the_start(make_agent, crede
     make_agent(journal=journal)
 
 
-class Appended:
-    """A state in memory."""
+class FillableStore:
+    """A store that keeps nothing, and refuses appends while it is `full`."""
 
     full = False
 
@@ -243,7 +218,7 @@ class Appended:
 
 
 def test_a_message_that_was_not_saved_is_not_recorded(make_agent, station, journal):
-    state = Appended()
+    state = FillableStore()
     agent = make_agent(journal=journal, state=state)
     agent.broadcast(b"kept")
     state.full = True
@@ -281,7 +256,7 @@ def test_command_listen_keeps_one(credential, station, journal, tmp_path):
 
 
 def test_a_message_whose_write_failed_is_not_journalled(make_agent, journal):
-    state = Appended()
+    state = FillableStore()
     state.replace = state.append
     agent = make_agent(journal=journal, state=state)
     state.full = True

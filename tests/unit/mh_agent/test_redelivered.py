@@ -22,7 +22,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.middleware.model.rows import Item, Kind
 from tests.support.waiting import until
 from tests.unit.mh_agent.stores import RepairableStore
-from tests.unit.mh_agent.test_state_failures import failing_sync
+from tests.unit.mh_agent.sync_faults import failing_sync
 
 
 @pytest.fixture(autouse=True)

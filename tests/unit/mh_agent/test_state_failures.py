@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 import resource
 
@@ -11,6 +10,9 @@ import pytest
 
 from roamcast.mh_agent import Agent, StateError, StateWriteError
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ack, Data, Hello, Welcome
+from tests.unit.mh_agent.sync_faults import failing_sync
+
+pytestmark = pytest.mark.usefixtures("quick_repair")
 
 
 @contextlib.contextmanager
@@ -21,21 +23,6 @@ def size_limit(size=0):
         yield
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-
-
-@contextlib.contextmanager
-def failing_sync():
-    def fail(descriptor):
-        raise OSError(errno.EIO, "Input/output error")
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(os, "fsync", fail)
-        yield
-
-
-@pytest.fixture(autouse=True)
-def quick_repair(monkeypatch):
-    monkeypatch.setattr("roamcast.mh_agent.driver.REPAIR_INTERVAL", 20_000)
 
 
 @pytest.mark.parametrize("fault", [size_limit, lambda: size_limit(1_000), failing_sync], ids=["full", "torn", "sync"])

@@ -23,22 +23,10 @@ from roamcast.middleware.mobile_host.state import (
     Told,
     Welcomed,
 )
+from tests.unit.mh_agent.stores import MinimalStore
 
 
-class Appended:
-    """A store with only the required methods."""
-
-    def __init__(self, content: bytes = b"") -> None:
-        self.content = content
-
-    def load(self) -> bytes:
-        return self.content
-
-    def append(self, data: bytes) -> None:
-        self.content += data
-
-
-class Replaced(Appended):
+class ReplaceableStore(MinimalStore):
     """A store that can also be compacted and synced."""
 
     syncs = 0
@@ -75,7 +63,7 @@ EVERY_FACT = (
 )
 
 
-@pytest.mark.parametrize("store", [Appended(), Replaced()])
+@pytest.mark.parametrize("store", [MinimalStore(), ReplaceableStore()])
 def test_every_fact_round_trips(store):
     log = open_log(store)
     image = log.initial_image
@@ -89,7 +77,7 @@ def test_every_fact_round_trips(store):
 
 
 def test_lone_acknowledgements_have_a_short_form():
-    store = Appended()
+    store = MinimalStore()
     log = open_log(store)
     log.save((Welcomed(1, 1, 0, False, 0),))
     before = len(store.content)
@@ -110,7 +98,7 @@ def test_nothing_is_kept_without_a_store():
 
 
 def test_compaction_keeps_it_small():
-    store = Replaced()
+    store = ReplaceableStore()
     log = open_log(store)
     log.save((NewIncarnation(1, 1, False),))
     for number in range(1, 200):
@@ -122,7 +110,7 @@ def test_compaction_keeps_it_small():
 
 
 def test_large_outbox_is_not_compacted_again_and_again():
-    store = Replaced()
+    store = ReplaceableStore()
     log = open_log(store)
     log.save(tuple(Queued(number, None, b"x" * 1_000) for number in range(1, 2_001)))
     compacted = len(store.content)
@@ -131,7 +119,7 @@ def test_large_outbox_is_not_compacted_again_and_again():
 
 
 def test_sync_only_when_something_was_saved():
-    store = Replaced()
+    store = ReplaceableStore()
     log = open_log(store)
     log.sync()
     log.save((Epoch(1),))
@@ -141,15 +129,15 @@ def test_sync_only_when_something_was_saved():
 
 
 def test_damage_at_the_end_is_cut_where_it_can_be():
-    log = open_log(store := Replaced())
+    log = open_log(store := ReplaceableStore())
     log.save((Epoch(7),))
     log.save((Epoch(8),))
     damaged = store.content[:-1] + bytes([store.content[-1] ^ 1])
-    log = open_log(Replaced(damaged))
+    log = open_log(ReplaceableStore(damaged))
     assert log.initial_image.epoch == 7
     assert log.truncated_bytes > 0
     with pytest.raises(StateError, match="damaged"):
-        open_log(Appended(damaged))
+        open_log(MinimalStore(damaged))
 
 
 def test_the_work_on_a_torn_batch_is_linear_in_its_size():
@@ -158,33 +146,33 @@ def test_the_work_on_a_torn_batch_is_linear_in_its_size():
         return zlib.crc32(data, *running)
 
     summed = []
-    log = StateLog(store := Replaced(), cbor2.dumps, cbor2.loads, zlib.crc32)
+    log = StateLog(store := ReplaceableStore(), cbor2.dumps, cbor2.loads, zlib.crc32)
     log.save(tuple(Queued(number, None, b"\0\0\x10\1\1" * 1_000) for number in range(1, 9)))  # full of likely lengths
-    log = StateLog(Replaced(store.content[:-1]), cbor2.dumps, cbor2.loads, checksum)
+    log = StateLog(ReplaceableStore(store.content[:-1]), cbor2.dumps, cbor2.loads, checksum)
     assert not log.initial_image.outbox
     assert sum(summed) < 3 * log.truncated_bytes
 
 
 def test_zeros_after_the_end_are_cut():
-    log = open_log(store := Replaced())
+    log = open_log(store := ReplaceableStore())
     log.save((Epoch(7),))
-    assert open_log(Replaced(store.content + bytes(100))).initial_image.epoch == 7
+    assert open_log(ReplaceableStore(store.content + bytes(100))).initial_image.epoch == 7
 
 
 def test_damage_from_the_beginning_is_an_error():
     with pytest.raises(StateError, match="damaged"):
-        open_log(Replaced(b"\0" * 50))
+        open_log(ReplaceableStore(b"\0" * 50))
 
 
 @pytest.mark.parametrize("plain", [b"[[99, 1]]", b"[[2]]", b"5", b"(", b"[[3, 1, 't', b'', True, 99]]"])
 def test_records_of_another_release_are_an_error(plain):
     record = len(plain).to_bytes(4, "big") + zlib.crc32(plain).to_bytes(4, "big") + plain
     with pytest.raises(StateError, match="another release"):
-        open_log(Replaced(record))
+        open_log(ReplaceableStore(record))
 
 
 def test_a_failed_open_closes_the_store():
-    class Closed(Replaced):
+    class Closed(ReplaceableStore):
         closed = 0
 
         def close(self) -> None:
@@ -197,7 +185,7 @@ def test_a_failed_open_closes_the_store():
 
 
 def test_a_sync_that_failed_is_not_tried_again():
-    class Failing(Replaced):
+    class Failing(ReplaceableStore):
         def sync(self) -> None:
             super().sync()
             raise OSError(5, "Input/output error")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import os
 import signal
@@ -19,8 +18,7 @@ from roamcast.middleware.model.host_frames import Data, Hello, LiveData, Uack
 from roamcast.middleware.model.settings import SECOND
 from tests.support.waiting import until
 from tests.unit.mh_agent.stores import Gate, GatedStore
-
-BODIES = [b"%d" % n for n in range(8)]
+from tests.unit.mh_agent.sync_faults import BODIES, behind_a_sync, fail_the_sync_after_the_next
 
 
 @pytest.fixture
@@ -37,32 +35,6 @@ def attach(make_agent, station):
         return agent
 
     return make
-
-
-@contextlib.contextmanager
-def behind_a_sync(agent, store, send):
-    """Yield the futures of a call of `send` for each of BODIES. They all wait behind a sync until the block ends."""
-    with ThreadPoolExecutor(1 + len(BODIES)) as pool:
-        store.gate.shut()
-        try:
-            first = pool.submit(agent.send, "bob", b"first")
-            store.gate.await_caller()
-            calls = [pool.submit(send, body) for body in BODIES]
-            until(lambda: len(agent._runtime.sender._group_commit._waiting) == len(calls), "the senders are waiting")
-            assert not any(call.done() for call in (first, *calls))
-            yield calls
-        finally:
-            store.gate.open()
-
-
-def fail_the_sync_after_the_next(store, error):
-    sync = store.gate.cross
-
-    def cross():
-        store.gate.cross = sync
-        raise error
-
-    store.gate.cross = cross
 
 
 # ---- group commit ----

@@ -12,30 +12,12 @@ from roamcast.mh_agent import AgentClosed, StateWriteError
 from roamcast.mh_agent.state.file import encode
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.state import Acked, NewIncarnation, Queued, Token, Welcomed
-from roamcast.middleware.model.host_frames import VERSION_1_7, Ack, Data, Grant, Hello, Msg, Reset, TopicData
+from roamcast.middleware.model.host_frames import VERSION_1_7, Data, Hello, Msg, Reset, TopicData
 from roamcast.middleware.model.rows import Item, Kind
 from tests.unit.mh_agent.stores import RepairableStore, Store
+from tests.unit.mh_agent.token_sessions import NOON, START, deliver, grant
 
-START = (0, 4, 0)
-GRANT = Grant(START, START, 0)
-NOON = 1_800_000_000_000_000
-
-
-@pytest.fixture(autouse=True)
-def quick_repair(monkeypatch):
-    monkeypatch.setattr("roamcast.mh_agent.driver.REPAIR_INTERVAL", 20_000)
-
-
-def grant(station, **more):
-    hello = station.welcome(at=-1, grant=GRANT, reading=NOON, **more)
-    station.expect(Ack)
-    return hello
-
-
-def deliver(station, *bodies):
-    """Send bob's messages (2, 1), (2, 2) and so on."""
-    items = [Item(2, n, "bob", 7, n, Kind.BROADCAST, body) for n, body in enumerate(bodies, 1)]
-    station.send(Msg(-1, len(items) - 1, tuple(enumerate(items))))
+pytestmark = pytest.mark.usefixtures("quick_repair")
 
 
 def test_the_agent_offers_the_token_and_returns_it_after_a_restart(make_agent, station):

@@ -35,9 +35,11 @@ from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.wire.cbor import Reader, read_whole
 from roamcast.transport.wire.schema import Layout
 from tests.unit.calls import counting_calls
+from tests.unit.transport.strategies import naturals, positions, slots
 from tests.vectors import examples as golden
 
 BROADCAST: Item = golden.BROADCAST
+counters = st.integers(1, limits.COUNTER_MAX)
 CASES = [
     pytest.param(link.decode, link.encode(frame), frame, id=name)
     for link, examples in golden.LINKS
@@ -363,10 +365,6 @@ def test_integers_read_as_they_were_encoded(numbers: list[int]) -> None:
 names = st.text(min_size=1, max_size=16).filter(
     lambda text: len(text.encode(errors="ignore")) == len(text.encode(errors="replace")) <= 64
 )
-naturals = st.integers(0, limits.INT64_MAX)
-counters = st.integers(1, limits.COUNTER_MAX)
-positions = st.integers(limits.INT64_MIN, limits.INT64_MAX)
-slots = st.integers(0, limits.SLOT_MAX)
 plain_items = st.builds(
     Item,
     slots,

@@ -20,12 +20,12 @@ from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.wire.config import signed_bytes
 from tests.unit.calls import counting_calls
+from tests.unit.transport.strategies import naturals
 from tests.vectors import examples as golden
 
 LIVE: Entry = golden.LIVE
 DELETED: Entry = golden.DELETED
 
-naturals = st.integers(0, limits.INT64_MAX)
 nodes = st.from_regex(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", fullmatch=True)
 versions = st.builds(Version, naturals, naturals, nodes, st.integers(0, limits.UINT64_MAX))
 keys = st.text(min_size=1, max_size=50).filter(lambda text: text.encode(errors="ignore").decode() == text)

@@ -19,20 +19,18 @@ from roamcast.middleware.model.writes import UNKNOWN_POSITION, Legacy, RecordIma
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
+from tests.unit.transport.strategies import flags, naturals, part_of, slots
 from tests.vectors import examples as golden
 
 CLAIMS: sf.Claims = golden.PEER_EXAMPLES["claims"]
 
-naturals = st.integers(0, limits.INT64_MAX)
 uint64s = st.integers(0, limits.UINT64_MAX)
 counters = st.integers(0, limits.COUNTER_MAX)
-slots = st.integers(0, limits.SLOT_MAX)
 members = st.integers(1, limits.SLOT_MAX)
 slot_sets = st.frozensets(members, max_size=9).map(lambda chosen: tuple(sorted(chosen)))
 places = st.integers(-limits.PLACE_MAX - 1, limits.PLACE_MAX)
 shifts = st.integers(0, limits.PLACE_MAX)
 vectors = st.lists(counters, max_size=6).map(tuple)
-flags = st.booleans()
 mhs = st.tuples(naturals, uint64s)
 keys = st.tuples(naturals, uint64s, naturals)
 plain_items = st.builds(
@@ -72,10 +70,6 @@ images = st.builds(
     shifts,
     st.none() | st.builds(Legacy, flags, flags, naturals, exts),
 )
-
-
-def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
-    return tuple(slot for slot in whole if data.draw(flags))
 
 
 @given(st.data(), slot_sets, flags, counters)

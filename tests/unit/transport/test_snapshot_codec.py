@@ -25,17 +25,15 @@ from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
 from tests.unit.calls import counting_calls
+from tests.unit.transport.strategies import flags, naturals, part_of, slots
 from tests.vectors import examples as golden
 
 SNAPSHOT: sf.Snapshot = golden.PEER_EXAMPLES["snapshot"]
 
-naturals = st.integers(0, limits.INT64_MAX)
 uint64s = st.integers(0, limits.UINT64_MAX)
 counters = st.integers(0, limits.COUNTER_MAX)
-slots = st.integers(0, limits.SLOT_MAX)
 slot_sets = st.frozensets(st.integers(1, limits.SLOT_MAX), max_size=9).map(lambda chosen: tuple(sorted(chosen)))
 vectors = st.lists(counters, max_size=6).map(tuple)
-flags = st.booleans()
 rows = st.builds(
     lambda slot, n, stamp, kind, item: Row(
         slot, n, tuple(sorted(stamp.items())), 5, kind, 7, 1 << 63, 9, (3, -1), 1, item, len(item)
@@ -79,10 +77,6 @@ values = st.dictionaries(
         for topic, (order, slot, n, position, cleared, item) in found.items()
     )
 )
-
-
-def part_of(data: st.DataObject, whole: tuple[int, ...]) -> tuple[int, ...]:
-    return tuple(slot for slot in whole if data.draw(flags))
 
 
 @settings(max_examples=40)

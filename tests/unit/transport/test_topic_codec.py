@@ -15,13 +15,11 @@ from roamcast.transport import limits
 from roamcast.transport.codec import decode_down, decode_up, encode_down, encode_item, encode_msg, encode_up
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.wire.host_fast import encode_page
+from tests.unit.transport.strategies import naturals, positions, slots
 
 names = st.text(min_size=1, max_size=16).filter(
     lambda text: len(text.encode(errors="ignore")) == len(text.encode(errors="replace")) <= 64
 )
-naturals = st.integers(0, limits.INT64_MAX)
-positions = st.integers(limits.INT64_MIN, limits.INT64_MAX)
-slots = st.integers(0, limits.SLOT_MAX)
 
 SUBSCRIBED = [3, 1, "anna", 1, 1, 11, b"", "t", 1]
 VALUE = [3, 1, "zoe", 1, 1, 9, b"21.5", "t", 1]

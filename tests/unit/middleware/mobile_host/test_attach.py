@@ -24,10 +24,7 @@ from roamcast.middleware.model.host_frames import (
     Wait,
 )
 from roamcast.middleware.model.settings import SECOND
-
-
-def facts(rig) -> list:
-    return [fact for save in rig.of(Save) for fact in save.facts]
+from tests.unit.middleware.mobile_host.rig import facts
 
 
 def test_first_hello_names_the_enrolling_station_and_follows_the_saved_incarnation(rig):

@@ -5,8 +5,8 @@ import pytest
 from roamcast.middleware.model.host_frames import LiveMsg, Msg, Ping, Pong, Progress, Uack
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
-from tests.unit.middleware.mobile_host.conftest import Rig, item
-from tests.unit.middleware.mobile_host.test_failover import answer_ping, attach, send_and_confirm, silence
+from tests.unit.middleware.mobile_host.rig import Rig, item
+from tests.unit.middleware.mobile_host.timer_steps import answer_ping, attach, send_and_confirm, silence
 
 TOKENS = pytest.mark.parametrize(("token", "interval"), [(False, 5 * SECOND), (True, 3 * SECOND)])
 

@@ -4,55 +4,25 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.host_frames import Ack, Grant, LiveMsg, Move, Msg, Ping, Pong, Uack, Wait
+from roamcast.middleware.model.host_frames import Ack, LiveMsg, Move, Msg, Ping, Pong, Uack, Wait
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
-from tests.unit.middleware.mobile_host.conftest import Rig, item
-
-GRANT = Grant((0, 4), (0, 4), 0)
-
-
-def attach(rig, token=True, handshake=0):
-    """Complete the last Connect, or the first of a new core, and open a session."""
-    if state(rig) == "off":
-        rig.tick(AgentCore.start)
-    event = ConnectionEvent(rig.of(Connect)[-1].connection, "established")
-    rig.tick(lambda core: core.connection_changed(event), after=handshake)
-    rig.receive(rig.welcome(at=-1, grant=GRANT if token else None))
-
-
-def state(rig):
-    return rig.core.status()["state"]
+from tests.unit.middleware.mobile_host.rig import Rig, item
+from tests.unit.middleware.mobile_host.timer_steps import (
+    GRANT,
+    answer_ping,
+    attach,
+    next_timer,
+    send_and_confirm,
+    silence,
+    state,
+)
 
 
 def station(rig):
     return rig.core.status()["station"]
-
-
-def next_timer(rig):
-    """Run the next timer, and return the time until then."""
-    delay = max(0, rig.core.next_deadline() - rig.now)
-    rig.tick(after=delay)
-    return delay
-
-
-def silence(rig):
-    """Answer nothing, and return the time until the session ends."""
-    start = rig.now
-    while state(rig) == "open":
-        next_timer(rig)
-    return rig.now - start
-
-
-def answer_ping(rig):
-    """Answer the next PING, and return the time until it was sent."""
-    delay = next_timer(rig)
-    assert rig.sent(Ping)
-    rig.receive(Pong(-1))
-    return delay
 
 
 def lose(rig, after=0):
@@ -165,11 +135,6 @@ ACTIVE_PERIOD = [3] * 10 + [240]
 
 def ping_intervals(rig, count=11):
     return [answer_ping(rig) // SECOND for _ in range(count)]
-
-
-def send_and_confirm(rig, after=0):
-    rig.tick(after=after)
-    rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
 
 
 def test_pings_continue_for_the_active_period_after_attaching_and_after_a_live_message(rig):

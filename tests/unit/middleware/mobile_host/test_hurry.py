@@ -7,7 +7,7 @@ from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import Ping, Pong, Replaced, Uack, Wait
 from roamcast.middleware.model.settings import MS, SECOND
-from tests.unit.middleware.mobile_host.test_slow_links import dial, report, status
+from tests.unit.middleware.mobile_host.connection_steps import dial, report, status
 
 
 def attach(rig, handshake=10 * MS):

@@ -5,15 +5,12 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.mobile_host.effects import Disconnect, Receipt, Save, StateLost
+from roamcast.middleware.mobile_host.effects import Disconnect, Receipt, StateLost
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.state import NewIncarnation, Queued, Welcomed
 from roamcast.middleware.model.host_frames import JOINED_AT, Data, Refused, Replaced, Reset, Welcome
 from roamcast.middleware.model.settings import SECOND
-
-
-def facts(rig) -> list:
-    return [fact for save in rig.of(Save) for fact in save.facts]
+from tests.unit.middleware.mobile_host.rig import facts
 
 
 def test_reset_starts_a_new_incarnation_and_reports_it(rig):

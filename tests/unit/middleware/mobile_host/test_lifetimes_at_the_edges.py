@@ -9,8 +9,8 @@ from roamcast.middleware.mobile_host.effects import Delivered
 from roamcast.middleware.model.host_frames import Data, Msg, Ping, Pong, Replaced
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
-from tests.unit.middleware.mobile_host.conftest import item
-from tests.unit.middleware.mobile_host.test_lifetimes import MINUTE, STATION, Phone, expiring
+from tests.unit.middleware.mobile_host.phone import MINUTE, STATION, Phone, expiring
+from tests.unit.middleware.mobile_host.rig import item
 
 
 def test_an_old_welcome_is_discarded_although_the_application_runs_first_after_the_freeze():

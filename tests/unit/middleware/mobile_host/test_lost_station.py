@@ -9,6 +9,7 @@ from roamcast.middleware.mobile_host.effects import Receipt
 from roamcast.middleware.model.host_frames import STORED_MAX, Ask, Data, Fates, Msg, Pong, Reset, Seen, Uack, Wait
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.mobile_host.rig import own_item
 
 
 def ask(rig) -> Seen:
@@ -16,10 +17,6 @@ def ask(rig) -> Seen:
     rig.receive(Ask(rig.epoch))
     (frame,) = rig.sent(Seen)
     return frame
-
-
-def mine(rig, make_item, slot: int, n: int, number: int, kind: Kind = Kind.BROADCAST):
-    return make_item(slot, n, "me", rig.disk.incarnation & 0xFFFFFFFF, number, kind)
 
 
 # ---- the vector `seen` ----
@@ -79,7 +76,7 @@ def test_a_late_acknowledgement_counts_once_the_replay_assigns_its_position(rig,
 def test_a_refusal_counts_as_seen_although_it_is_not_delivered(rig, make_item):
     rig.attach(passed=STANDS)
     rig.submit(to="nobody")
-    rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)))
+    rig.msg(0, 1, (1, own_item(rig, make_item, 1, 5, 1, Kind.REFUSED)))
     assert ask(rig).seen == ((1, 5), *STANDS)
 
 
@@ -173,7 +170,7 @@ def test_stored_lists_unreplicated_numbers_even_if_they_appeared_in_the_stream(r
         rig.submit(b"x", "bob")
     rig.receive(Uack(1, 4, 1, 9))
     assert ask(rig).stored == (1, 2, 3, 4)
-    rig.msg(0, 3, (3, mine(rig, make_item, 1, 8, 3)))
+    rig.msg(0, 3, (3, own_item(rig, make_item, 1, 8, 3)))
     assert ask(rig).stored == (1, 2, 3, 4)
     rig.receive(Pong(3, safe=1))
     assert ask(rig).stored == (2, 3, 4)
@@ -232,7 +229,7 @@ def test_a_refused_message_stays_refused_when_its_station_is_lost(rig, make_item
     rig.attach()
     rig.submit()
     rig.receive(Uack(1, 1, 1, 1))
-    rig.receive(Msg(0, 1, ((1, mine(rig, make_item, 1, 1, 1, Kind.REFUSED)),)))
+    rig.receive(Msg(0, 1, ((1, own_item(rig, make_item, 1, 1, 1, Kind.REFUSED)),)))
     assert rig.receipts == [(1, "refused")]
     rig.receive(Fates(1, (1,)))
     assert rig.receipts == []
@@ -250,7 +247,7 @@ def test_fates_of_another_session_or_of_other_numbers_are_ignored(rig):
 def test_a_message_that_came_back_from_a_station_that_held_it_alone_is_lost_with_it(rig, make_item):
     rig.attach()
     rig.submit()
-    rig.receive(Msg(0, 1, ((1, mine(rig, make_item, 1, 5, 1)),)))
+    rig.receive(Msg(0, 1, ((1, own_item(rig, make_item, 1, 5, 1)),)))
     rig.receive(Fates(1, (1,)))
     assert [(receipt.number, receipt.state) for receipt in rig.of(Receipt)] == [(1, "lost")]
 

@@ -25,11 +25,11 @@ class Run:
             earlier.save()
             for fact in earlier.image.snapshot():
                 self.image.apply(fact)
-        self.journal = EffectBuffer(self.image)
-        self.parking = Parking(self.image, self.journal)
+        self.effects = EffectBuffer(self.image)
+        self.parking = Parking(self.image, self.effects)
 
     def save(self):
-        stored = [cbor2.loads(cbor2.dumps(to_plain(fact))) for save in self.journal.flush(0) for fact in save.facts]
+        stored = [cbor2.loads(cbor2.dumps(to_plain(fact))) for save in self.effects.flush(0) for fact in save.facts]
         for plain in stored:
             self.image.apply(from_plain(plain))
         return stored
@@ -59,7 +59,7 @@ def test_events_of_several_runs_and_incarnations_keep_their_order():
     run = Run()
     for body in (b"1", b"2", b"3"):
         run.parking.park(replace(MESSAGE, body=body))
-        run.journal.save(NewIncarnation(int(body), 1, True))
+        run.effects.save(NewIncarnation(int(body), 1, True))
         run = Run(run)
     assert [(event.token, event.body) for event in iter(run.parking.take, None)] == [(-3, b"1"), (-2, b"2"), (-1, b"3")]
 

@@ -20,23 +20,11 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import MIB, MS, SECOND
-
-
-def report(rig, connect, state, reason="", after=0):
-    rig.tick(lambda core: core.connection_changed(ConnectionEvent(connect.connection, state, reason)), after=after)
-
-
-def dial(rig, *calls, after=0):
-    rig.tick(*calls, after=after)
-    return rig.of(Connect)[-1]
+from tests.unit.middleware.mobile_host.connection_steps import dial, report, status
 
 
 def next_timer(rig):
     rig.tick(after=rig.core.next_deadline() - rig.now)
-
-
-def status(rig, key):
-    return rig.core.status()[key]
 
 
 def attach_extended(rig, window_bytes=MIB, **welcome):

@@ -14,10 +14,6 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 
 
-def saved(rig, kind: type) -> list:
-    return [fact for save in rig.of(Save) for fact in save.facts if isinstance(fact, kind)]
-
-
 def test_messages_are_delivered_in_order_with_their_fields(rig, make_item):
     rig.attach()
     rig.msg(0, 5, (2, make_item(2, 1)), (5, make_item(3, 9, "bob", 8, 4, Kind.MAIL)))
@@ -225,7 +221,7 @@ def test_acknowledgement_after_the_hello_is_late_and_leaves_cursor_alone(rig, ma
     rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
     assert rig.hello.cursor == 0
     rig.ack(delivered)
-    assert saved(rig, LateAck) == [LateAck(2, 1)]
+    assert rig.saved(LateAck) == [LateAck(2, 1)]
     rig.tick(after=2 * SECOND)
     assert (rig.hello.last_epoch, rig.hello.cursor, rig.disk.cursor) == (1, 0, 0)
 
@@ -282,7 +278,7 @@ def test_ids_lost_in_a_gap_are_forgotten_when_their_origin_continues(rig, make_i
     rig.msg(9, 10, (10, make_item(2, 8)))
     _, message = rig.take_all()
     rig.ack(third)
-    assert saved(rig, LateAck) == []
+    assert rig.saved(LateAck) == []
     rig.ack(message)
     assert (rig.disk.late, rig.disk.cursor) == ({}, 10)
 

@@ -12,14 +12,7 @@ from roamcast.middleware.mobile_host.state import Acked, OutboxTrimmed, Queued, 
 from roamcast.middleware.model.host_frames import Ack, Data, Msg, Uack
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-
-
-def saved(rig, kind: type) -> list:
-    return [fact for save in rig.of(Save) for fact in save.facts if isinstance(fact, kind)]
-
-
-def mine(rig, make_item, slot: int, n: int, number: int, kind: Kind = Kind.BROADCAST):
-    return make_item(slot, n, "me", rig.disk.incarnation & 0xFFFFFFFF, number, kind)
+from tests.unit.middleware.mobile_host.rig import own_item
 
 
 def test_number_and_outbox_entry_are_saved_before_the_data(rig):
@@ -44,7 +37,7 @@ def test_the_outbox_is_sent_after_the_welcome_without_stored_messages(rig):
     for body in (b"1", b"2", b"3"):
         rig.submit(body)
     rig.reattach(at=7, last_number=1)
-    assert saved(rig, Welcomed)
+    assert rig.saved(Welcomed)
     assert rig.sent() == [Ack(2, 7), Data(2, 2, 7, None, b"2"), Data(2, 3, 7, None, b"3")]
     assert rig.receipts == [(1, "stored")]
     assert list(rig.disk.outbox) == [2, 3]
@@ -81,7 +74,7 @@ def test_own_message_coming_back_is_delivered_and_leaves_the_outbox(rig, make_it
     rig.attach(passed=((1, 0),))
     rig.submit()
     rig.submit()
-    rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1)))
+    rig.msg(0, 1, (1, own_item(rig, make_item, 1, 5, 1)))
     assert rig.of(Receipt) == [Receipt(1, "stored", (1, 5))]
     assert rig.core.status()["outbox"] == 1
     delivered = rig.take()
@@ -95,7 +88,7 @@ def test_what_was_sent_before_a_message_that_came_back_is_stored_too(rig, make_i
     rig.attach()
     rig.submit(b"x", "bob")
     rig.submit()
-    rig.msg(0, 1, (1, mine(rig, make_item, 1, 6, 2)))
+    rig.msg(0, 1, (1, own_item(rig, make_item, 1, 6, 2)))
     assert rig.of(Receipt) == [Receipt(1, "stored"), Receipt(2, "stored", (1, 6))]
     assert rig.core.status()["outbox"] == 0
 
@@ -111,7 +104,7 @@ def test_same_name_and_number_of_another_incarnation_is_not_own(rig, make_item):
 def test_refused_mail_fails_its_receipt_and_is_delivered_to_no_host(rig, make_item):
     rig.attach()
     rig.submit(b"x", "nobody")
-    rig.msg(0, 1, (1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)))
+    rig.msg(0, 1, (1, own_item(rig, make_item, 1, 5, 1, Kind.REFUSED)))
     assert rig.receipts == [(1, "stored"), (1, "refused")]
     assert rig.take() is None
     assert rig.core.status()["outbox"] == 0
@@ -122,7 +115,7 @@ def test_refused_mail_fails_its_receipt_and_is_delivered_to_no_host(rig, make_it
 def test_refusal_after_the_uack_is_reported_as_well(rig, make_item):
     rig.attach()
     rig.submit(b"x", "nobody")
-    rig.receive(Uack(1, 1, 1, 5), Msg(0, 1, ((1, mine(rig, make_item, 1, 5, 1, Kind.REFUSED)),)))
+    rig.receive(Uack(1, 1, 1, 5), Msg(0, 1, ((1, own_item(rig, make_item, 1, 5, 1, Kind.REFUSED)),)))
     assert rig.receipts == [(1, "stored"), (1, "refused")]
 
 
