@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from roamcast.mh_agent.delivery.readers import Outcome, Reader
 
 _LAUNCHERS: Final = frozenset(
-    ("threading", "concurrent.futures.thread", "multiprocessing.pool", "roamcast.mh_agent.callback_thread")
+    ("threading", "concurrent.futures.thread", "multiprocessing.pool", "roamcast.mh_agent.callbacks")
 )
 """Modules that call entry points."""
 _ANYIO: Final = "anyio._backends._asyncio"
