@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Self, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.delivery.acknowledgements import Request
+from roamcast.mh_agent.delivery.active_drains import Draining
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.delivery.sending import is_live
 from roamcast.mh_agent.delivery.stack_walk import guess_reader, in_signal_handler
-from roamcast.mh_agent.delivery.turns import Draining
 from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import POLL_S, finite
 from roamcast.mh_agent.errors import AgentClosed

@@ -27,11 +27,11 @@ from roamcast.mh_agent import clock
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.delivery.acknowledgements import Request
+from roamcast.mh_agent.delivery.active_drains import Draining
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.delivery.readers import Block, Outcome, Reader
 from roamcast.mh_agent.delivery.sending import is_live
 from roamcast.mh_agent.delivery.stack_walk import guess_reader
-from roamcast.mh_agent.delivery.turns import Draining
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.driver import POLL_S
 from roamcast.mh_agent.errors import AgentClosed, NotOpen

@@ -8,10 +8,10 @@ import time
 from typing import Final, Literal
 
 from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.delivery.active_drains import Draining, Turns
 from roamcast.mh_agent.delivery.readers import Reader
 from roamcast.mh_agent.delivery.receiving import Receiver
 from roamcast.mh_agent.delivery.sending import Sender
-from roamcast.mh_agent.delivery.turns import Draining, Turns
 from roamcast.mh_agent.driver import Driver
 from roamcast.middleware.mobile_host.attachment import Phase
 from roamcast.middleware.mobile_host.backlog import BacklogMark

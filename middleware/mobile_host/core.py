@@ -37,7 +37,7 @@ from roamcast.middleware.mobile_host.attachment import Attachment, Phase
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
-from roamcast.middleware.mobile_host.hurry import Hurry
+from roamcast.middleware.mobile_host.fast_reconnect import Hurry
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.liveness import NEVER

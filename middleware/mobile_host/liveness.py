@@ -23,7 +23,7 @@ All times are monotonic microseconds.
 
 from __future__ import annotations
 
-from roamcast.middleware.mobile_host.rhythm import Rhythm
+from roamcast.middleware.mobile_host.periodic_sends import Rhythm
 from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND

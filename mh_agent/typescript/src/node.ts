@@ -1,8 +1,8 @@
 /** The client and the agent in Node. */
 
 import type { Agent as HttpAgent } from "node:http";
+import { inSuccession } from "./agent/open-queue.js";
 import { secureRandomBytes } from "./agent/platform.js";
-import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { FileStore } from "./platform/file-store.js";
 import { nodeSockets } from "./platform/node-sockets.js";

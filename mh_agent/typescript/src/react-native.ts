@@ -1,7 +1,7 @@
 /** The client and the agent in React Native. They need `randomBytes`, or a polyfill for `crypto.getRandomValues`. */
 
+import { inSuccession } from "./agent/open-queue.js";
 import { secureRandomBytes } from "./agent/platform.js";
-import { inSuccession } from "./agent/succession.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { type Database, SqliteStore } from "./platform/sqlite-store.js";
 

@@ -4,8 +4,8 @@ import type { CallKeys } from "../core/core.js";
 import type { Outgoing } from "../core/outbox.js";
 import { AgentEnded, RoamcastError } from "../errors.js";
 import { Kind, type MessageKey } from "../wire/frames.js";
+import { Drains } from "./active-drains.js";
 import { BacklogWatch } from "./backlog-watch.js";
-import { CatchUp, flushCondition } from "./catch-up.js";
 import {
   type Body,
   callKeysOf,
@@ -15,13 +15,13 @@ import {
   outgoing,
   type SendOptions,
 } from "./content.js";
-import { Drains } from "./drain.js";
+import { CatchUp, flushCondition } from "./drain-progress.js";
 import type { Driver } from "./driver.js";
 import type { AgentEvent, Message } from "./events.js";
+import { closings } from "./open-queue.js";
 import { type Receipt, repeatOf } from "./receipts.js";
 import { Receiver } from "./receiver.js";
 import { type Status, statusOf } from "./status.js";
-import { closings } from "./succession.js";
 import { Unsent } from "./unsent.js";
 import { Listeners, TimeLimit, type WaitOptions } from "./waiting.js";
 

@@ -5,7 +5,7 @@ import { base64url } from "../wire/bytes.js";
 import { type CurveClient, type CurveOutput, HandshakeRefused } from "../wire/curve.js";
 import { FragmentingCodec } from "../wire/fragments.js";
 import type { DownFrame, Station, UpFrame } from "../wire/frames.js";
-import type { Dialler } from "./dialler.js";
+import type { Dialler } from "./dialer.js";
 import type { Socket } from "./platform.js";
 import { Timer } from "./timers.js";
 

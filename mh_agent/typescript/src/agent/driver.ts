@@ -13,9 +13,9 @@ import { messageOf, RoamcastError } from "../errors.js";
 import { Committer } from "./committer.js";
 import type { DeviceClock } from "./device-clock.js";
 import type { Links } from "./links.js";
+import { closings } from "./open-queue.js";
 import type { Store } from "./platform.js";
 import { Receipts } from "./receipts.js";
-import { closings } from "./succession.js";
 import { Timer, type Timers } from "./timers.js";
 import { Listeners, until, type WaitOptions } from "./waiting.js";
 

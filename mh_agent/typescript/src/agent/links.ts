@@ -3,7 +3,7 @@
 import { messageOf } from "../errors.js";
 import type { Station, UpFrame } from "../wire/frames.js";
 import { Connection, type ConnectionListener } from "./connection.js";
-import type { Dialler } from "./dialler.js";
+import type { Dialler } from "./dialer.js";
 import { Timer } from "./timers.js";
 
 /** The head start of a relay over the next one, unless it fails sooner. */

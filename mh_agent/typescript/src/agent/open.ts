@@ -11,13 +11,13 @@ import { Agent } from "./agent.js";
 import { durationOf } from "./content.js";
 import { readCredential } from "./credential.js";
 import { DeviceClock } from "./device-clock.js";
-import { Dialler } from "./dialler.js";
+import { Dialler } from "./dialer.js";
 import { Driver } from "./driver.js";
 import { Links } from "./links.js";
+import { openings } from "./open-queue.js";
 import { type Platform, type ServiceOptions, type Store, servicesOf } from "./platform.js";
 import type { Receipt } from "./receipts.js";
 import type { Status } from "./status.js";
-import { openings } from "./succession.js";
 import { throwIfAborted, type WaitOptions } from "./waiting.js";
 
 export interface AgentOptions extends WaitOptions, ServiceOptions {

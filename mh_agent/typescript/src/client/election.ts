@@ -3,9 +3,9 @@
 import { Timer } from "../agent/timers.js";
 import { abortable } from "../agent/waiting.js";
 import type { Channel } from "./environment.js";
-import type { Home } from "./keeper.js";
 import { Owner } from "./owner.js";
 import { type Announcement, outranks, type TabMessage } from "./protocol.js";
+import type { Home } from "./supervisor.js";
 
 /** An owner that ignores this many pings in a row loses the lock. Pings are counted, because clocks include sleep. */
 const PINGS_MAX = 5;

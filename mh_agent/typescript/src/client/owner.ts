@@ -1,7 +1,6 @@
 /** One term of ownership: answer the calls of all tabs, and tell them what happens. */
 
 import { RoamcastError } from "../errors.js";
-import { type Home, Keeper } from "./keeper.js";
 import {
   type Announcement,
   type Answer,
@@ -12,6 +11,7 @@ import {
   type TabMessage,
 } from "./protocol.js";
 import { isSame } from "./snapshots.js";
+import { type Home, Keeper } from "./supervisor.js";
 
 /** A call is rejected when the agent has failed, or failed to open, this many times while the call waited. */
 const FAILURES_MAX = 2;

@@ -7,7 +7,7 @@
 
 import type { Context } from "./context.js";
 import { IdlePing } from "./idle-ping.js";
-import { Rhythm } from "./rhythm.js";
+import { Rhythm } from "./periodic-sends.js";
 import { NEVER, SECOND } from "./settings.js";
 
 const ACTIVE_PERIOD = 30 * SECOND;

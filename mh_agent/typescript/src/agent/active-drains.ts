@@ -3,7 +3,7 @@
  * handling one, and only the last to end suspends the agent.
  */
 
-import { CatchUp } from "./catch-up.js";
+import { CatchUp } from "./drain-progress.js";
 import type { Driver } from "./driver.js";
 import type { Round } from "./receiver.js";
 
