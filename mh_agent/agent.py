@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Self, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.delivery.acknowledgements import Request
-from roamcast.mh_agent.delivery.active_drains import Draining
+from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.delivery.sending import is_live
 from roamcast.mh_agent.delivery.stack_walk import guess_reader, in_signal_handler
@@ -539,10 +539,10 @@ class Agent:
         Returns:
             An iterator of events. Its `complete` attribute is True once it has ended without a timeout.
         """
-        drain = Draining(timeout)
+        drain = DrainProgress(timeout)
         return Drain(self._drain(drain), drain.watch_loop)
 
-    def _drain(self, drain: Draining) -> Generator[Event, None, bool]:
+    def _drain(self, drain: DrainProgress) -> Generator[Event, None, bool]:
         life_cycle = self._runtime.life_cycle
         try:
             while (step := life_cycle.next_step(drain, self._request(), guess_reader())) != "end":
@@ -576,7 +576,7 @@ class Agent:
             TypeError: `timeout` is not a number.
         """
         life_cycle = self._runtime.life_cycle
-        drain = Draining(timeout)
+        drain = DrainProgress(timeout)
         try:
             while life_cycle.is_catching_up(drain):
                 self.wait_for(lambda: False, POLL_S)

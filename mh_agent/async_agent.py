@@ -27,7 +27,7 @@ from roamcast.mh_agent import clock
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.delivery.acknowledgements import Request
-from roamcast.mh_agent.delivery.active_drains import Draining
+from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
 from roamcast.mh_agent.delivery.readers import Block, Outcome, Reader
 from roamcast.mh_agent.delivery.sending import is_live
@@ -385,7 +385,7 @@ class AsyncAgent:
     def drain(self, timeout: float = 30.0) -> AsyncDrain:
         """Attach, exchange all waiting messages and suspend, like `Agent.drain`. Iterate with `async for`."""
         life_cycle = self._runtime.life_cycle
-        drain = Draining(timeout)
+        drain = DrainProgress(timeout)
 
         async def step(request: Request, caller: Reader) -> Event | bool:
             try:
@@ -412,7 +412,7 @@ class AsyncAgent:
         A cancelled call leaves the link as a timeout does.
         """
         life_cycle = self._runtime.life_cycle
-        drain = Draining(timeout)
+        drain = DrainProgress(timeout)
         try:
             while await self._call(life_cycle.is_catching_up, drain):
                 await self.wait_for(lambda: False, POLL_S)

@@ -115,7 +115,7 @@ class Driver:
         self._ticking = False
         self._running = True
         self.failure: Exception | None = None
-        self._todo = PendingEffects()
+        self._pending = PendingEffects()
         self._sleep_until = NEVER
         self._repair_at = NEVER
         self._callback: StatusCallback | None = None
@@ -235,32 +235,32 @@ class Driver:
                     if self.state.error is not None:
                         self._repair()
                         self.require_saved()
-                    if self.state.is_short and not self.state.has_room(size):
+                    if self.state.is_low_on_space and not self.state.has_room(size):
                         raise StateWriteError(NO_ROOM)
                 has_unconfirmed = submits and bool(self.core.session.outbox.entries)
                 result = call(self.core)
                 if effects := self.core.flush():
                     has_added = self._perform(effects, submits)
-                    may_leave = has_added and not (self._todo.needs_thread or self._todo.syncing)
+                    may_leave = has_added and not (self._pending.needs_thread or self._pending.syncing)
                     if is_nested:
                         self._wake()
-                    elif may_leave and not (submits and self._todo.hold(now, has_unconfirmed)):
+                    elif may_leave and not (submits and self._pending.hold(now, has_unconfirmed)):
                         self._send_for_caller()
             except (KeyboardInterrupt, SystemExit):  # the core may now be ahead of the saved state
                 self._fail(AgentClosed("a call was interrupted"))
                 raise
             finally:
                 self._ticking = is_nested
-            if not self._woken and (self._todo.needs_thread or self._next_wakeup() < self._sleep_until):
+            if not self._woken and (self._pending.needs_thread or self._next_wakeup() < self._sleep_until):
                 self._wake()
             return result
 
     def _perform(self, effects: list[do.AgentEffect], submits: bool = False, sync: bool = False) -> bool:
-        """Save a tick's facts, and apply its receipts and reports. Return whether it has added effects to `_todo`."""
+        """Save a tick's facts, and apply its receipts and reports. Return whether it has added to `_pending`."""
         defer = submits and self._deferred
         error = self._save(effects, sync or submits, defer)
         is_saved = self.state.error is None
-        self._todo.sync_due |= defer and is_saved
+        self._pending.sync_due |= defer and is_saved
         has_added = False
         for effect in effects:
             if type(effect) is do.Save:
@@ -270,7 +270,7 @@ class Driver:
             elif type(effect) is do.Report:
                 self._report(effect)
             elif is_saved or isinstance(effect, do.Disconnect):
-                self._todo.add(effect)
+                self._pending.add(effect)
                 has_added = True
         if error is None:
             return has_added
@@ -286,8 +286,8 @@ class Driver:
         return True  # `_go_offline` has added a Disconnect
 
     def _send(self, count: int | None = None) -> None:
-        """Pass `_todo`, or its first `count` effects, to the link. Report the live messages that it has dropped."""
-        effects = self._todo.take(len(self._todo) if count is None else count)
+        """Pass `_pending`, or its first `count` effects, to the link. Report the live messages that it has dropped."""
+        effects = self._pending.take(len(self._pending) if count is None else count)
         queue = self._link.queue
         if self.state.error is not None:  # a deferred sync may have been outstanding
             for effect in effects:
@@ -310,13 +310,13 @@ class Driver:
 
     def send_held(self) -> None:
         """End any wait for further messages, because the application now waits for an answer."""
-        if self._todo.held_until is not None:
-            self._todo.held_until = clock.now()
+        if self._pending.held_until is not None:
+            self._pending.held_until = clock.now()
             self._wake()
 
     def has_room_for_live(self, payload: bytes) -> bool:
         """Return whether another live message may wait for the link."""
-        return self._todo.live.has_room(payload)
+        return self._pending.live.has_room(payload)
 
     def network_changed(self) -> None:
         """Reconnect now, and try direct TCP first again."""
@@ -327,7 +327,7 @@ class Driver:
     def disconnect(self) -> None:
         """Detach, and wait until the thread has closed the sockets."""
         self.tick(AgentCore.detach)
-        self.wait_for(lambda: not self._todo.is_changing_connection)
+        self.wait_for(lambda: not self._pending.is_changing_connection)
 
     def _settle(self, effect: do.Receipt) -> None:
         """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
@@ -451,7 +451,7 @@ class Driver:
 
     def _fail(self, error: Exception) -> None:
         self.failure = self.failure or error
-        self._todo.take(len(self._todo))
+        self._pending.take(len(self._pending))
         self._wake()
         self.notify()
 
@@ -478,33 +478,33 @@ class Driver:
 
     def _run_once(self) -> bool:
         """Wait, read, run one tick of the core and perform its effects. Return whether to continue."""
-        todo = self._todo
+        pending = self._pending
         left_ms = (self._sleep_until - clock.now() + 999) // 1_000
         self._link.wait(None if self._sleep_until == NEVER else min(SLEEP_MS_MAX, max(0, left_ms)))
         with self._mutex:
             self._woken = False
             events, frames, lost = self._link.read()
             now = clock.now()
-            waiting = len(todo)
+            waiting = len(pending)
             if keep_running := not self.stopped:
                 self._run_core(now, events, frames, lost)
-            todo.syncing, todo.sync_due = todo.sync_due, False
-            ready = len(todo)
-            changes = todo.changes_requested
-            is_held = keep_running and not frames and ready == waiting and now < (todo.held_until or 0)
-            if not (todo.syncing or is_held):
+            pending.syncing, pending.sync_due = pending.sync_due, False
+            ready = len(pending)
+            changes = pending.changes_requested
+            is_held = keep_running and not frames and ready == waiting and now < (pending.held_until or 0)
+            if not (pending.syncing or is_held):
                 self._send()
             self._plan_sleep(now)
             self._observe(now)
             is_offline = self.is_offline
             self.notify(stream=not frames or lost is not None or not _QUIET.issuperset(map(type, frames)))
-        if todo.syncing:
+        if pending.syncing:
             self._sync_and_send(ready)
         if is_offline:
             self._link.release_sockets()
-        if changes != todo.changes_done:
+        if changes != pending.changes_done:
             with self._mutex:
-                todo.changes_done = changes
+                pending.changes_done = changes
                 self.notify()
         return keep_running
 
@@ -515,7 +515,7 @@ class Driver:
         for event in events:
             self.core.connection_changed(event)
             self._linger.connection_changed(event)
-        if not self._todo.is_changing_connection:  # otherwise the input belongs to an abandoned connection
+        if not self._pending.is_changing_connection:  # otherwise the input belongs to an abandoned connection
             session = self.core.session
             incarnation, highest = session.incarnation, session.outbox.highest
             for frame in frames:
@@ -527,19 +527,19 @@ class Driver:
         if self._link.is_key_refused and self.core.phase is Phase.OPEN:
             self._link.is_key_refused = False
         self.core.expire()
-        if self.state.is_short and not self.core.session.outbox:
+        if self.state.is_low_on_space and not self.core.session.outbox:
             self.core.save_lazy_facts()  # which frees the space of the confirmed messages
         self._perform(self.core.flush())
 
     def _sync_and_send(self, count: int) -> None:
-        """Sync the messages whose sync was deferred, and then send the first `count` effects of `_todo` at least."""
+        """Sync the messages whose sync was deferred, and then send the first `count` effects of `_pending` at least."""
         with contextlib.nullcontext() if self._syncs_unlocked else self._mutex:
             is_synced = self.state.try_sync()
         with self._mutex:
             if not is_synced and not self.stopped:
                 self._perform([], sync=True)  # raises the same error again, and handles it
-            self._todo.syncing = False
-            self._send(count if self._todo.needs_thread else None)
+            self._pending.syncing = False
+            self._send(count if self._pending.needs_thread else None)
             self._plan_sleep(clock.now())
             self.notify(stream=not is_synced)
 
@@ -551,7 +551,7 @@ class Driver:
     def _next_wakeup(self) -> int:
         core, link = self.core.next_wakeup(), self._link.next_wakeup()
         repair_at = NEVER if self._repair_at == NEVER or self.is_offline else self._repair_at
-        return min(core or NEVER, link or NEVER, self._todo.held_until or NEVER, repair_at)
+        return min(core or NEVER, link or NEVER, self._pending.held_until or NEVER, repair_at)
 
     def _plan_sleep(self, now: int) -> None:
         """Set the end of the thread's next wait.
@@ -576,7 +576,7 @@ class Driver:
     def wait_for_outbox(self, started: int, timeout: float | None) -> None:
         """Wait, with the lock, for queued messages: until `timeout` seconds after `started`, or as `Linger` decides."""
         while not self.stopped and (
-            self.core.session.outbox or self._todo.live or self._link.queue.live_until is not None
+            self.core.session.outbox or self._pending.live or self._link.queue.live_until is not None
         ):
             now = clock.now()
             self._linger.observe(now)

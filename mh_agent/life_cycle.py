@@ -8,7 +8,7 @@ import time
 from typing import Final, Literal
 
 from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request
-from roamcast.mh_agent.delivery.active_drains import Draining, Turns
+from roamcast.mh_agent.delivery.active_drains import ActiveDrains, DrainProgress
 from roamcast.mh_agent.delivery.readers import Reader
 from roamcast.mh_agent.delivery.receiving import Receiver
 from roamcast.mh_agent.delivery.sending import Sender
@@ -36,7 +36,7 @@ class LifeCycle:
         self._sender = sender
         self._receiver = receiver
         self._acks = acks
-        self._turns = Turns(acks)
+        self._drains = ActiveDrains(acks)
         self._calls = 0
         """The number of calls of `resume` and `suspend`."""
         self._is_drained = False
@@ -66,24 +66,24 @@ class LifeCycle:
             self._driver.tick(AgentCore.rejoin)
             self._receiver.end_code = ""
 
-    def next_step(self, drain: Draining, request: Request, caller: Reader) -> Step:
+    def next_step(self, drain: DrainProgress, request: Request, caller: Reader) -> Step:
         """Acknowledge the drain's last event, in auto mode, and return what it does next."""
         with self._driver.lock:
             drain.reader, drain.caller = request.reader, caller
             self._begin_step(drain, suspends=True)
-            holder = self._turns.holder
+            holder = self._drains.holder
             if holder is None or holder.reader != request.reader:  # or it would acknowledge the other drain's event
                 self._receiver.finish_previous(request)
             if drain.epoch != (epoch := self._driver.core.session.inbox.last_epoch):
                 drain.epoch, drain.has_passed_older = epoch, self._acks.advance_condition()
             step = self._driver.tick(functools.partial(_advance, drain))
             if step == "receive" and holder is None:
-                self._turns.holder = drain
+                self._drains.holder = drain
             elif step == "receive":
                 step = "wait"
             return step if drain.seconds_left > 0 else "end"
 
-    def is_catching_up(self, drain: Draining) -> bool:
+    def is_catching_up(self, drain: DrainProgress) -> bool:
         """Take a step of a `catch_up`, and return whether another must follow. Raises AgentEnded."""
         with self._driver.lock:
             self._driver.require_open()
@@ -95,7 +95,7 @@ class LifeCycle:
             drain.is_complete = self._driver.tick(functools.partial(self._has_caught_up, drain))
             return not drain.is_complete and drain.seconds_left > 0
 
-    def _begin_step(self, drain: Draining, suspends: bool) -> None:
+    def _begin_step(self, drain: DrainProgress, suspends: bool) -> None:
         attaches = self._is_drained and self._driver.core.phase is Phase.OFF and drain.seconds_left > 0
         if is_first := drain.end is None:
             drain.end = time.monotonic() + drain.timeout
@@ -106,9 +106,9 @@ class LifeCycle:
             self._driver.tick(AgentCore.resume)
         if is_first:
             self._driver.tick(AgentCore.hurry)
-        self._turns.enter(drain)
+        self._drains.enter(drain)
 
-    def _has_caught_up(self, drain: Draining, core: AgentCore) -> bool:
+    def _has_caught_up(self, drain: DrainProgress, core: AgentCore) -> bool:
         if drain.is_handled is None:
             if not _is_delivered(drain, core):
                 if drain.backlog is not None and not core.session.inbox.unacknowledged:
@@ -122,27 +122,27 @@ class LifeCycle:
             drain.is_flushed = self._sender.flush_condition()  # an open app may never stop sending
         return _is_answered(drain.confirmation, core) and drain.is_flushed()
 
-    def probe(self, drain: Draining) -> None:
+    def probe(self, drain: DrainProgress) -> None:
         """Ask the station whether more is waiting, because a drain has found no event."""
         if drain.backlog is not None:  # the answer to an earlier PING would not count
             self._driver.tick(AgentCore.probe)
 
-    def interrupt(self, drain: Draining) -> None:
+    def interrupt(self, drain: DrainProgress) -> None:
         """Let the other drains go on, because a step has failed or was cancelled. The agent stays attached."""
         with self._driver.lock:
             if drain.event is None:
-                self._turns.leave(drain)
+                self._drains.leave(drain)
 
-    def end_drain(self, drain: Draining) -> bool:
+    def end_drain(self, drain: DrainProgress) -> bool:
         """Suspend if that is due, or leave it to the drains that continue. Return whether this one is complete."""
         with self._driver.lock:
-            self._turns.leave(drain)
+            self._drains.leave(drain)
             if self._driver.stopped or self._driver.is_offline:
                 return drain.is_complete
             if not drain.is_complete and drain.seconds_left <= 0:
                 self._log_timeout(drain)
             if drain.suspends_after == self._calls:
-                others = self._turns.continuing()
+                others = self._drains.continuing()
                 for other in others:
                     other.suspends_after = self._calls
                 if not others:
@@ -150,7 +150,7 @@ class LifeCycle:
                     self._driver.disconnect()
             return drain.is_complete
 
-    def _log_timeout(self, drain: Draining) -> None:
+    def _log_timeout(self, drain: DrainProgress) -> None:
         status = self._driver.status()
         call = "catch_up" if drain.reader is None else "drain"
         if status["state"] == "open" and status["unacknowledged"] > status["in_hand"]:
@@ -160,7 +160,7 @@ class LifeCycle:
         _log.warning("%s: %s timed out: %s", self._driver.name, call, status["problem"] or cause)
 
 
-def _advance(drain: Draining, core: AgentCore) -> Step:
+def _advance(drain: DrainProgress, core: AgentCore) -> Step:
     if core.phase is Phase.OFF:
         return "end"
     if core.phase is Phase.ENDED:
@@ -176,7 +176,7 @@ def _advance(drain: Draining, core: AgentCore) -> Step:
     return "end" if drain.is_complete else "wait"
 
 
-def _is_delivered(drain: Draining, core: AgentCore) -> bool:
+def _is_delivered(drain: DrainProgress, core: AgentCore) -> bool:
     """Advance through the first two stages, and return whether they are over."""
     if drain.backlog is None:
         if not (core.session.is_open and drain.is_flushed()):

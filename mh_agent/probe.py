@@ -137,11 +137,11 @@ class _Inquiry:
             self._ask(dealer, self._image.last)
         frame = decode_down(dealer.recv(zmq.NOBLOCK))
         if self._asked == 2:
-            self._finish(self._judge_second(frame))
+            self._finish(self._interpret_second(frame))
         elif frame == Stale(0) and self._station.slot == self._image.last and self._next_slot <= SLOT_MAX:
             self._ask(dealer, self._next_slot)
         else:
-            self._finish(self._judge_first(frame))
+            self._finish(self._interpret_first(frame))
 
     def _ask(self, dealer: zmq.Socket[bytes], last: int) -> None:
         hello = Hello(
@@ -159,7 +159,7 @@ class _Inquiry:
         dealer.send(encode_up(hello), zmq.NOBLOCK)
         self._asked += 1
 
-    def _judge_first(self, frame: DownFrame) -> Recognition | None:
+    def _interpret_first(self, frame: DownFrame) -> Recognition | None:
         match frame:
             case Stale(0) | Move():
                 return Recognition.UNDECIDED
@@ -171,7 +171,7 @@ class _Inquiry:
                 return Recognition.UNDECIDED
         return None
 
-    def _judge_second(self, frame: DownFrame) -> Recognition | None:
+    def _interpret_second(self, frame: DownFrame) -> Recognition | None:
         match frame:
             case Refused("bad-last"):
                 return Recognition.FOREIGN

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from roamcast.transport.forks import Uninherited
+from roamcast.transport.forks import CloseOnFork
 
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 
@@ -51,11 +51,11 @@ class OwnLock:
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
-        self._uninherited = Uninherited(descriptor)
+        self._close_on_fork = CloseOnFork(descriptor)
 
     def release(self) -> None:
         """Unlock before the descriptor is closed: a new child may still have its copy. Does nothing in a child."""
-        if self._uninherited.cancel() and _fcntl is not None:
+        if self._close_on_fork.cancel() and _fcntl is not None:
             with contextlib.suppress(OSError):
                 _fcntl.flock(self._descriptor, _fcntl.LOCK_UN)
 

@@ -11,10 +11,10 @@ import os
 
 from roamcast.transport.descriptors import identity_of
 
-_registered: set[Uninherited] = set()
+_registered: set[CloseOnFork] = set()
 
 
-class Uninherited:
+class CloseOnFork:
     """The registration of one open descriptor, until `cancel`."""
 
     def __init__(self, descriptor: int) -> None:

@@ -24,7 +24,7 @@ UNWINDING_S: Final = 1.0
 
 
 @dataclass(slots=True, eq=False)
-class Draining:
+class DrainProgress:
     """One `drain` or `catch_up`. It has three stages.
 
     1. The messages queued before it are sent. They may cause events, such as the host's own broadcasts.
@@ -88,34 +88,34 @@ class Draining:
         self.dropped_at = time.monotonic()
 
 
-class Turns:
-    """The drains that are under way. Guarded by the agent's lock."""
+class ActiveDrains:
+    """The drains that are under way, of which one at a time may receive. Guarded by the agent's lock."""
 
     def __init__(self, acks: Acknowledgements) -> None:
-        self.holder: Draining | None = None
+        self.holder: DrainProgress | None = None
         """The only drain that may receive."""
         self._acks = acks
-        self._drains: set[Draining] = set()
+        self._running: set[DrainProgress] = set()
 
-    def enter(self, drain: Draining) -> None:
+    def enter(self, drain: DrainProgress) -> None:
         """Begin a step of `drain`, which ends its turn, and remove the drains that were left. They may come back."""
         self.leave(drain)
-        for other in [other for other in self._drains if self._is_left(other, drain)]:
+        for other in [other for other in self._running if self._is_left(other, drain)]:
             self.leave(other)
         drain.event = None
-        self._drains.add(drain)
+        self._running.add(drain)
 
-    def leave(self, drain: Draining) -> None:
+    def leave(self, drain: DrainProgress) -> None:
         """Remove a drain, if it is under way."""
-        self._drains.discard(drain)
+        self._running.discard(drain)
         if self.holder is drain:
             self.holder = None
 
-    def continuing(self) -> list[Draining]:
+    def continuing(self) -> list[DrainProgress]:
         """Return the drains that can take another step."""
-        return [drain for drain in self._drains if drain.dropped_at == math.inf]
+        return [drain for drain in self._running if drain.dropped_at == math.inf]
 
-    def _is_left(self, drain: Draining, waiting: Draining) -> bool:
+    def _is_left(self, drain: DrainProgress, waiting: DrainProgress) -> bool:
         if time.monotonic() - drain.dropped_at >= UNWINDING_S:
             return True
         if drain.event is None or drain.reader is None:

@@ -19,7 +19,7 @@ from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.model.rows import has_expired
 from roamcast.middleware.model.settings import SECOND
 
-_NOBODY: Final = Block(None, Outcome.FAILED)
+_ENDED_BLOCK: Final = Block(None, Outcome.FAILED)
 """The reader of a call that has outlived its block. Its events may reach nobody, so they are delivered again."""
 
 
@@ -54,7 +54,7 @@ class Receiver:
     def _take(self, request: Request, limit: int) -> tuple[list[Event], do.Ended | None]:
         """Deliver up to `limit` events. Also return the end of the stream, if that follows them."""
         if type(request.reader) is Block and request.reader.state is not Outcome.RUNNING:
-            request = Request(_NOBODY, request.exception, request.deliveries)
+            request = Request(_ENDED_BLOCK, request.exception, request.deliveries)
         self._finish_previous(request)
         events: list[Event] = []
         if self.closing or (self._driver.state.error is not None and self._driver.state.has_new_marks):

@@ -1,7 +1,7 @@
 """Open connections to stations, directly and through relays.
 
-Each way to a station is a *carrier*: direct TCP, or one relay. If there are several, they race, and each has a head
-start over the next. The first handshake wins, and its carrier goes first from then on.
+Each way to a station is a *transport*: direct TCP, or one relay. If there are several, they race, and each has a head
+start over the next. The first handshake wins, and its transport goes first from then on.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ if TYPE_CHECKING:
 
 HEAD_START_S: Final = 1.0
 DIRECT: Final = "direct"
-"""The name of the carrier TCP. Each other carrier is named by its relay's URL."""
+"""The name of the transport TCP. Each other transport is named by its relay's URL."""
 REFUSALS: Final = (HOST_KEY_REFUSED, NOT_NOW)
-"""The station's own answers, which do not depend on the carrier."""
+"""The station's own answers, which do not depend on the transport."""
 
 
-class NoCarrier(Exception):
+class TransportUnavailable(Exception):
     """This process cannot dial a relay. The text says why."""
 
 
-class Tunnelled(Connection):
+class RelayConnection(Connection):
     """A connection through a relay. Its reasons are the tunnel's, because libzmq sees only a loopback port."""
 
     def __init__(self, relay: str, tunnel: Tunnel, connect: Callable[[str], Monitored]) -> None:
@@ -64,23 +64,23 @@ class Tunnelled(Connection):
 
 
 class Race:
-    """The connections to one station on several carriers, with the interface of a single `Connection`.
+    """The connections to one station on several transports, with the interface of a single `Connection`.
 
     Args:
-        carriers: Their names, in the order in which to start them.
-        start: Opens the connection on a carrier. Raises NoCarrier.
-        on_won: Called with the carrier whose handshake has succeeded.
+        transports: Their names, in the order in which to start them.
+        start: Opens the connection on a transport. Raises TransportUnavailable.
+        on_won: Called with the transport whose handshake has succeeded.
     """
 
     def __init__(
-        self, carriers: Sequence[str], start: Callable[[str], Connection], on_won: Callable[[str], None]
+        self, transports: Sequence[str], start: Callable[[str], Connection], on_won: Callable[[str], None]
     ) -> None:
         self.dealer: zmq.Socket[bytes] | None = None
         self.descriptors: Descriptors | None = None
         self.failure: str | None = None
-        self.carrier: str | None = None
+        self.transport: str | None = None
         """The winner."""
-        self._untried = list(carriers)
+        self._untried = list(transports)
         self._start = start
         self._on_won = on_won
         self._running: dict[str, Connection] = {}
@@ -100,18 +100,18 @@ class Race:
 
     def advance(self) -> None:
         """Advance the connections, and start the next one when it is due, or when all others have failed."""
-        for carrier in list(self._running):
-            if carrier in self._running:
-                self._advance(carrier)
+        for transport in list(self._running):
+            if transport in self._running:
+                self._advance(transport)
         while self._untried and (not self._running or time.monotonic() >= self._next_at):
-            carrier = self._untried.pop(0)
+            transport = self._untried.pop(0)
             try:
-                self._running[carrier] = self._start(carrier)
-            except NoCarrier as error:
-                self._failures.append(f"relay {carrier}: {error}")
+                self._running[transport] = self._start(transport)
+            except TransportUnavailable as error:
+                self._failures.append(f"relay {transport}: {error}")
             else:
                 self._next_at = time.monotonic() + HEAD_START_S
-                self._advance(carrier)
+                self._advance(transport)
         if not self._running:
             self.failure = _joined(self._failures)
 
@@ -121,19 +121,19 @@ class Race:
         while self._running:
             self._running.popitem()[1].close(linger_ms)
 
-    def _advance(self, carrier: str) -> None:
-        connection = self._running[carrier]
+    def _advance(self, transport: str) -> None:
+        connection = self._running[transport]
         connection.advance()
         if connection.dealer is not None:
-            if self.carrier is None:
-                del self._running[carrier]
+            if self.transport is None:
+                del self._running[transport]
                 self.close()
-                self._running[carrier] = connection
-                self.carrier, self.dealer, self.descriptors = carrier, connection.dealer, connection.descriptors
-                self._on_won(carrier)
+                self._running[transport] = connection
+                self.transport, self.dealer, self.descriptors = transport, connection.dealer, connection.descriptors
+                self._on_won(transport)
             self.failure = connection.failure
         elif connection.failure is not None:
-            self._running.pop(carrier).close()
+            self._running.pop(transport).close()
             self._failures.append(connection.failure)
 
 
@@ -153,7 +153,7 @@ class Dialer:
         self._routes = dict(credential.routes)
         self._route_options = route_options
         self._wake = wake
-        self._carriers = [
+        self._transports = [
             *([] if route_options.via == "relay" else [DIRECT]),
             *([] if route_options.via == "direct" else route_options.relays),
         ]
@@ -164,13 +164,13 @@ class Dialer:
 
     def connect(self, station: str, endpoint: str, key: str) -> Connection | Race:
         """Return a new connection to the station with this id, endpoint and CURVE key."""
-        if self._carriers == [DIRECT]:
+        if self._transports == [DIRECT]:
             return self._start(station, endpoint, key, DIRECT)
-        carriers = sorted(self._carriers, key=lambda carrier: carrier != self._winner)
-        return Race(carriers, functools.partial(self._start, station, endpoint, key), self._prefer)
+        transports = sorted(self._transports, key=lambda transport: transport != self._winner)
+        return Race(transports, functools.partial(self._start, station, endpoint, key), self._prefer)
 
     def network_changed(self) -> None:
-        """Return to the original order of the carriers."""
+        """Return to the original order of the transports."""
         self._winner = None
 
     def release(self) -> None:
@@ -182,17 +182,17 @@ class Dialer:
         while self._tunnels:
             self._tunnels.pop().thread.join()
 
-    def _prefer(self, carrier: str) -> None:
-        self._winner = carrier
+    def _prefer(self, transport: str) -> None:
+        self._winner = transport
 
-    def _start(self, station: str, endpoint: str, key: str, carrier: str) -> Connection:
+    def _start(self, station: str, endpoint: str, key: str, transport: str) -> Connection:
         def open_socket(address: str) -> Monitored:
             self._context = self._context or new_context()
-            buffer_bytes = None if carrier == DIRECT else KERNEL_BUFFER_BYTES
+            buffer_bytes = None if transport == DIRECT else KERNEL_BUFFER_BYTES
             return connect_host(self._context, address, self._keys, key, buffer_bytes)
 
-        if carrier != DIRECT:
-            return Tunnelled(carrier, self._open_tunnel(carrier, station), open_socket)
+        if transport != DIRECT:
+            return RelayConnection(transport, self._open_tunnel(transport, station), open_socket)
         endpoint = self._routes.get(endpoint, endpoint)
         self._lookups = {name: lookup for name, lookup in self._lookups.items() if not lookup.done}
         if endpoint not in self._lookups:  # a running lookup of the name is shared
@@ -205,9 +205,9 @@ class Dialer:
 
             tunnel = Tunnel(relay, station, self._route_options, self._wake)
         except ImportError as error:
-            raise NoCarrier(f"a dependency is missing ({error}): pip install websockets") from error
+            raise TransportUnavailable(f"a dependency is missing ({error}): pip install websockets") from error
         except (OSError, RuntimeError) as error:
-            raise NoCarrier(f"no connection: {error}") from error
+            raise TransportUnavailable(f"no connection: {error}") from error
         self._tunnels = [*(each for each in self._tunnels if each.thread.is_alive()), tunnel]
         return tunnel
 
@@ -216,4 +216,4 @@ def via_of(connection: Connection | Race | None) -> Literal["direct", "relay"] |
     """Return how a connection reaches its station, or None unless it is established."""
     if connection is None or connection.dealer is None:
         return None
-    return "relay" if isinstance(connection, Race) and connection.carrier != DIRECT else "direct"
+    return "relay" if isinstance(connection, Race) and connection.transport != DIRECT else "direct"

@@ -17,7 +17,7 @@ ATTACH: Final = 24 * SECOND
 """Five more round trips, for the handshake and HELLO."""
 ANSWER: Final = 3 * SECOND
 SLOWEST_BYTES_PER_SECOND: Final = 1_000
-_SEEKING: Final = (Phase.ATTACHING, Phase.PAUSED)
+_ATTACHING: Final = (Phase.ATTACHING, Phase.PAUSED)
 
 
 class Linger:
@@ -38,7 +38,7 @@ class Linger:
 
     def observe(self, now: int) -> None:
         """Record the agent's phase and the outbox's progress."""
-        if self._core.phase in _SEEKING:
+        if self._core.phase in _ATTACHING:
             if self._attaching_since is None:
                 self._attaching_since = now
         elif self._attaching_since is not None:
@@ -58,8 +58,8 @@ class Linger:
             line_time = len(oldest.body) * SECOND // SLOWEST_BYTES_PER_SECOND if oldest else 0
             end = max(started, self._progress_at) + ANSWER + self._attach_time + line_time
         elif self._attaching_since is not None and self._core.connecting:
-            patience = ATTACH if self._contacted else CONTACT
-            end = max(self._attaching_since + patience, started + SECOND)
+            limit = ATTACH if self._contacted else CONTACT
+            end = max(self._attaching_since + limit, started + SECOND)
         else:
             end = started
         return min(end, started + TOTAL)

@@ -129,10 +129,10 @@ class Link:
             self._close_except([number for number, one in self._connections.items() if one is not self._open])
         return events, frames, lost
 
-    def perform(self, todo: list[Connect | Disconnect | SendUp]) -> None:
+    def perform(self, effects: list[Connect | Disconnect | SendUp]) -> None:
         """Perform the effects in order. Dropped live messages are reported in `queue`."""
         frames: list[UpFrame] = []
-        for effect in todo:
+        for effect in effects:
             if type(effect) is SendUp:
                 frames.append(effect.frame)
                 continue

@@ -29,7 +29,7 @@ from websockets.typing import Subprotocol
 from roamcast.mh_agent.network.proxy_choice import choose_proxy
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.transport import web_link
-from roamcast.transport.forks import Uninherited
+from roamcast.transport.forks import CloseOnFork
 from roamcast.transport.plain_text import printable
 from roamcast.transport.url_secrets import shown
 from roamcast.transport.version import package_version
@@ -156,12 +156,12 @@ class Tunnel:
         with self._listener:
             local, _ = await self._loop.sock_accept(self._listener)
         ending.enter_context(local)
-        ending.callback(Uninherited(local.fileno()).cancel)
+        ending.callback(CloseOnFork(local.fileno()).cancel)
         local.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await self._loop.sock_sendall(local, web_link.GREETING)  # in the station's place, so that HELLO follows at once
         web = await self._dial(await self._read(local, web_link.OPENING_BYTES))
         ending.callback(_abort, web)
-        ending.callback(Uninherited(web.transport.get_extra_info("socket").fileno()).cancel)
+        ending.callback(CloseOnFork(web.transport.get_extra_info("socket").fileno()).cancel)
         self.is_accepted = True
         self._on_change()
         await self._loop.sock_sendall(local, (await web.recv(decode=False))[len(web_link.GREETING) :])

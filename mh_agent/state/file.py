@@ -89,11 +89,11 @@ class StateFile:
         file = self._descriptor()
         os.ftruncate(file, os.fstat(file).st_size - count)
 
-    def reserve(self, spare: int = 0) -> bool:
-        """Fill the reserve as far as possible. Return whether it is full, with room for `spare` bytes beside it."""
+    def reserve(self, extra: int = 0) -> bool:
+        """Fill the reserve as far as possible. Return whether it is full, with room for `extra` bytes beside it."""
         try:
             _write_all(
-                self._lock, os.urandom(max(0, self.reserve_bytes + spare - self._reserved))
+                self._lock, os.urandom(max(0, self.reserve_bytes + extra - self._reserved))
             )  # zeros may be compressed
         except OSError as error:
             return error.errno not in _NO_ROOM

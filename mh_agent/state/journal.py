@@ -173,7 +173,7 @@ class JournalingCore(AgentCore):
         """Record an expired message at its place in the stream, once it is acknowledged."""
         if entry.retained:
             return
-        given = (entry.last_epoch, entry.pos, item.slot, item.n, item.incarnation32, item.number)
+        given = (entry.last_epoch, entry.position, item.slot, item.n, item.incarnation32, item.number)
         for event, values in ((GIVEN, given), (SKIPPED, (item.slot, item.n))):
             if entry.acked:
                 self._record(event, *values)

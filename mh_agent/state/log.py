@@ -105,7 +105,7 @@ class StateLog:
         self._name = name
         self._store = store
         self._file = store if isinstance(store, StateFile) else None
-        self.is_short = False
+        self.is_low_on_space = False
         """Whether the volume was full, and has not had room for a new message since."""
         self._missed: list[Fact] | None = None
         """While `error` is set and the file's content is known, the facts that it lacks."""
@@ -189,7 +189,7 @@ class StateLog:
             record = self._record(facts) if current.given is given else self._record_with_marks(facts, given)
             self._store.append(record)
         except NoRoom as error:
-            self.error, self._missed, self.is_short = error, list(facts), True
+            self.error, self._missed, self.is_low_on_space = error, list(facts), True
             if any(type(fact) is Queued for fact in facts) or not self.repair():  # the caller may withdraw messages
                 raise
             return
@@ -198,7 +198,7 @@ class StateLog:
             raise
         self._size += len(record)
         self._appended += 1
-        if self._size > self._compact_at or (self.is_short and had_outbox and not current.outbox):
+        if self._size > self._compact_at or (self.is_low_on_space and had_outbox and not current.outbox):
             self._try_compact()
 
     def _reserve_for_keys(self) -> None:
@@ -207,15 +207,15 @@ class StateLog:
         if self._file is not None and wanted > self._file.reserve_bytes:
             self._file.reserve_bytes = wanted
             with contextlib.suppress(OSError):  # the next write reports a broken volume
-                self.is_short |= not self._file.reserve()
+                self.is_low_on_space |= not self._file.reserve()
 
     def has_room(self, size: int) -> bool:
-        """Return whether new messages of `size` bytes leave the reserve alone. Ask this while `is_short`."""
+        """Return whether new messages of `size` bytes leave the reserve alone. Ask this while `is_low_on_space`."""
         if self._file is not None and not self._file.reserve(size):
             self._try_compact()
             if not self._file.reserve(size):
                 return False
-        self.is_short = False
+        self.is_low_on_space = False
         return True
 
     def sync(self) -> None:
@@ -416,7 +416,7 @@ class StateLog:
                 raise
             self._file.cut(self.truncated_bytes)
             self._size, self._compact_at = intact_bytes, intact_bytes + COMPACT_BYTES
-            self.is_short = True
+            self.is_low_on_space = True
             self._appended += 1  # the last run may not have synced its end
         if image.keys and self._sync is not None and (self._appended or not self.repairable):
             self._sync()  # a repeating call writes nothing, yet promises that the first one is durable
@@ -437,7 +437,7 @@ class StateLog:
                     self._replace(record)
                 finally:
                     if self._file is not None and not self._file.reserve():
-                        self.is_short = True
+                        self.is_low_on_space = True
                 self._synced = self._appended
                 self._failed_sync = None
             self._size = len(record)

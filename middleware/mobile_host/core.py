@@ -37,7 +37,7 @@ from roamcast.middleware.mobile_host.attachment import Attachment, Phase
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
-from roamcast.middleware.mobile_host.fast_reconnect import Hurry
+from roamcast.middleware.mobile_host.fast_reconnect import FastReconnect
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.liveness import NEVER
@@ -134,7 +134,7 @@ class AgentCore:
         self._attachment = Attachment(
             name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
         )
-        self._hurry = Hurry(self._attachment, self._session)
+        self._fast_reconnect = FastReconnect(self._attachment, self._session)
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
             self._identity.new_incarnation(lost=False)
@@ -167,17 +167,17 @@ class AgentCore:
                 self._connection_over(reason)
         else:
             self._attachment.run_timers()
-        self._hurry.run_timers()
+        self._fast_reconnect.run_timers()
 
     def next_deadline(self) -> int | None:
         """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
         if self._attachment.phase is _OPEN:
-            usual, hurried = self._session.liveness.next_deadline(), self._hurry.next_deadline()
-            return usual if usual < hurried else hurried
+            usual, fast_reconnect = self._session.liveness.next_deadline(), self._fast_reconnect.next_deadline()
+            return usual if usual < fast_reconnect else fast_reconnect
         deadline, expiry = self._attachment.next_deadline(), self._session.outbox.next_expiry
         if deadline is None:
             return None
-        return min(deadline, NEVER if expiry is None else expiry, self._hurry.next_deadline())
+        return min(deadline, NEVER if expiry is None else expiry, self._fast_reconnect.next_deadline())
 
     def next_wakeup(self) -> int | None:
         """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
@@ -222,7 +222,7 @@ class AgentCore:
     def hurry(self) -> None:
         """Test the link, and replace it within seconds if it is dead, because a drain has begun. See `hurry.py`."""
         if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
-            self._hurry.begin()
+            self._fast_reconnect.begin()
 
     def move(self, station: int | str) -> None:
         """Attach at the station with this slot or id, trying it first. Raises LocalProtocolError if it is unknown."""
@@ -437,7 +437,7 @@ class AgentCore:
             self._close("no answer" if is_dead else "moved")
             self._attachment.attempt(better)
             if is_dead:
-                self._hurry.spare_epoch = self._attachment.epoch
+                self._fast_reconnect.spare_epoch = self._attachment.epoch
 
     def link_lost(self, reason: str) -> None:
         """Handle the loss of the current connection, or the failure to establish it."""
@@ -554,7 +554,7 @@ class AgentCore:
 
     def _stop(self, phase: Phase, reason: str, polite: bool = False) -> None:
         self._close(reason)
-        self._hurry.stop()
+        self._fast_reconnect.stop()
         self._attachment.phase = phase
         self._attachment.abandon_handshakes()
         self._attachment.disconnect(polite)

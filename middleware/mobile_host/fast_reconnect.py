@@ -30,7 +30,7 @@ DIAL_INTERVAL = 3 * SECOND
 """The time from a spare, or from any handshake that is still running, to the next spare."""
 
 
-class Hurry:
+class FastReconnect:
     """The timers that all drains of an agent share. Times are monotonic microseconds."""
 
     def __init__(self, attachment: Attachment, session: Session) -> None:

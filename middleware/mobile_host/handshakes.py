@@ -55,10 +55,10 @@ class Handshakes:
 
         An accepted connection is reused for longer. Its station is probably busy, and each new one would add to that.
         """
-        patience = self._settings.handshake_timeout // 2
-        redial = min(max(self._settings.redial, 2 * self._last_duration), patience)
+        accepted_reuse = self._settings.handshake_timeout // 2
+        redial = min(max(self._settings.redial, 2 * self._last_duration), accepted_reuse)
         for handshake in self.unused.values():
-            reuse_age_max = patience if handshake.is_accepted else redial
+            reuse_age_max = accepted_reuse if handshake.is_accepted else redial
             if handshake.station == station and now - handshake.started < reuse_age_max:
                 return handshake
         return self.open(station, now)

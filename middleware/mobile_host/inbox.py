@@ -84,7 +84,7 @@ class Entry:
         "late",
         "n",
         "number",
-        "pos",
+        "position",
         "presence",
         "retained",
         "retained_entry",
@@ -107,7 +107,7 @@ class Entry:
         """Set for delivered presence."""
         self.last_epoch = 0
         """The session in which it was last received."""
-        self.pos = 0
+        self.position = 0
         """Its position in that session."""
         self.token = 0
         self.acked = False
@@ -219,7 +219,7 @@ class Inbox:
     @property
     def cursor(self) -> int:
         """The position up to which the application has acknowledged everything."""
-        return self._queue[0].pos - 1 if self._queue else self.position
+        return self._queue[0].position - 1 if self._queue else self.position
 
     @property
     def delivered_position(self) -> int:
@@ -229,7 +229,7 @@ class Inbox:
         first = self._buffer[0][0]
         if first.last_epoch != self.last_epoch:
             return self.cursor
-        return first.pos if first.retained else first.pos - 1
+        return first.position if first.retained else first.position - 1
 
     @property
     def buffered(self) -> int:
@@ -362,8 +362,8 @@ class Inbox:
 
     # ---- stream ----
 
-    def put(self, pos: int, item: Item, own: bool) -> None:
-        """Add the entry at `pos`. After the whole frame, the session sets `position` and calls `advance`."""
+    def put(self, position: int, item: Item, own: bool) -> None:
+        """Add the entry at `position`. After the whole frame, the session sets `position` and calls `advance`."""
         remembered = self._remembered.get(item.slot)
         entry = self._recall(remembered, item.n) if remembered else None
         if entry is None:
@@ -382,11 +382,11 @@ class Inbox:
             else:
                 self._buffer.append((entry, item, own))
                 entry.number = item.number if item.kind is Kind.SUB else 0
-        entry.pos = pos
+        entry.position = position
         entry.last_epoch = self.last_epoch
         self._queue.append(entry)
         if self.resume.is_granted:
-            self.resume.received(pos, entry)
+            self.resume.received(position, entry)
 
     def put_retained(self, item: Item, own: bool) -> None:
         """Add the retained message of the SUB that was added last."""
@@ -400,7 +400,7 @@ class Inbox:
             retained_entry = sub.retained_entry = Entry(item.slot, item.n, 0, retained=True)
             self._buffer.append((retained_entry, item, own))
         sub.size = len(item.body)
-        retained_entry.pos = sub.pos
+        retained_entry.position = sub.position
         retained_entry.last_epoch = self.last_epoch
 
     def await_pages(self) -> None:
@@ -408,7 +408,7 @@ class Inbox:
         sub = self._queue[-1]
         self.pages.is_awaited = True
         if not sub.passed:
-            sub.transfer = self.pages.begin(sub.number, (sub.last_epoch, sub.pos))
+            sub.transfer = self.pages.begin(sub.number, (sub.last_epoch, sub.position))
 
     def put_page(self, entries: Iterable[tuple[int, Item, bool]], is_last: bool) -> None:
         """Add a page of a wildcard's retained messages, each with its owner and whether this host sent it."""
@@ -416,7 +416,7 @@ class Inbox:
             for owner, item, own in entries:
                 entry = Entry(item.slot, item.n, len(item.body), retained=True)
                 entry.transfer, entry.number = transfer, owner
-                entry.last_epoch, entry.pos = transfer.place
+                entry.last_epoch, entry.position = transfer.place
                 self.pages.add(transfer, owner, entry.size)
                 self._buffer.append((entry, item, own))
         self.pages.end_page(is_last)
@@ -500,7 +500,7 @@ class Inbox:
                 item.topic,
                 item.hlc,
                 entry.retained,
-                (entry.last_epoch, entry.pos),
+                (entry.last_epoch, entry.position),
                 item.time,
                 item.expires,
             )
@@ -565,9 +565,9 @@ class Inbox:
         self.advance()
         # A replay in another order, or an unacknowledged retained message, can keep the cursor from covering an entry.
         if self._queue:
-            first_uncovered = self._queue[0].pos
+            first_uncovered = self._queue[0].position
             for entry in in_session:
-                if entry.pos >= first_uncovered and not entry.unrepeatable:
+                if entry.position >= first_uncovered and not entry.unrepeatable:
                     self._ack_late(entry)
 
     def _ack_notices(self, notices: list[Notice]) -> None:

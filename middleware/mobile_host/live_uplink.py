@@ -14,7 +14,7 @@ from roamcast.middleware.model.settings import SECOND
 
 PROBE_INTERVAL: Final = SECOND
 QUEUE_DELAY_MAX: Final = SECOND
-HARMLESS_BYTES: Final = 1_024
+NEGLIGIBLE_BYTES: Final = 1_024
 """Live traffic that is too little to start a probe or a pause: under a second of line time at 10 kbit/s."""
 
 
@@ -25,7 +25,7 @@ class LiveUplink:
         self._pinged_at = now
         self._waiting_since: int | None = None
         self._bytes = 0
-        self.drain = PingBarrier()
+        self.barrier = PingBarrier()
         """Pending from a late PONG until the queue that delayed it has emptied."""
 
     def sent(self, size: int) -> None:
@@ -34,7 +34,7 @@ class LiveUplink:
 
     def probe_due(self, now: int) -> bool:
         """Return whether to send a PING, given that none is outstanding."""
-        return self._bytes >= HARMLESS_BYTES and now - self._pinged_at >= PROBE_INTERVAL
+        return self._bytes >= NEGLIGIBLE_BYTES and now - self._pinged_at >= PROBE_INTERVAL
 
     def pinged(self, now: int) -> None:
         """Start a measurement."""
@@ -47,13 +47,13 @@ class LiveUplink:
             self._waiting_since = now
 
     def ponged(self, now: int, shortest_round_trip: int) -> None:
-        """End the measurement. If it shows a queue, start `drain`."""
-        just_drained = self.drain.ponged()
+        """End the measurement. If it shows a queue, start `barrier`."""
+        just_drained = self.barrier.ponged()
         if not just_drained and self.congested(now, shortest_round_trip):
-            self.drain.start(ping_outstanding=False)
+            self.barrier.start(ping_outstanding=False)
         self._waiting_since = None
 
     def congested(self, now: int, shortest_round_trip: int) -> bool:
         """Return whether to drop live messages."""
         late = self._waiting_since is not None and now - self._waiting_since > shortest_round_trip + QUEUE_DELAY_MAX
-        return self.drain.pending or (late and self._bytes >= HARMLESS_BYTES)
+        return self.barrier.pending or (late and self._bytes >= NEGLIGIBLE_BYTES)

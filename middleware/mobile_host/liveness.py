@@ -23,13 +23,13 @@ All times are monotonic microseconds.
 
 from __future__ import annotations
 
-from roamcast.middleware.mobile_host.periodic_sends import Rhythm
+from roamcast.middleware.mobile_host.periodic_sends import PeriodicSends
 from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND
 
 NEVER = 1 << 62
-EXCHANGE = 3 * SECOND
+LONE_EXCHANGE = 3 * SECOND
 """The time after the first message of a lone exchange in which others, such as a reply, still belong to it."""
 FAILOVER_PING = 3 * SECOND
 FAILOVER_TIMEOUT = 3 * SECOND
@@ -146,9 +146,9 @@ class Liveness:
         self._exchange_at = -NEVER
         """The start of the last lone exchange."""
         self._expects_until = 0
-        self._rhythm = Rhythm(settings.active_period)
+        self._periodic_sends = PeriodicSends(settings.active_period)
         is_asked_for = settings.active_period > 0 and not isinstance(settings.active_period, Default)
-        self._may_rest = isinstance(settings.ping_active, Default) and not is_asked_for
+        self._may_skip_pings = isinstance(settings.ping_active, Default) and not is_asked_for
         self._ping_timeout: int | None = None
         """The timeout of the outstanding PING; None for the usual one."""
         self._ping_sent = 0
@@ -212,7 +212,7 @@ class Liveness:
 
     def record_traffic(self, now: int) -> None:
         """Record traffic, which a PING follows soon."""
-        self._rhythm.interrupt(now)
+        self._periodic_sends.interrupt(now)
         self._prolong(now)
 
     def _prolong(self, now: int) -> None:
@@ -223,36 +223,36 @@ class Liveness:
 
     def record_received(self, now: int) -> None:
         """Record a durable message for this host."""
-        self._rhythm.interrupt(now)
+        self._periodic_sends.interrupt(now)
         self._record_message(now)
 
     def record_sent(self, now: int) -> None:
         """Record a durable message of this host."""
-        if self._may_rest and self.has_token:
-            self._rhythm.sent(now)
+        if self._may_skip_pings and self.has_token:
+            self._periodic_sends.sent(now)
         self._record_message(now)
 
     def _record_message(self, now: int) -> None:
         """Count a message as traffic, unless it belongs to a lone exchange."""
-        if self._is_resting(now):
+        if self._is_quiet(now):
             if now >= self._exchange_at + self._settings.active_period:
                 self._exchange_at = now
-            if now <= self._exchange_at + EXCHANGE:
+            if now <= self._exchange_at + LONE_EXCHANGE:
                 return
         self._prolong(now)
 
     def record_answer(self, now: int) -> None:
         """Record an acknowledgement in either direction. It prolongs traffic, but starts none."""
-        if not self._is_resting(now):
+        if not self._is_quiet(now):
             self._prolong(now)
 
-    def _is_resting(self, now: int) -> bool:
-        return self._may_rest and now >= self._traffic_at + self._settings.active_period
+    def _is_quiet(self, now: int) -> bool:
+        return self._may_skip_pings and now >= self._traffic_at + self._settings.active_period
 
     def expect_messages(self, now: int, duration: int) -> None:
         """Ping as under steady traffic for `duration`, also in later sessions."""
         self._expects_until = max(self._expects_until, now + duration)
-        self._rhythm.interrupt(self._expects_until)
+        self._periodic_sends.interrupt(self._expects_until)
         self._active = True
         self.ping_at = min(self.ping_at, now + self._ping_active)
 
@@ -261,7 +261,7 @@ class Liveness:
         self._data_since = self._uplink_since = now if outstanding else NEVER
         self._ponged_since_progress = False
         needs_pong = self._is_new or self._transferring or self._backoff or self.awaits_pong
-        if self._may_rest and not needs_pong and now >= self._expects_until:
+        if self._may_skip_pings and not needs_pong and now >= self._expects_until:
             self.ping_at = self._postponed(now + self._ping_active)
 
     def _postponed(self, until: int) -> int:
@@ -418,7 +418,7 @@ class Liveness:
         if self.awaits_pong:
             return NEVER
         if self._data_since == NEVER:
-            return self._postponed(self._rhythm.next_by) if self._rhythm.next_by else self.ping_at
+            return self._postponed(self._periodic_sends.overdue_at) if self._periodic_sends.overdue_at else self.ping_at
         return min(self.ping_at, self._data_since + self._silence_timeout // 3) if self._is_probing else self.ping_at
 
     @property

@@ -10,11 +10,11 @@ TOLERANCE = 8
 """An interval counts as fixed if it differs from the previous one by at most this fraction of itself."""
 
 
-class Rhythm:
+class PeriodicSends:
     """The intervals between a host's messages. No message is a report within `pause` after any other traffic."""
 
     def __init__(self, pause: int) -> None:
-        self.next_by = 0
+        self.overdue_at = 0
         """The time at which the next report is overdue; 0 if none is expected."""
         self._pause = pause
         self._sent_at = self._interval = self._paused_until = 0
@@ -27,10 +27,10 @@ class Rhythm:
         if abs(interval - self._interval) > slack:
             self.interrupt(now)
         elif now >= self._paused_until:
-            self.next_by = now + interval + slack
+            self.overdue_at = now + interval + slack
         self._sent_at, self._interval = now, interval
 
     def interrupt(self, until: int) -> None:
         """Record other traffic, which lasts until this time."""
-        self.next_by = 0
+        self.overdue_at = 0
         self._paused_until = max(self._paused_until, until + self._pause)

@@ -59,21 +59,21 @@ class Redelivery:
         """The marks that this session has saved."""
         self._inherited = dict(stored.marks)
         """The marks of messages that an earlier run may have left unacknowledged."""
-        self._is_stored = bool(stored.boot or stored.marks or stored.doubt)
+        self._has_saved_marks = bool(stored.boot or stored.marks or stored.doubt)
         self._last_station = image.last
         self._old_notices = self._inbox.notices_waiting
         self._fresh_sub: tuple[int, int] | None = None
         """The place of the last SUB, if it was given for the first time."""
         self.doubt = stored.doubt or stored.boot == UNKNOWN_BOOT or stored.boot not in ("", boot)
         self._is_marking = image.is_marking
-        if boot and image.last_epoch and not (image.is_marking or self._is_stored):
+        if boot and image.last_epoch and not (image.is_marking or self._has_saved_marks):
             self.doubt = True
         self._has_orphans = False
         self._window = 0
         self._entries = 0
         self._bytes = 0
         """The entries that this session has received in doubt, and their size."""
-        self._quiet_pongs = 0
+        self._idle_pongs = 0
         self._backlog = BacklogMark(session)
 
     def check(self, delivery: Delivered | Notice) -> bool:
@@ -100,7 +100,7 @@ class Redelivery:
         if not self._boot:
             return
         self._window = frame.window_entries
-        self._entries = self._bytes = self._quiet_pongs = 0
+        self._entries = self._bytes = self._idle_pongs = 0
         self._backlog = BacklogMark(self._session)
         self._inherited = self._unacknowledged(self._inherited)
         self.doubt |= joined
@@ -121,24 +121,24 @@ class Redelivery:
     def received_in_doubt(self, frame: Msg | Pong) -> None:
         """Follow the backlog until its end is known. Later messages are certainly new."""
         if isinstance(frame, Msg):
-            self._quiet_pongs = 0
+            self._idle_pongs = 0
             self._entries += len(frame.entries)
             self._bytes += sum(
                 2 * ITEM_OVERHEAD + len(one.sender + one.topic) + len(one.body) for _, one in frame.entries
             )
         else:
-            self._quiet_pongs = self._quiet_pongs + 1 if self._window_is_open() else 0
+            self._idle_pongs = self._idle_pongs + 1 if self._window_is_open() else 0
         self._backlog.update()
-        has_arrived = self._quiet_pongs >= 2 if self._backlog.end is None else self._backlog.is_received
+        has_arrived = self._idle_pongs >= 2 if self._backlog.end is None else self._backlog.is_received
         if has_arrived or self._entries > self._window * self._settings.window_excess:
             self._end_doubt(self._inbox.newest_buffered())
-        elif self._quiet_pongs == 1 and not self._session.liveness.awaits_pong:
+        elif self._idle_pongs == 1 and not self._session.liveness.awaits_pong:
             self._session.ping()
 
     def session_closed(self) -> None:
         """Save the exact marks of the messages that can come again. Nothing new is given until the next session."""
         self._saved = {}
-        if self._is_stored:
+        if self._has_saved_marks:
             self._save()
 
     def _window_is_open(self) -> bool:
@@ -164,7 +164,7 @@ class Redelivery:
     def _save(self) -> None:
         """Save this session's marks, which are ahead of what was given, or the exact ones if it has none."""
         marks = self._saved or self._unacknowledged(self._given)
-        self._is_stored = bool(marks or self.doubt)
+        self._has_saved_marks = bool(marks or self.doubt)
         self._effects.save(Given(tuple(marks.items()), self._boot if self._saved else "", self.doubt))
 
 

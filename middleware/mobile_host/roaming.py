@@ -23,7 +23,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Station
 from roamcast.middleware.model.settings import MS
 
-SERVED = 250 * MS
+REDIRECT_LOOP_AGE = 250 * MS
 """With a resume token, a MOVE that ends a session of this age is not part of a redirect loop."""
 
 
@@ -85,7 +85,7 @@ class Roaming:
         Returns:
             Whether to try another station at once. Each station allows that once, so a redirect loop ends.
         """
-        self._settle(self._settings.settled if has_token and age >= SERVED else age)
+        self._reset_if_stable(self._settings.settled if has_token and age >= REDIRECT_LOOP_AGE else age)
         is_first = slot not in self._redirected_by
         self._redirected_by.add(slot)
         return is_first and any(other not in self._redirected_by for _, other, _, _ in self.stations)
@@ -97,7 +97,7 @@ class Roaming:
 
     def pause_after_session(self, age: int) -> int:
         """Return the pause in microseconds after losing a session of this age; 0 means to attach at once."""
-        if self._settle(age):
+        if self._reset_if_stable(age):
             return 0
         pause = self._jitter() if self._failures else 0
         self._failures += 1
@@ -123,7 +123,7 @@ class Roaming:
         """Return the pause in microseconds after another process has attached with this identity."""
         return self._rng.randint(self._settings.hold_min, self._settings.hold_max)
 
-    def _settle(self, age: int) -> bool:
+    def _reset_if_stable(self, age: int) -> bool:
         """Forget earlier failures if a session of this age counts as stable. Return whether it does."""
         if age < self._settings.settled:
             return False

@@ -132,7 +132,7 @@ class Session:
         """The options of the current connection; None if its station speaks host link 1.1."""
         self.proof = image.proof
         """The newest proof from a station."""
-        self._rejected: dict[int, Receipt] = {}
+        self._refusals: dict[int, Receipt] = {}
         """Refusals by sequence number, until the UACK that makes them final."""
         self._live_pause = PingBarrier()
         """Pending while the station has been asked to pause live messages."""
@@ -183,7 +183,7 @@ class Session:
         self.idle_pongs = self.pongs = 0
         self.backlog_end = None
         self._epoch = frame.epoch
-        self._rejected.clear()
+        self._refusals.clear()
         self._live_uplink = LiveUplink(self.now)
         self._live_pause = PingBarrier()
         self._window = frame.window_entries
@@ -199,8 +199,8 @@ class Session:
             self.inbox.notify(StateLost(0))
         self.outbox.message_bytes_max = frame.message_bytes_max
         absent = frozenset(frame.absent)
-        self._lose(frame.absent, frame.absent_from)
-        self._keep(frame.proof)
+        self._report_lost(frame.absent, frame.absent_from)
+        self._keep_proof(frame.proof)
         self._stored(frame.last_number, None, absent)
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
         self.inbox.clock.open(self.now, frame.reading if frame.lifetimes else 0)
@@ -210,7 +210,7 @@ class Session:
             self._timestamps = Timestamps(self.incarnation, latest, frame.reading, self.now)
             self._stamp(self.outbox.entries)
         self.inbox.end_subscriptions(frame.ended, welcome=True)
-        self._passed(frame.passed)
+        self._raise_seen(frame.passed)
         self.liveness.open(self.now)
         self.liveness.record_traffic(self.now)
         self.liveness.progress(self.now, bool(self.outbox))
@@ -285,14 +285,14 @@ class Session:
                 self._live_uplink.ponged(self.now, self.liveness.delay.shortest_round_trip)
                 if self._live_pause.ponged():
                     self._effects.send(LiveFlow(paused=False))
-                if self._live_uplink.drain.pending or self._live_pause.pending:
+                if self._live_uplink.barrier.pending or self._live_pause.pending:
                     self.ping()
                 self.outbox.replicated(safe)
-                self._keep(frame.proof)
+                self._keep_proof(frame.proof)
                 self.liveness.limit_idle_ping(frame.ping_max * SECOND, self.now)
                 if frame.stable and self.inbox.repeats.forget(stable := Stable(frame.stable)):
                     self._effects.save_lazily(stable)
-                self._passed(passed)
+                self._raise_seen(passed)
                 if sent > self.inbox.position or pages > self.inbox.pages.received:
                     return "frame lost"
                 self.inbox.pages.repeat_report()
@@ -307,12 +307,12 @@ class Session:
             case Rejected(epoch, number):
                 entry = self.outbox.entries.get(number)
                 if epoch == self._epoch and entry is not None and not entry.is_placeholder:
-                    self._rejected[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
+                    self._refusals[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
             case Wait():
                 self.liveness.wait(frame, self.now)
             case Fates(epoch, absent):
                 if epoch == self._epoch:
-                    self._lose(absent)
+                    self._report_lost(absent)
             case LiveRefused(code, text, tag):
                 self._effects.report("live-refused", code=code, text=text)
                 self._effects.emit(self.drop_live(-tag, code))
@@ -333,22 +333,22 @@ class Session:
             self._timestamps.follow(frame.clock)
         before = frame.prev
         sub = None  # the previous entry, if it is a SUB: its retained message may follow at the same position
-        for pos, item in frame.entries:
+        for position, item in frame.entries:
             own = item.sender == self._name and self._is_own(item)
-            if pos == before and sub is not None:
+            if position == before and sub is not None:
                 if item.kind not in VALUE_KINDS or item.topic != sub.topic:
                     return "bad frame"
                 if self._is_own(sub):
                     inbox.put_retained(item, own)
                 sub = None
                 continue
-            if not before < pos <= frame.last or (own and item.number > self.outbox.highest):
+            if not before < position <= frame.last or (own and item.number > self.outbox.highest):
                 return "bad frame"
-            before = pos
+            before = position
             sub = item if item.kind is _SUB else None
             if own:
                 self._own_message_received(item)
-            inbox.put(pos, item, own)
+            inbox.put(position, item, own)
         if frame.last < before:
             return "bad frame"
         if sub is not None and sub.topic.endswith(WILDCARD):
@@ -432,7 +432,7 @@ class Session:
             return "bad frame"
         self.liveness.record_answer(self.now)
         self.liveness.data_answered(self.now)
-        self._keep(frame.proof)
+        self._keep_proof(frame.proof)
         self._accepted(frame.last_number, (frame.slot, frame.n) if frame.n else None)
         if self.liveness.waiting is not None:  # the station accepts messages again, and ignored those sent meanwhile
             self.liveness.stop_waiting()
@@ -440,7 +440,7 @@ class Session:
             self._send_data(self.outbox.entries)
         return None
 
-    def _keep(self, proof: bytes) -> None:
+    def _keep_proof(self, proof: bytes) -> None:
         """Store a station's proof with the next fact, which may be one that it supports."""
         if proof:
             self.proof = proof
@@ -457,7 +457,7 @@ class Session:
         before = len(self.outbox.entries)
         removed = self.outbox.stored(last_number, absent)
         for number in removed:
-            if (refusal := self._rejected.pop(number, None)) is not None:
+            if (refusal := self._refusals.pop(number, None)) is not None:
                 self.outcomes.fail(refusal)
             elif number in absent:
                 self.outcomes.fail(Receipt(number, "unknown"))
@@ -465,12 +465,12 @@ class Session:
                 self._effects.emit(Receipt(number, "stored", last_id if number == last_number else None))
         return len(self.outbox.entries) < before
 
-    def _lose(self, absent: Sequence[int], absent_from: int = 0) -> None:
+    def _report_lost(self, absent: Sequence[int], absent_from: int = 0) -> None:
         """Emit `lost` receipts for the stored messages in `absent`, which no remaining station has."""
         for first, last in _runs(absent, absent_from):
             self.outcomes.lose(first, last)
 
-    def _passed(self, passed: tuple[tuple[int, int], ...]) -> None:
+    def _raise_seen(self, passed: tuple[tuple[int, int], ...]) -> None:
         """Record, for a later SEEN, up to which number of each slot nothing is pending for this host."""
         self.inbox.raise_seen(passed)
         self._cursor_dirty = True
@@ -672,10 +672,10 @@ class Session:
             lifetime = self.outbox.lifetimes.get(number)
             times = () if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
             if times and not self._has_lifetimes:
-                self._rejected[number] = Receipt(number, "refused", reason=NO_LIFETIMES)
+                self._refusals[number] = Receipt(number, "refused", reason=NO_LIFETIMES)
                 send(Data(epoch, number, entry.cursor, NO_LIFETIMES_HOST, b""))
             elif self._cannot_carry(entry.body):
-                self._rejected[number] = Receipt(number, "refused", reason=NO_HEADERS)
+                self._refusals[number] = Receipt(number, "refused", reason=NO_HEADERS)
                 send(Data(epoch, number, entry.cursor, NO_HEADERS_HOST, b""))
             elif entry.kind:
                 kind = Kind(entry.kind)

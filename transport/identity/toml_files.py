@@ -28,7 +28,7 @@ PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d{2}|655[0-2]\d|6
 ENDPOINT: Final = re.compile(rf"tcp://[^\s/]{{1,240}}:{PORT}")
 NAME_WANTED: Final = "a name of at most 64 letters, digits, '.', '_' or '-', the first a letter or digit"
 ENDPOINT_WANTED: Final = "of the form tcp://ADDRESS:PORT, PORT from 1 to 65535"
-PLACE: Final = re.compile(r"\(at [a-z0-9, ]+\)$")
+ERROR_POSITION: Final = re.compile(r"\(at [a-z0-9, ]+\)$")
 
 
 class Table:
@@ -131,7 +131,7 @@ def parse_table(content: bytes, path: Path | str) -> Table:
     except TextError as error:
         fault = str(error)
     except (ValueError, RecursionError) as error:
-        place = PLACE.search(str(error))  # only the position: the rest of the message may quote a secret
+        place = ERROR_POSITION.search(str(error))  # only the position: the rest of the message may quote a secret
         fault = f"cannot be read: it is not valid TOML {place[0] if place else ''}".rstrip()
     if values is None:  # raised outside the handler, because the parser's exception holds the whole content
         raise KeyFileError(f"{path} {fault}")

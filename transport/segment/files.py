@@ -80,7 +80,7 @@ class SegmentFolder:
         self._encoder: SegmentEncoder | None = None
         self._owner: Any = None
         self._file = -1
-        self._whole = 0
+        self._intact_bytes = 0
         """Bytes of the open file that were written completely."""
         self.problem: str | None = None
         """The reason why the last write failed; None if it succeeded."""
@@ -131,7 +131,7 @@ class SegmentFolder:
             owner: the value that the header depends on. A new segment starts when it changes.
         """
         try:
-            if self._encoder is not None and (owner != self._owner or self._is_over(self._encoder, wall)):
+            if self._encoder is not None and (owner != self._owner or self._must_roll_over(self._encoder, wall)):
                 self._close_segment(self._encoder, wall)
             self._owner = owner
             self._append(events, wall)
@@ -139,7 +139,7 @@ class SegmentFolder:
             self.problem = f"{error.strerror}"
             self.unwritten += len(events)
             self._missing += len(events)
-            self._leave_segment()
+            self._abandon_segment()
         else:
             self.problem = None
 
@@ -151,11 +151,11 @@ class SegmentFolder:
         except OSError as error:
             self.problem = f"{error.strerror}"
         finally:
-            self._leave_segment()
+            self._abandon_segment()
             self._own_lock.release()
             os.close(self._lock)
 
-    def _is_over(self, encoder: SegmentEncoder, wall: int) -> bool:
+    def _must_roll_over(self, encoder: SegmentEncoder, wall: int) -> bool:
         return encoder.size >= FOLDER_SEGMENT_BYTES or encoder.full or encoder.header.opened // DAY_US != wall // DAY_US
 
     def _append(self, events: Sequence[Event], wall: int) -> None:
@@ -169,7 +169,7 @@ class SegmentFolder:
             self._encoder = SegmentEncoder(self._header(self._seq, self._prev, note, wall))
             head = self._encoder.head()
             self._encoder.accept(head)
-            self._whole = 0
+            self._intact_bytes = 0
         numbered = enumerate(events, self._encoder.events)
         packed = [pack(event, number, at, values) for number, (event, at, values) in numbered]
         data = self._encoder.data(packed) if packed else b""
@@ -183,20 +183,20 @@ class SegmentFolder:
     def _write(self, data: bytes) -> None:
         if os.write(self._file, data) < len(data):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        self._whole += len(data)
+        self._intact_bytes += len(data)
 
     def _close_segment(self, encoder: SegmentEncoder, wall: int) -> None:
         self._write(encoder.trailer(wall))
         sync_file(self._file)
-        self._leave_segment()
+        self._abandon_segment()
 
-    def _leave_segment(self) -> None:
+    def _abandon_segment(self) -> None:
         """Close the file, keeping only its complete blocks. Remove it if there are none."""
         encoder, self._encoder = self._encoder, None
         file, self._file = self._file, -1
         if file < 0:
             return
-        if encoder is None or not self._whole:
+        if encoder is None or not self._intact_bytes:
             os.close(file)  # Windows cannot remove an open file
             with contextlib.suppress(OSError):
                 self._file_of(self._seq).unlink()
@@ -204,5 +204,5 @@ class SegmentFolder:
         self._seq += 1
         self._prev = encoder.end
         with contextlib.suppress(OSError):
-            os.ftruncate(file, self._whole)
+            os.ftruncate(file, self._intact_bytes)
         os.close(file)

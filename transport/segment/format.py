@@ -33,7 +33,7 @@ HEADER, DATA, TRAILER = b"HDT"
 
 RAW_BYTES_MAX: Final = 1 << 28
 """The largest decompressed data block that a reader accepts."""
-RAW_BYTES_WANTED: Final = 1 << 24
+RAW_BYTES_TARGET: Final = 1 << 24
 """An encoder splits data blocks above this size, unless they hold a single event."""
 BLOCK_EVENTS_MAX: Final = 1 << 20
 """Events in one data block. An encoder writes at most a quarter of this."""

@@ -51,7 +51,7 @@ def read_header(data: bytes) -> SegmentHeader:
         if type != HEADER:
             raise DecodeError(start, "segment does not begin with a header")
         return decode_header(data[start + HEAD.size : end])
-    if _is_cut(data, len(MAGIC)):
+    if _is_torn(data, len(MAGIC)):
         raise CutHeader(len(data), "segment ends within its header")
     raise DecodeError(len(MAGIC), "the header is damaged")
 
@@ -89,7 +89,7 @@ def read_segment(data: bytes, verify: Verify | None = None) -> Segment:
     if segment.whole_bytes < len(data):
         if segment.trailer is not None:
             return _damaged(segment, "bytes after the trailer")
-        if not _is_cut(data, segment.whole_bytes):
+        if not _is_torn(data, segment.whole_bytes):
             return _damaged(segment, f"block at byte {segment.whole_bytes}: bad checksum")
         segment.status = TORN
         segment.reason = _ENDS_INSIDE
@@ -99,7 +99,7 @@ def read_segment(data: bytes, verify: Verify | None = None) -> Segment:
     return segment
 
 
-def _is_cut(data: bytes, at: int) -> bool:
+def _is_torn(data: bytes, at: int) -> bool:
     """Return whether the bad block at `at` can be an interrupted write: it reaches the end, or only zeros follow."""
     if len(data) - at < HEAD.size:
         return True

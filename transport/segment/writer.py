@@ -19,7 +19,7 @@ from roamcast.transport.segment.format import (
     DATA,
     MAGIC,
     RAW_BYTES_MAX,
-    RAW_BYTES_WANTED,
+    RAW_BYTES_TARGET,
     SEGMENT_BYTES,
     SEGMENT_RAW_MAX,
     SegmentHeader,
@@ -107,7 +107,7 @@ class SegmentEncoder:
             batch = batches.pop()
             rows = len(batch)
             body = dumps(columns(batch)) if rows <= BLOCK_EVENTS_MAX // 4 else b""
-            if not body or (len(body) > RAW_BYTES_WANTED and rows > 1):
+            if not body or (len(body) > RAW_BYTES_TARGET and rows > 1):
                 batches += [batch[rows // 2 :], batch[: rows // 2]]
                 continue
             ensure(len(body) <= RAW_BYTES_MAX, f"an event of {len(body)} bytes is too large for a log")

@@ -10,12 +10,12 @@ from typing import Final
 
 import zmq
 
-from roamcast.transport.forks import Uninherited
+from roamcast.transport.forks import CloseOnFork
 
 UP: Final = "up"
 UNREACHABLE: Final = "unreachable"
 NO_HANDSHAKE: Final = "no handshake: the address accepts connections but does not answer"
-BROKEN_OFF: Final = "closed during the handshake"
+HANDSHAKE_CLOSED: Final = "closed during the handshake"
 WRONG_KEY: Final = (
     "authentication failed: wrong station key configured here, a proxy or load balancer that does not forward plain "
     "TCP to this one station, or the link broke during the handshake"
@@ -65,7 +65,7 @@ class LinkMonitor(Monitor):
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched, _EVENTS)
         self._last = 0
-        self._uninherited: Uninherited | None = None
+        self._close_on_fork: CloseOnFork | None = None
         self.reason = UNREACHABLE
         """The reason to report if the caller stops waiting for the connection now."""
 
@@ -77,7 +77,7 @@ class LinkMonitor(Monitor):
                 self.reason = CLOSED
                 changes.append(UP)
             elif event in (zmq.EVENT_DISCONNECTED, zmq.EVENT_CLOSED):
-                changes.append(BROKEN_OFF if self._last == zmq.EVENT_CONNECTED else self.reason)
+                changes.append(HANDSHAKE_CLOSED if self._last == zmq.EVENT_CONNECTED else self.reason)
                 self.reason = UNREACHABLE
             else:
                 self.reason = _failure_reason(event, value)
@@ -93,9 +93,9 @@ class LinkMonitor(Monitor):
 
     def _keep_from_children(self, descriptor: int | None) -> None:
         """Name the current TCP connection. A forked child would keep it open after this process has ended."""
-        if self._uninherited is not None:
-            self._uninherited.cancel()
-        self._uninherited = None if descriptor is None else Uninherited(descriptor)
+        if self._close_on_fork is not None:
+            self._close_on_fork.cancel()
+        self._close_on_fork = None if descriptor is None else CloseOnFork(descriptor)
 
 
 def _failure_reason(event: int, value: int) -> str:

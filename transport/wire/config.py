@@ -60,12 +60,12 @@ def _plain_entry(entry: Entry) -> list[Any]:
     return [entry.key, entry.version, entry.value, entry.after, entry.signature, sorted(entry.holders)]
 
 
-def _plain_line(line: tuple[str, Version, frozenset[str]]) -> list[Any]:
-    key, version, holders = line
+def _plain_key_version(key_version: tuple[str, Version, frozenset[str]]) -> list[Any]:
+    key, version, holders = key_version
     return [key, version, sorted(holders)]
 
 
-def _read_sums(reader: Reader) -> tuple[int, ...]:
+def _read_digests(reader: Reader) -> tuple[int, ...]:
     sums = tuple(reader.integers(reader.count(BUCKETS)))
     if sums and (len(sums) != BUCKETS or not 0 <= min(sums) <= max(sums) <= limits.UINT64_MAX):
         raise reader.error(f"0 or {BUCKETS} digests of 64 bits expected")
@@ -86,7 +86,7 @@ _VERSION_PARTS = group(NATURAL, NATURAL, Field(_read_node), UINT64)
 _VERSION = Field(_read_version)
 _HOLDERS = Field(_read_holders, sorted)
 _ENTRY_PARTS = group(_KEY, _VERSION, optional(_VALUE), optional(_VERSION), _SIGNATURE, _HOLDERS)
-_LINES = array(Field(group(_KEY, _VERSION, _HOLDERS).read, _plain_line), limits.LAN_KEYS_MAX)
+_KEY_VERSIONS = array(Field(group(_KEY, _VERSION, _HOLDERS).read, _plain_key_version), limits.LAN_KEYS_MAX)
 ENTRY = Field(_read_entry, _plain_entry)
 _ENTRIES = array(ENTRY, limits.LAN_ENTRIES_MAX)
 _WANT = array(_KEY, limits.LAN_KEYS_MAX)
@@ -101,9 +101,9 @@ LAN_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
         NATURAL,
         FLAG,
         NATURAL,
-        Field(_read_sums),
+        Field(_read_digests),
         Field(_read_buckets),
-        _LINES,
+        _KEY_VERSIONS,
         _WANT,
         _ENTRIES,
         added=(optional(_PROGRESS),),

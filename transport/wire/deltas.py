@@ -20,7 +20,7 @@ from roamcast.transport.wire.cbor import Reader
 
 Entries = tuple[tuple[int, int], ...]
 
-STEPS_BYTES_MAX: Final = 10 << 10
+DELTAS_BYTES_MAX: Final = 10 << 10
 """At most 10 bytes for the clock, and 9 for each station."""
 
 WIDE: Final = 3
@@ -57,13 +57,13 @@ class _Varints:
         return number
 
 
-def read_steps(reader: Reader) -> tuple[int, Entries, Steps]:
+def read_deltas(reader: Reader) -> tuple[int, Entries, Steps]:
     """Read a delta-encoded clock and vector timestamp. Raises DecodeError.
 
     Returns:
         The absolute clock (0 if it is a delta), the absolute timestamp entries, and the deltas.
     """
-    data = reader.octets(1, STEPS_BYTES_MAX)
+    data = reader.octets(1, DELTAS_BYTES_MAX)
     numbers = _Varints(reader, data)
     clock = numbers.next(limits.INT64_MAX)
     hlc = 0 if clock else numbers.next(limits.INT64_MAX)
@@ -88,8 +88,8 @@ def read_steps(reader: Reader) -> tuple[int, Entries, Steps]:
     return hlc, tuple(values), Steps(clock, tuple(steps))
 
 
-def plain_steps(hlc: int, values: Entries, steps: Steps) -> bytes:
-    """Return the byte string that `read_steps` reads."""
+def plain_deltas(hlc: int, values: Entries, steps: Steps) -> bytes:
+    """Return the byte string that `read_deltas` reads."""
     out = bytearray()
     _put(out, steps.clock)
     if not steps.clock:

@@ -17,7 +17,7 @@ from roamcast.middleware.model.rows import Kind, Row, SpoolItem, Vector
 from roamcast.transport import limits
 from roamcast.transport.limits import COUNTER_MAX, INT64_MAX, SLOT_MAX
 from roamcast.transport.wire.cbor import ARRAY, BYTES, MAP, Reader, key_order
-from roamcast.transport.wire.deltas import plain_steps, read_steps
+from roamcast.transport.wire.deltas import plain_deltas, read_deltas
 from roamcast.transport.wire.schema import COUNTER, NATURAL, PAIRS, SLOT, UINT64, Field, array, group, integer
 
 ROW_ELEMENTS: Final = 11
@@ -143,7 +143,7 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         raise reader.error("a number of the row is out of range")
     steps = None
     if is_short:
-        hlc, stamp, steps = read_steps(reader)
+        hlc, stamp, steps = read_deltas(reader)
     else:
         stamp = PAIRS.read(reader)
     item, size, timestamp, expires = _read_payload(reader)
@@ -200,7 +200,7 @@ def plain_row(row: Row, before: int = 0) -> list[Any]:
         ensure(not (row.lean and row.timestamp), f"header-only row {row.id} has a timestamp")
         body = [body, row.timestamp, row.expires] if row.expires else [body, row.timestamp]
     if row.steps is not None:
-        return [row.n - before, *header, plain_steps(row.hlc, row.stamp, row.steps), body]
+        return [row.n - before, *header, plain_deltas(row.hlc, row.stamp, row.steps), body]
     return [row.n - before, row.hlc, *header, PAIRS.plain(row.stamp), body]
 
 

@@ -23,8 +23,8 @@ from roamcast.transport.wire.schema import (
     Layout,
     LinkSchema,
     array,
-    sentence,
     text,
+    sentence,
 )
 
 JOIN_BYTES_MAX: Final = 2_048

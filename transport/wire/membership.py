@@ -119,13 +119,13 @@ _SPOOL = ascending(group(_PLACE, SPOOL_ITEM), limits.SPOOL_ENTRIES_MAX, itemgett
 # ---- the snapshot for a joining station ----
 
 
-def _read_placed(reader: Reader) -> tuple[int, int, Vector, Row]:
+def _read_log_entry(reader: Reader) -> tuple[int, int, Vector, Row]:
     if reader.count(5) != 5:
         raise reader.error("array of 5 expected")
     return NATURAL.read(reader), POSITION.read(reader), VECTOR.read(reader), read_row(reader, SLOT.read(reader))
 
 
-def _plain_placed(placed: tuple[int, int, Vector, Row]) -> list[Any]:
+def _plain_log_entry(placed: tuple[int, int, Vector, Row]) -> list[Any]:
     position, audience, delivered, row = placed
     return [position, audience, delivered, row.slot, plain_row(row)]
 
@@ -169,7 +169,7 @@ _RANGES = array(group(NATURAL, NATURAL), limits.TAKEN_MAX)
 _DURABLE_VIEW = Field(_read_durable_view, lambda view: _VIEW.plain(_VIEW_FIELDS(view)))
 _REPLACED = array(UINT64, limits.REPLACED_MAX)
 _HOST = record(HostEntry, NATURAL, UINT64, group(NATURAL, SLOT, COUNTER), FLAG, _REPLACED, Field(_read_taken))
-_ROWS = ascending(Field(_read_placed, _plain_placed), limits.ROWS_MAX, itemgetter(0))
+_ROWS = ascending(Field(_read_log_entry, _plain_log_entry), limits.ROWS_MAX, itemgetter(0))
 _DUPLICATE = group(SLOT, COUNTER, NATURAL, NATURAL, UINT64, NATURAL, POSITION)
 _DUPLICATES = array(Field(lambda reader: Duplicate(*_DUPLICATE.read(reader)), _DUPLICATE.plain), limits.DUPLICATES_MAX)
 _HOSTS = distinct(_HOST, limits.SNAPSHOT_HOSTS_MAX, attrgetter("number"))

@@ -1,7 +1,7 @@
 /** The client and the agent in Node. */
 
 import type { Agent as HttpAgent } from "node:http";
-import { inSuccession } from "./agent/open-queue.js";
+import { lockInTurn } from "./agent/open-queue.js";
 import { secureRandomBytes } from "./agent/platform.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { FileStore } from "./platform/file-store.js";
@@ -22,7 +22,7 @@ export function open(credential: string, options: NodeOptions): Promise<Agent> {
   if (typeof options?.state !== "string" || !options.state)
     return Promise.reject(new TypeError("the option state must name the state file"));
   const platform: Platform = {
-    openStore: (_group, name) => inSuccession(name, () => FileStore.open(options.state), options.signal),
+    openStore: (_group, name) => lockInTurn(name, () => FileStore.open(options.state), options.signal),
     openSocket: nodeSockets(options.httpAgent),
     randomBytes: secureRandomBytes,
   };

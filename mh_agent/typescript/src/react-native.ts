@@ -1,6 +1,6 @@
 /** The client and the agent in React Native. They need `randomBytes`, or a polyfill for `crypto.getRandomValues`. */
 
-import { inSuccession } from "./agent/open-queue.js";
+import { lockInTurn } from "./agent/open-queue.js";
 import { secureRandomBytes } from "./agent/platform.js";
 import { type Agent, type AgentOptions, openAgent, type Platform } from "./index.js";
 import { type Database, SqliteStore } from "./platform/sqlite-store.js";
@@ -18,7 +18,7 @@ export interface ReactNativeOptions extends AgentOptions {
 export function open(credential: string, options: ReactNativeOptions): Promise<Agent> {
   if (!options?.database) return Promise.reject(new TypeError("the option database must be an open SQLite database"));
   const platform: Platform = {
-    openStore: (_group, name) => inSuccession(name, () => SqliteStore.open(options.database), options.signal),
+    openStore: (_group, name) => lockInTurn(name, () => SqliteStore.open(options.database), options.signal),
     openSocket: (url, protocol) => new WebSocket(url, protocol),
     randomBytes: secureRandomBytes,
   };

@@ -202,14 +202,14 @@ def test_a_congested_link(attached: Agent, station: Any) -> None:
     end = time.monotonic() + FLOOD_S
     while not any(receipt.state == "dropped" for receipt in receipts):
         assert time.monotonic() < end, "the link takes everything"
-        assert attached.wait_for(lambda: not attached._driver._todo, 10)
+        assert attached.wait_for(lambda: not attached._driver._pending, 10)
         receipts.append(attached.broadcast(BODY, deadline=1))
     assert {receipt.reason for receipt in receipts if receipt.state == "dropped"} == {"congested"}
     durable = 20
     for i in range(durable):
         attached.broadcast(b"%d" % i + BODY)
         receipts.append(attached.broadcast(b"between", deadline=1))
-    assert attached.wait_for(lambda: not attached._driver._todo, 10)
+    assert attached.wait_for(lambda: not attached._driver._pending, 10)
     waiting = [decode_up(data) for data in attached._driver._link.queue.frames.copy()]
     assert sum(not isinstance(frame, Ping) for frame in waiting) <= durable  # a flood of over a second starts a probe
     bodies = [station.expect(Data, FLOOD_S).body for _ in range(durable)]

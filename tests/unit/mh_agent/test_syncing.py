@@ -129,7 +129,7 @@ def test_a_signal_handler_may_send_while_the_caller_uses_the_socket(
 
     def handler(*_):
         agent.send("bob", b"second", deadline)
-        assert not waits or agent.wait_for(lambda: not agent._driver._todo, 10)
+        assert not waits or agent.wait_for(lambda: not agent._driver._pending, 10)
 
     agent = attach()
     send = zmq.Socket.send
@@ -220,7 +220,7 @@ def test_deferred_calls_return_during_a_sync_and_their_frames_wait(attach, stati
     agent.broadcast(b"live", deadline=60)
     for body in BODIES:
         agent.send("bob", body)
-    assert (len(saved_state().outbox), len(agent._driver._todo)) == (9, 10)
+    assert (len(saved_state().outbox), len(agent._driver._pending)) == (9, 10)
     fsync_gate.open()
     assert [station.expect(Data | LiveData).body for _ in range(10)] == [b"first", b"live", *BODIES]
     assert fsync_gate.crossings == 2
@@ -302,7 +302,7 @@ def test_messages_behind_an_unconfirmed_one_leave_together(attach, station, monk
         monkeypatch.setattr(pending, "HOLD", SECOND // 5)
     for body in BODIES:
         agent.send("bob", body)
-    assert cause == "time" or len(agent._driver._todo) == len(BODIES)
+    assert cause == "time" or len(agent._driver._pending) == len(BODIES)
     if cause == "confirmation":
         station.send(Uack(first.epoch, 1, 1, 1))
     elif cause == "flush":

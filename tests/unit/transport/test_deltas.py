@@ -15,7 +15,7 @@ from roamcast.middleware.model.rows import CLOCK_MAX, Kind, Row, Steps
 from roamcast.transport import limits
 from roamcast.transport.codec import decode_peer, encode_peer
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.wire.deltas import STEPS_BYTES_MAX
+from roamcast.transport.wire.deltas import DELTAS_BYTES_MAX
 from tests.vectors import examples as golden
 
 COUNTERS = st.integers(1, limits.COUNTER_MAX)
@@ -57,7 +57,7 @@ def test_the_largest_deltas_round_trip() -> None:
     every = tuple((slot, limits.COUNTER_MAX) for slot in range(limits.SLOT_MAX + 1))
     for one in (row(1, Steps(CLOCK_MAX, every)), row(1, Steps(0, ()), every, CLOCK_MAX)):
         assert decode_peer(encode_peer(sf.DataBatch(3, (one,)))) == sf.DataBatch(3, (one,))
-        assert len(steps_of(one)[0]) <= STEPS_BYTES_MAX
+        assert len(steps_of(one)[0]) <= DELTAS_BYTES_MAX
 
 
 def test_a_timestamp_entry_takes_one_byte_at_similar_sending_rates() -> None:
@@ -105,7 +105,7 @@ def test_steps_byte_by_byte() -> None:
         b"\x01\x07\xfd\x07",  # slot 1024
         b"\x01" + b"\x06" * 342,  # slot 1025
         b"\x01" + b"\x04" * 1_025,
-        bytes(STEPS_BYTES_MAX + 1),
+        bytes(DELTAS_BYTES_MAX + 1),
         0,
         None,
         "x",

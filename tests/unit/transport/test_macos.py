@@ -14,7 +14,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from roamcast.transport import descriptors
-from roamcast.transport.forks import Uninherited
+from roamcast.transport.forks import CloseOnFork
 from roamcast.transport.sockets import accepted
 from roamcast.transport.sockets.file_limit import raise_file_limit
 
@@ -67,7 +67,7 @@ def without_inodes(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_child_drops_only_the_registered_connection_without_inodes(is_reused: bool) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
         ours, other = (stack.enter_context(socket.create_connection(listener.getsockname(), 60)) for _ in range(2))
-        registration = Uninherited(ours.fileno())
+        registration = CloseOnFork(ours.fileno())
         stack.callback(registration.cancel)
         if is_reused:
             os.dup2(other.fileno(), ours.fileno())

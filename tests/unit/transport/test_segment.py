@@ -19,7 +19,7 @@ from roamcast.transport.segment.contents import Segment
 from roamcast.transport.segment.format import (
     MAGIC,
     RAW_BYTES_MAX,
-    RAW_BYTES_WANTED,
+    RAW_BYTES_TARGET,
     CutHeader,
     SegmentHeader,
     SegmentTrailer,
@@ -207,7 +207,7 @@ def test_an_oversize_block_is_split() -> None:
     data = b"".join(parts)
     segment = read_segment(data, verify)
     assert segment.status == "closed" and segment.events == 10
-    assert segment.blocks > 1 and segment.raw_bytes / segment.blocks < RAW_BYTES_WANTED < RAW_BYTES_MAX
+    assert segment.blocks > 1 and segment.raw_bytes / segment.blocks < RAW_BYTES_TARGET < RAW_BYTES_MAX
     assert list(segment.columns(SESSION)["spool_len"]) == [1 << 20] * 3
     assert list(segment.columns(ACK)["c"]) == list(range(3, 10))
 

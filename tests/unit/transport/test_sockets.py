@@ -171,7 +171,7 @@ def test_a_silent_listener_is_reported_as_no_handshake(context: Context) -> None
         turn(None, connected, (monitor.socket,))
         connection, _ = silent.accept()
         connection.close()
-    assert outcome(None, monitor) in (link_state.BROKEN_OFF, link_state.WRONG_KEY)
+    assert outcome(None, monitor) in (link_state.HANDSHAKE_CLOSED, link_state.WRONG_KEY)
 
 
 @pytest.mark.parametrize("responder", ["absent", "closed", "silent"])
@@ -280,7 +280,7 @@ def test_a_peer_is_accepted_and_reconnects_by_itself(context: Context, station: 
         return link_state.UP in changes
 
     turn(station, up_again, (monitor.socket,))
-    assert set(changes) <= {link_state.UNREACHABLE, link_state.BROKEN_OFF, link_state.UP}
+    assert set(changes) <= {link_state.UNREACHABLE, link_state.HANDSHAKE_CLOSED, link_state.UP}
 
 
 def test_an_endpoint_in_use_raises_cannot_bind(context: Context, station: Station) -> None:

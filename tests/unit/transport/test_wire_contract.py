@@ -25,7 +25,7 @@ from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, decode_i
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.identity.toml_files import NAME
 from roamcast.transport.wire.config import DOMAIN
-from roamcast.transport.wire.deltas import STEPS_BYTES_MAX
+from roamcast.transport.wire.deltas import DELTAS_BYTES_MAX
 from roamcast.transport.wire.fields import ROW_KINDS, SLOTS_BYTES_MAX
 from roamcast.transport.wire.join import JOIN_BYTES_MAX
 from tests.unit.transport.cddl import read_rules
@@ -215,7 +215,7 @@ def test_sizes_of_limits_py_are_those_of_the_contract() -> None:
     assert RULES["lan-value"] == f"bstr .size (0..{limits.LAN_VALUE_BYTES_MAX}) / null"
     assert f"signature: bstr .size {limits.SIGNATURE_BYTES}," in RULES["lan-entry"]
     assert RULES["member"] == f"1..{limits.SLOT_MAX}"
-    assert f"steps: bstr .size (1..{STEPS_BYTES_MAX})," in RULES["short-row"]
+    assert f"steps: bstr .size (1..{DELTAS_BYTES_MAX})," in RULES["short-row"]
     assert RULES["slots"] == f"bstr .size (0..{SLOTS_BYTES_MAX})"
     assert RULES["place"] == f"{-limits.PLACE_MAX - 1}..{limits.PLACE_MAX}"
     assert RULES["shift"] == f"0..{limits.PLACE_MAX}"

@@ -3,11 +3,11 @@
  * handling one, and only the last to end suspends the agent.
  */
 
-import { CatchUp } from "./drain-progress.js";
+import { DrainProgress } from "./drain-progress.js";
 import type { Driver } from "./driver.js";
-import type { Round } from "./receiver.js";
+import type { DrainLoop } from "./receiver.js";
 
-export class Drains {
+export class ActiveDrains {
   private running = 0;
   /** `planned` while a drain is the application's latest word on the link, and `due` once one has reached its end. */
   private suspension: "none" | "planned" | "due" = "none";
@@ -22,14 +22,14 @@ export class Drains {
     this.suspension = "none";
   }
 
-  begin(result: { complete: boolean }, timeout: number): Round {
+  begin(result: { complete: boolean }, timeout: number): DrainLoop {
     const { driver } = this;
     driver.run((core) => core.resume());
-    const progress = new CatchUp(driver, timeout, false);
+    const progress = new DrainProgress(driver, timeout, false);
     if (this.suspension === "none") this.suspension = "planned";
     this.running++;
     return {
-      gate: progress.next,
+      condition: progress.next,
       end: async (isAtEnd) => {
         progress.stop();
         result.complete = isAtEnd && progress.isComplete;

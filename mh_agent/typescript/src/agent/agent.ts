@@ -4,7 +4,7 @@ import type { CallKeys } from "../core/core.js";
 import type { Outgoing } from "../core/outbox.js";
 import { AgentEnded, RoamcastError } from "../errors.js";
 import { Kind, type MessageKey } from "../wire/frames.js";
-import { Drains } from "./active-drains.js";
+import { ActiveDrains } from "./active-drains.js";
 import { BacklogWatch } from "./backlog-watch.js";
 import {
   type Body,
@@ -15,7 +15,7 @@ import {
   outgoing,
   type SendOptions,
 } from "./content.js";
-import { CatchUp, flushCondition } from "./drain-progress.js";
+import { DrainProgress, flushCondition } from "./drain-progress.js";
 import type { Driver } from "./driver.js";
 import type { AgentEvent, Message } from "./events.js";
 import { closings } from "./open-queue.js";
@@ -47,7 +47,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
   private readonly driver: Driver;
   private readonly receiver: Receiver;
   private readonly statusListeners = new Listeners<Status>();
-  private readonly drains: Drains;
+  private readonly drains: ActiveDrains;
   private unsent: Unsent | null = null;
   private closing: Promise<void> | null = null;
   /** Whether `close` has given up the link. A listener for the app's state may outlive that, so its calls do nothing. */
@@ -58,7 +58,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
     this.name = driver.core.context.name;
     this.driver = driver;
     this.receiver = new Receiver(driver, isAuto);
-    this.drains = new Drains(driver, () => this.suspend());
+    this.drains = new ActiveDrains(driver, () => this.suspend());
     let reported = "";
     driver.changes.add(() => {
       if (this.statusListeners.isEmpty) return;
@@ -225,7 +225,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
     durationOf("timeout", timeout, DAY);
     const { driver } = this;
     if (driver.stopped) return false;
-    const progress = new CatchUp(driver, timeout, true);
+    const progress = new DrainProgress(driver, timeout, true);
     try {
       await driver.waitFor(() => !driver.stopped && (driver.core.end !== null || progress.next() === "end"), {
         signal,

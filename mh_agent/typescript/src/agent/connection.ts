@@ -5,7 +5,7 @@ import { base64url } from "../wire/bytes.js";
 import { type CurveClient, type CurveOutput, HandshakeRefused } from "../wire/curve.js";
 import { FragmentingCodec } from "../wire/fragments.js";
 import type { DownFrame, Station, UpFrame } from "../wire/frames.js";
-import type { Dialler } from "./dialer.js";
+import type { Dialer } from "./dialer.js";
 import type { Socket } from "./platform.js";
 import { Timer } from "./timers.js";
 
@@ -55,18 +55,18 @@ export class Connection {
 
   /** Throws if the station's key is invalid, or the platform refuses the URL. */
   constructor(
-    private readonly dialler: Dialler,
+    private readonly dialer: Dialer,
     relay: string,
     [id, , , key]: Station,
     private readonly listener: ConnectionListener,
   ) {
     this.stationKey = key;
-    this.curve = dialler.takeClient(key);
+    this.curve = dialer.takeClient(key);
     const url = `${relay}/${encodeURIComponent(id)}?open=${base64url(this.curve.opening)}`;
-    const socket = dialler.platform.openSocket(url, SUBPROTOCOL);
+    const socket = dialer.platform.openSocket(url, SUBPROTOCOL);
     this.socket = socket;
     socket.binaryType = "arraybuffer";
-    this.leaveQueue = dialler.queueOf(relay)?.join(() => this.fail("no answer from the relay"));
+    this.leaveQueue = dialer.queueOf(relay)?.join(() => this.fail("no answer from the relay"));
     let problem = "the connection failed";
     socket.addEventListener("open", () => {
       problem = "the connection was closed";
@@ -100,10 +100,10 @@ export class Connection {
     this.isOver = true;
     this.leaveQueue?.(false);
     if (this.isAnswered) this.curve.destroy();
-    else this.dialler.returnClient(this.stationKey, this.curve);
+    else this.dialer.returnClient(this.stationKey, this.curve);
     if (isPolite || !this.socket.terminate) this.socket.close();
     if (isPolite) {
-      const timer = new Timer(this.dialler.services.timers);
+      const timer = new Timer(this.dialer.services.timers);
       await Promise.race([this.closed, new Promise<void>((resolve) => timer.set(POLITE_MS, resolve))]);
       timer.clear();
     }

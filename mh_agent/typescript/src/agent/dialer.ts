@@ -6,10 +6,10 @@ import { decodeKey } from "../wire/z85.js";
 import { DialQueue } from "./dial-queue.js";
 import type { Platform, Services } from "./platform.js";
 
-export class Dialler {
+export class Dialer {
   readonly queues = new Map<string, DialQueue>();
   /** By the station's key, a client whose socket never opened. */
-  private readonly spares = new Map<string, CurveClient>();
+  private readonly unusedClients = new Map<string, CurveClient>();
 
   constructor(
     readonly platform: Platform,
@@ -19,9 +19,9 @@ export class Dialler {
 
   /** Return a client that has received nothing. Throws DecodeError if the key is invalid. */
   takeClient(stationKey: string): CurveClient {
-    const spare = this.spares.get(stationKey);
-    this.spares.delete(stationKey);
-    if (spare) return spare;
+    const unused = this.unusedClients.get(stationKey);
+    this.unusedClients.delete(stationKey);
+    if (unused) return unused;
     const key = decodeKey(stationKey);
     if (!key) throw new DecodeError("the station's key is invalid");
     return new CurveClient(this.keys, key, this.services.randomBytes, this.services.primitives);
@@ -32,8 +32,8 @@ export class Dialler {
    * is repeated byte for byte, so no nonce covers two texts, and its transient key still serves at most one session.
    */
   returnClient(stationKey: string, client: CurveClient): void {
-    this.spares.get(stationKey)?.destroy();
-    this.spares.set(stationKey, client);
+    this.unusedClients.get(stationKey)?.destroy();
+    this.unusedClients.set(stationKey, client);
   }
 
   /** Return the queue of the relay's address, or null if the platform has none. */

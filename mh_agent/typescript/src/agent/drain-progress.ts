@@ -9,7 +9,7 @@
 
 import { BacklogMark } from "../core/backlog.js";
 import type { Driver } from "./driver.js";
-import type { Gate } from "./receiver.js";
+import type { ReadCondition } from "./receiver.js";
 import { Timer } from "./timers.js";
 import { TimeLimit } from "./waiting.js";
 
@@ -26,7 +26,7 @@ export function flushCondition(driver: Driver): () => boolean {
   };
 }
 
-export class CatchUp {
+export class DrainProgress {
   isComplete = false;
   private backlog: BacklogMark | null = null;
   private confirmation: BacklogMark | null = null;
@@ -40,8 +40,8 @@ export class CatchUp {
     timeout: number,
     private readonly isPassive: boolean,
   ) {
-    driver.run((core) => core.hurry());
-    driver.links.hurry();
+    driver.run((core) => core.reconnectIfDead());
+    driver.links.resetDialTimeout();
     this.isFlushed = flushCondition(driver);
     this.limit = new TimeLimit(driver, timeout);
     this.prober = new Timer(driver.timers);
@@ -53,7 +53,7 @@ export class CatchUp {
     this.prober.clear();
   }
 
-  readonly next: Gate = () => {
+  readonly next: ReadCondition = () => {
     const { attachment, session, host } = this.driver.core;
     if (attachment.phase === "off" || this.limit.isOver) return "end";
     if (!session) return "take";

@@ -3,7 +3,7 @@
 import { messageOf } from "../errors.js";
 import type { Station, UpFrame } from "../wire/frames.js";
 import { Connection, type ConnectionListener } from "./connection.js";
-import type { Dialler } from "./dialer.js";
+import type { Dialer } from "./dialer.js";
 import { Timer } from "./timers.js";
 
 /** The head start of a relay over the next one, unless it fails sooner. */
@@ -67,7 +67,7 @@ export class Links {
   private readonly races = new Map<number, Race>();
 
   constructor(
-    private readonly dialler: Dialler,
+    private readonly dialer: Dialer,
     /** The last winner comes first. */
     private relays: string[],
   ) {}
@@ -75,8 +75,8 @@ export class Links {
   connect(number: number, station: Station, listener: ConnectionListener): void {
     const race = new Race(
       [...this.relays],
-      new Timer(this.dialler.services.timers),
-      (relay, own) => new Connection(this.dialler, relay, station, own),
+      new Timer(this.dialer.services.timers),
+      (relay, own) => new Connection(this.dialer, relay, station, own),
       listener,
       (relay) => {
         this.relays = [...new Set([relay, ...this.relays])];
@@ -86,8 +86,8 @@ export class Links {
     race.advance();
   }
 
-  hurry(): void {
-    for (const queue of this.dialler.queues.values()) queue.hurry();
+  resetDialTimeout(): void {
+    for (const queue of this.dialer.queues.values()) queue.resetDialTimeout();
   }
 
   send(number: number, frame: UpFrame): void {

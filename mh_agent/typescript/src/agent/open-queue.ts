@@ -3,7 +3,7 @@
  *
  * The cleanup of a React effect cannot await `close`, so the next `open` may find the state locked by an agent that
  * is closing, or that is still opening and will be closed at once. A Web Lock queues such calls. This module does so
- * for the platforms whose locks refuse instead; their `openStore` calls `inSuccession`.
+ * for the platforms whose locks refuse instead; their `openStore` calls `lockInTurn`.
  */
 
 import { RoamcastError } from "../errors.js";
@@ -28,7 +28,7 @@ export const openings = new Calls();
 export const closings = new Calls();
 
 /** Call `lock` after the host's earlier openings, and again whenever one of its agents may have released the state. */
-export async function inSuccession<T>(host: string, lock: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+export async function lockInTurn<T>(host: string, lock: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   await abortable(Promise.all(openings.of(host)), signal);
   for (;;) {
     const awaited = closings.of(host);

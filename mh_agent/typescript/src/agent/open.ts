@@ -11,7 +11,7 @@ import { Agent } from "./agent.js";
 import { durationOf } from "./content.js";
 import { readCredential } from "./credential.js";
 import { DeviceClock } from "./device-clock.js";
-import { Dialler } from "./dialer.js";
+import { Dialer } from "./dialer.js";
 import { Driver } from "./driver.js";
 import { Links } from "./links.js";
 import { openings } from "./open-queue.js";
@@ -63,7 +63,7 @@ export async function openAgent(
       const clock = new DeviceClock();
       const context = new Context(name, settings, state, random32, clock.read());
       const core = new Core(context, { stations, last, publicKey: encodeKey(keys.publicKey) });
-      const links = new Links(new Dialler(platform, services, keys), credential.relays);
+      const links = new Links(new Dialer(platform, services, keys), credential.relays);
       return new Driver(core, clock, store, links, services.timers);
     } catch (error) {
       await store?.close().catch(() => {});

@@ -40,7 +40,7 @@ export class Receipts {
   private readonly settled = new Map<string, Mutable>();
   private readonly live = new Map<string, Mutable>();
   /** A second receipt of a message, which was asked for under its new number before the first had got that. */
-  private readonly twins = new WeakMap<Mutable, Mutable>();
+  private readonly aliases = new WeakMap<Mutable, Mutable>();
   /** Receipts that were looked up with an outcome whose report may still be waiting for its write. */
   private readonly unreported = new WeakSet<Mutable>();
 
@@ -84,8 +84,8 @@ export class Receipts {
   renumber(message: Numbered, became: Numbered): void {
     const receipt = this.find(message);
     if (!receipt) return;
-    const twin = this.find(became);
-    if (twin) this.twins.set(receipt, twin);
+    const alias = this.find(became);
+    if (alias) this.aliases.set(receipt, alias);
     this.remove(message);
     this.remove(became);
     this.index(receipt, became);
@@ -104,8 +104,8 @@ export class Receipts {
   private index(receipt: Mutable, message: Numbered): void {
     receipt.number = message[1];
     receipt.key = receipt.number < 0 ? null : [this.name, ...message];
-    const twin = this.twins.get(receipt);
-    if (twin) Object.assign(twin, receipt);
+    const alias = this.aliases.get(receipt);
+    if (alias) Object.assign(alias, receipt);
     const index = receipt.state === "pending" ? this.pending : receipt.key ? this.settled : this.live;
     index.set(message.join("/"), receipt);
     if (index !== this.pending && index.size > SETTLED_MAX) index.delete(index.keys().next().value ?? "");

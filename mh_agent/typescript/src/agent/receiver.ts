@@ -13,17 +13,17 @@ interface Taken {
 }
 
 /** Decides whether a read may take an event now, must wait, or is over. */
-export type Gate = () => "take" | "wait" | "end";
+export type ReadCondition = () => "take" | "wait" | "end";
 
 /** A loop that ends by itself. Of all such loops, only one at a time has an event. */
-export interface Round {
-  gate: Gate;
+export interface DrainLoop {
+  condition: ReadCondition;
   /** `isAtEnd` is false if the loop was left or has failed. */
   end(isAtEnd: boolean): Promise<void>;
 }
 
 /** How many events a loop takes at a time, and the value that it yields for them. */
-interface Portion<T> {
+interface Batching<T> {
   limit(): number;
   shape(events: AgentEvent[]): T;
 }
@@ -42,12 +42,12 @@ export class Receiver {
   private readonly skipped = new Set<number>();
   /** Whether events are on their way to a reader. It may yet be aborted, so no other reader may take later ones. */
   private isInTransit = false;
-  /** The round that has an event. */
-  private turn: Round | null = null;
+  /** The drain that has an event. */
+  private turn: DrainLoop | null = null;
   /** Whether a reader is waiting for one of those two. */
   private isContended = false;
-  /** The number of rounds under way. */
-  private rounds = 0;
+  /** The number of drains under way. */
+  private drains = 0;
 
   constructor(
     private readonly driver: Driver,
@@ -67,13 +67,13 @@ export class Receiver {
   }
 
   /**
-   * Yield events until the agent is closed, the host has left, or the round that `begin` returns is over.
+   * Yield events until the agent is closed, the host has left, or the drain that `begin` returns is over.
    *
    * A generator cannot tell `break` from an exception in its loop. In auto mode, the event at which a loop was left is
-   * therefore delivered again, unless it was acknowledged. The same holds in manual mode for a round that has others
+   * therefore delivered again, unless it was acknowledged. The same holds in manual mode for a drain that has others
    * behind it, because their next acknowledgement would cover that event.
    */
-  stream(signal?: AbortSignal, begin?: () => Round): AsyncGenerator<AgentEvent, void> {
+  stream(signal?: AbortSignal, begin?: () => DrainLoop): AsyncGenerator<AgentEvent, void> {
     return this.loop({ limit: () => 1, shape: ([event]) => event as AgentEvent }, signal, begin);
   }
 
@@ -82,9 +82,9 @@ export class Receiver {
     return this.loop({ limit, shape: (events) => events }, signal);
   }
 
-  private loop<T>(portion: Portion<T>, signal?: AbortSignal, begin?: () => Round): AsyncGenerator<T, void> {
+  private loop<T>(batching: Batching<T>, signal?: AbortSignal, begin?: () => DrainLoop): AsyncGenerator<T, void> {
     const yielded: Taken[] = [];
-    const events = this.generate(portion, yielded, signal, begin);
+    const events = this.generate(batching, yielded, signal, begin);
     const next = events.next.bind(events);
     // Other microtasks, such as React's, run between a yield and the loop's body. This reaction runs just before the
     // body, so an event that arrives in an aborted loop is never taken for handled.
@@ -98,18 +98,18 @@ export class Receiver {
   }
 
   private async *generate<T>(
-    { limit, shape }: Portion<T>,
+    { limit, shape }: Batching<T>,
     yielded: Taken[],
     signal?: AbortSignal,
-    begin?: () => Round,
+    begin?: () => DrainLoop,
   ): AsyncGenerator<T, void> {
     if (begin) throwIfAborted(signal);
-    const round = begin?.();
-    if (round) this.rounds++;
+    const drain = begin?.();
+    if (drain) this.drains++;
     let isAtEnd = false;
     try {
       for (;;) {
-        const batch = await this.take(limit, signal, round).catch((error) => {
+        const batch = await this.take(limit, signal, drain).catch((error) => {
           if (isNormalEnd(error)) return [];
           throw error;
         });
@@ -124,16 +124,16 @@ export class Receiver {
           yield value;
           isFinished = true;
         } finally {
-          if (!isFinished && (this.isAuto || (round && this.rounds > 1))) this.giveBack(batch);
+          if (!isFinished && (this.isAuto || (drain && this.drains > 1))) this.giveBack(batch);
           else this.release(batch);
         }
-        this.endTurn(round);
+        this.endTurn(drain);
       }
       isAtEnd = true;
     } finally {
-      this.endTurn(round);
-      if (round) this.rounds--;
-      await round?.end(isAtEnd);
+      this.endTurn(drain);
+      if (drain) this.drains--;
+      await drain?.end(isAtEnd);
     }
   }
 
@@ -142,11 +142,11 @@ export class Receiver {
     if (last) this.finish(last.delivery.number);
   }
 
-  /** Wait for up to `limit()` events, and hold them in transit. Return none if the round is over. */
-  private async take(limit: () => number, signal?: AbortSignal, round?: Round): Promise<Taken[]> {
+  /** Wait for up to `limit()` events, and hold them in transit. Return none if the drain is over. */
+  private async take(limit: () => number, signal?: AbortSignal, drain?: DrainLoop): Promise<Taken[]> {
     this.finish(this.latest);
     for (;;) {
-      const batch = await until(this.driver.changes, () => this.poll(limit(), round), signal);
+      const batch = await until(this.driver.changes, () => this.poll(limit(), drain), signal);
       try {
         await abortable(this.driver.durable(), signal);
       } catch (error) {
@@ -157,7 +157,7 @@ export class Receiver {
       const current = this.driver.run(() => this.withoutExpired(batch));
       if (current.length) return current;
       this.endTransit([], signal);
-      this.endTurn(round);
+      this.endTurn(drain);
     }
   }
 
@@ -200,8 +200,8 @@ export class Receiver {
     else this.wakeContenders();
   }
 
-  private endTurn(round: Round | undefined): void {
-    if (this.turn !== round) return;
+  private endTurn(drain: DrainLoop | undefined): void {
+    if (this.turn !== drain) return;
     this.turn = null;
     this.wakeContenders();
   }
@@ -253,12 +253,12 @@ export class Receiver {
     while (this.acknowledged < last) this.skipped.delete(++this.acknowledged);
   }
 
-  private poll(limit: number, round: Round | undefined): Taken[] | undefined {
+  private poll(limit: number, drain: DrainLoop | undefined): Taken[] | undefined {
     if (this.driver.stopped) throw this.driver.stopped;
     this.finish();
-    const step = round?.gate() ?? "take";
+    const step = drain?.condition() ?? "take";
     if (step !== "take") return step === "end" ? [] : undefined;
-    if (this.isInTransit || (round && this.turn)) {
+    if (this.isInTransit || (drain && this.turn)) {
       this.isContended = true;
       return undefined;
     }
@@ -272,7 +272,7 @@ export class Receiver {
       }
       if (batch.length) {
         this.isInTransit = true;
-        this.turn = round ?? this.turn;
+        this.turn = drain ?? this.turn;
         return batch;
       }
       if (core.end) throw new AgentEnded(core.end.reason, core.end.text);

@@ -40,7 +40,7 @@ export interface UnsentMessage {
   readonly inReplyTo: MessageKey | null;
 }
 
-interface Kept extends Outgoing {
+interface UnsentRecord extends Outgoing {
   message: Numbered;
   expectsReply: boolean;
   /** A copy, because the core remembers only its newest failures, including those that were dismissed. */
@@ -50,7 +50,7 @@ interface Kept extends Outgoing {
 export class Unsent {
   /** Called when the result of `list` may have changed, once the change is durable. */
   readonly changes = new Listeners<void>();
-  private readonly kept: Table<string, Kept>;
+  private readonly kept: Table<string, UnsentRecord>;
   private incarnation32: number | null = null;
   private prunedAt: readonly number[] | null = null;
   private addedBytes = 0;
@@ -117,9 +117,10 @@ export class Unsent {
     if (request?.expectsReply && request.to === event.sender) this.remove(message);
   }
 
-  private listed(): Kept[] {
+  private listed(): UnsentRecord[] {
     const notStored = this.notStored();
-    const isListed = ([name, record]: [string, Kept]) => record.expectsReply || record.failure || notStored.has(name);
+    const isListed = ([name, record]: [string, UnsentRecord]) =>
+      record.expectsReply || record.failure || notStored.has(name);
     return this.kept.entries().flatMap((entry) => (isListed(entry) ? [entry[1]] : []));
   }
 
@@ -207,7 +208,7 @@ export function countUnsent(records: Records): number {
     const [table, ...key] = name.split("/");
     if (table !== "outbox" && table !== "unsent") return false;
     try {
-      const [, , message] = decode(row) as [number, unknown, Kept];
+      const [, , message] = decode(row) as [number, unknown, UnsentRecord];
       if (table === "unsent") return !!message.failure || records.has(["failed", ...key].join("/"));
       return !isPlaceholder(message) && !isSubscription(message.kind);
     } catch {

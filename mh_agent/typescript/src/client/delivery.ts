@@ -24,7 +24,7 @@ export class Delivery {
     private readonly timers: Timers,
     private readonly report: { saved(event: ClientEvent): void; changed(): void },
   ) {
-    this.done = this.run().catch(() => {}); // it was stopped, or the agent was, which its keeper notices
+    this.done = this.run().catch(() => {}); // it was stopped, or the agent was, which its supervisor notices
   }
 
   /** Take no further event. Resolves when the current one is finished. */

@@ -5,13 +5,13 @@ import { abortable } from "../agent/waiting.js";
 import type { Channel } from "./environment.js";
 import { Owner } from "./owner.js";
 import { type Announcement, outranks, type TabMessage } from "./protocol.js";
-import type { Home } from "./supervisor.js";
+import type { OwningTab } from "./supervisor.js";
 
 /** An owner that ignores this many pings in a row loses the lock. Pings are counted, because clocks include sleep. */
 const PINGS_MAX = 5;
 const PING_MS = 2000;
 
-export interface Candidate extends Home {
+export interface Candidate extends OwningTab {
   readonly hasCalls: boolean;
   receive(message: TabMessage): void;
   /** The platform refuses the lock altogether, as a browser does where the user has blocked storage. */
@@ -56,7 +56,7 @@ export class Election {
   /** Leave when the agent is closed. Without a `timeout`, the outbox is left to the next owner. */
   leave(timeout?: number): void {
     this.isLeaving = true;
-    if (this.owner) this.owner.keeper.stop(timeout === undefined ? undefined : { timeout, leave: false });
+    if (this.owner) this.owner.supervisor.stop(timeout === undefined ? undefined : { timeout, leave: false });
     else this.abandon();
   }
 

@@ -12,7 +12,7 @@ import { type ClientReceipt, receiptSnapshot, unrecorded } from "./snapshots.js"
 import { within } from "./time-limits.js";
 
 /** Seconds for which an app in the background stays attached to send its outbox. */
-const LINGER = 3;
+const BACKGROUND_FLUSH_TIMEOUT = 3;
 
 export class Operations {
   /** The tasks that need the link even in the background. */
@@ -30,7 +30,7 @@ export class Operations {
   setBackground(isBackground: boolean): void {
     if (isBackground === this.isBackground) return;
     this.isBackground = isBackground;
-    this.linger();
+    this.flushInBackground();
   }
 
   /** Send the outbox and, if asked, end the membership. Give up when `signal` aborts or no station is reachable. */
@@ -108,7 +108,7 @@ export class Operations {
       this.account.sends++;
     }
     const result: Receipt | Receipt[] = await Reflect.apply(this.agent[method], this.agent, [...values, options]);
-    if (this.isBackground && this.agent.status.outbox) this.linger();
+    if (this.isBackground && this.agent.status.outbox) this.flushInBackground();
     return Array.isArray(result) ? result.map(receiptSnapshot) : receiptSnapshot(result);
   }
 
@@ -129,9 +129,9 @@ export class Operations {
     return isComplete;
   }
 
-  private linger(): void {
+  private flushInBackground(): void {
     const flush = (signal: AbortSignal) => this.agent.waitFor(() => !this.agent.status.outbox, { signal });
-    this.attached(() => within(this.timers, LINGER, flush)).catch(() => {}); // the agent has stopped
+    this.attached(() => within(this.timers, BACKGROUND_FLUSH_TIMEOUT, flush)).catch(() => {}); // the agent has stopped
   }
 
   private async attached<T>(work: () => Promise<T>, attach = () => this.attach()): Promise<T> {

@@ -11,7 +11,7 @@ import {
   type TabMessage,
 } from "./protocol.js";
 import { isSame } from "./snapshots.js";
-import { type Home, Keeper } from "./supervisor.js";
+import { type OwningTab, Supervisor } from "./supervisor.js";
 
 /** A call is rejected when the agent has failed, or failed to open, this many times while the call waited. */
 const FAILURES_MAX = 2;
@@ -23,19 +23,19 @@ interface OpenCall extends Call {
 
 export class Owner {
   readonly term: string;
-  readonly keeper: Keeper;
+  readonly supervisor: Supervisor;
   /** The unanswered calls, in order. Each new agent gets them again. */
   private readonly calls = new Map<string, OpenCall>();
   private readonly signOuts = new Set<string>();
   private announced: Announcement | null = null;
 
   constructor(
-    private readonly home: Home,
+    private readonly tab: OwningTab,
     lost: AbortSignal,
     private readonly post: (message: FromOwner) => void,
   ) {
-    this.term = home.setup.randomId();
-    this.keeper = new Keeper(home, lost, {
+    this.term = tab.setup.randomId();
+    this.supervisor = new Supervisor(tab, lost, {
       post,
       changed: () => this.announce(),
       opened: () => {
@@ -48,9 +48,9 @@ export class Owner {
 
   /** Resolves when the lock can be released. The tabs repeat their unanswered calls to the next owner. */
   async run(): Promise<void> {
-    await this.keeper.run();
-    if (!this.keeper.intent) return;
-    const outcome = await this.keeper.completeSignOut().then(
+    await this.supervisor.run();
+    if (!this.supervisor.intent) return;
+    const outcome = await this.supervisor.completeSignOut().then(
       (value) => ({ value }),
       (error) => ({ error: packError(error) }),
     );
@@ -60,7 +60,7 @@ export class Owner {
 
   /** Follow a change of the tab's activity or handlers. */
   refresh(): void {
-    this.keeper.running?.operations.setBackground(this.home.activity === "background");
+    this.supervisor.running?.operations.setBackground(this.tab.activity === "background");
     this.announce();
   }
 
@@ -71,11 +71,11 @@ export class Owner {
         this.announce();
         break;
       case "network":
-        this.keeper.retry();
-        this.keeper.running?.agent.networkChanged();
+        this.supervisor.retry();
+        this.supervisor.running?.agent.networkChanged();
         break;
       case "claim":
-        if (this.announced && outranks(message, this.announced)) this.keeper.stop();
+        if (this.announced && outranks(message, this.announced)) this.supervisor.stop();
         break;
       case "call":
         if (message.term === this.term) this.accept(message.call);
@@ -90,17 +90,17 @@ export class Owner {
   private accept(call: Call): void {
     if (call.request.type === "signOut") {
       this.signOuts.add(call.id);
-      this.keeper.beginSignOut(call.request);
+      this.supervisor.beginSignOut(call.request);
     } else if (!this.calls.has(call.id)) {
       const open = { ...call, failures: 0, cancelled: new AbortController() };
       this.calls.set(call.id, open);
-      this.keeper.retry();
+      this.supervisor.retry();
       void this.perform(open);
     }
   }
 
   private async perform(call: OpenCall): Promise<void> {
-    const { running, account } = this.keeper;
+    const { running, account } = this.supervisor;
     if (!running || !account) return;
     // The announcement of that sign-out ends the caller, so it needs no answer.
     if (call.serial !== undefined && call.serial < account.profile.signOut.serial)
@@ -125,7 +125,7 @@ export class Owner {
       const mayBeQueued = isSend && call.triedAt !== undefined && error.code !== "enrolment";
       this.answer({ id: call.id, error: { ...packError(error), code: mayBeQueued ? "state-write" : error.code } });
     }
-    if (this.calls.size) this.keeper.retry();
+    if (this.calls.size) this.supervisor.retry();
     this.announce();
   }
 
@@ -135,12 +135,12 @@ export class Owner {
   }
 
   private announce(): void {
-    const { status, running, account } = this.keeper;
+    const { status, running, account } = this.supervisor;
     const announcement: Announcement = {
       type: "announcement",
       term: this.term,
       status,
-      isVisible: this.home.activity === "visible",
+      isVisible: this.tab.activity === "visible",
       run: running && `${running.id}/${running.agent.status.incarnation}`,
       account: account && {
         device: account.profile.identity?.device ?? null,

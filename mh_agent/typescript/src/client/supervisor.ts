@@ -25,7 +25,7 @@ const STABLE_MS = 30_000;
 const FORMER_STORE_TIMEOUT = 10;
 
 /** What an owner needs from its own tab. */
-export interface Home {
+export interface OwningTab {
   readonly setup: Setup;
   readonly handlers: Handlers;
   readonly activity: Activity;
@@ -46,7 +46,7 @@ interface Reports {
   post(message: FromOwner): void;
 }
 
-export class Keeper {
+export class Supervisor {
   account: Account | null = null;
   /** Set while an agent takes calls. */
   running: { id: string; agent: Agent; operations: Operations; delivery: Delivery; backlog: BacklogWatch } | null =
@@ -64,11 +64,11 @@ export class Keeper {
   /** Aborts when a stop may wait no longer. */
   private readonly overdue = new AbortController();
   private readonly deadlines: Timer[] = [];
-  private farewell: { leave: boolean } | null = null;
+  private finalFlush: { leave: boolean } | null = null;
 
   /** When `lost` aborts, the lock is gone, and the store stops the agent. */
   constructor(
-    private readonly home: Home,
+    private readonly tab: OwningTab,
     private readonly lost: AbortSignal,
     private readonly report: Reports,
   ) {
@@ -80,7 +80,7 @@ export class Keeper {
   }
 
   get status(): SharedStatus {
-    const base = { ...STARTING, saving: !this.home.handlers.isEmpty };
+    const base = { ...STARTING, saving: !this.tab.handlers.isEmpty };
     const { running, failure } = this;
     if (!running) {
       if (failure) return { ...base, state: "failed", problem: failure.message, problemCode: failure.code };
@@ -114,14 +114,14 @@ export class Keeper {
     this.retries.emit();
   }
 
-  /** Close the agent once the current event is saved. With `farewell`, also send the outbox, all within its timeout. */
-  stop(farewell?: { timeout: number; leave: boolean }): void {
+  /** Close the agent once the current event is saved. With `finalFlush`, also send the outbox within its timeout. */
+  stop(finalFlush?: { timeout: number; leave: boolean }): void {
     this.stopping.abort();
-    if (!farewell || this.overdue.signal.aborted) return;
-    const timer = new Timer(this.home.setup.timers);
-    timer.set(1000 * farewell.timeout, () => this.overdue.abort());
+    if (!finalFlush || this.overdue.signal.aborted) return;
+    const timer = new Timer(this.tab.setup.timers);
+    timer.set(1000 * finalFlush.timeout, () => this.overdue.abort());
     this.deadlines.push(timer);
-    if (!this.farewell?.leave) this.farewell = farewell;
+    if (!this.finalFlush?.leave) this.finalFlush = finalFlush;
   }
 
   /** Save the intent, so that any later owner completes the sign-out, and stop once the outbox is sent. */
@@ -160,7 +160,7 @@ export class Keeper {
   }
 
   private async signOut(store: ErasableStore, intent: SignOutIntent, time: number): Promise<Account> {
-    const { setup } = this.home;
+    const { setup } = this.tab;
     const { erase } = intent;
     let account = new Account(setup, store, new Map());
     try {
@@ -177,11 +177,11 @@ export class Keeper {
 
   /** Read the account. If a sign-out was interrupted, complete it, unless this tab may still send its outbox. */
   private async load(store: ErasableStore): Promise<Account> {
-    const account = new Account(this.home.setup, store, await store.load());
+    const account = new Account(this.tab.setup, store, await store.load());
     await account.finishErasure();
     const { intent } = account.profile;
     // The sign-out keeps its time, so that it ends the clients that it would have ended, and not those created since.
-    return intent && !this.home.continues(intent) ? this.signOut(store, intent, intent.since) : account;
+    return intent && !this.tab.continues(intent) ? this.signOut(store, intent, intent.since) : account;
   }
 
   private async stopWriting(): Promise<void> {
@@ -191,14 +191,14 @@ export class Keeper {
   }
 
   private async awaitFormer(work: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const { setup } = this.home;
+    const { setup } = this.tab;
     const finish = (signal: AbortSignal) => work(signal).then(() => true);
     if (!(await within(setup.timers, FORMER_STORE_TIMEOUT, finish, this.lost)))
       throw new RoamcastError("state-in-use", "an agent from open still has the user's state; close its tab");
   }
 
   private async withStore<T>(work: (store: ErasableStore) => Promise<T>): Promise<T> {
-    const store = await this.home.setup.environment.openStore(this.lost);
+    const store = await this.tab.setup.environment.openStore(this.lost);
     try {
       return await work(store);
     } finally {
@@ -207,14 +207,14 @@ export class Keeper {
   }
 
   private async serve(store: ErasableStore): Promise<void> {
-    const { setup } = this.home;
+    const { setup } = this.tab;
     const { signal } = this.stopping;
     const account = await this.load(store);
     const { signOut, isSignedIn, identity, intent } = account.profile;
     const isEnrolled = isSignedIn && !!identity?.credential;
-    const isAllowed = isEnrolled || !setup.environment.isServiceWorker || this.home.isSigningOut;
+    const isAllowed = isEnrolled || !setup.environment.isServiceWorker || this.tab.isSigningOut;
     throwIfAborted(signal);
-    if (!this.home.admit(signOut, isAllowed)) return this.stop();
+    if (!this.tab.admit(signOut, isAllowed)) return this.stop();
     this.account = this.writable = account;
     if (intent) {
       this.intent = intent;
@@ -228,11 +228,9 @@ export class Keeper {
     await adopt(setup, account, signal);
     const credential = account.profile.identity?.credential ?? (await this.enrol(account));
     const { relays, pingIdle, settings, randomBytes, timers, crypto } = setup.options;
-    const suspended = this.home.activity === "background" || signal.aborted;
+    const suspended = this.tab.activity === "background" || signal.aborted;
     const { openSocket, openChannel } = setup.environment;
-    const state = openChannel
-      ? account.agentStore()
-      : withoutSpentKeys(account.agentStore(), () => this.home.isSending);
+    const state = openChannel ? account.agentStore() : withoutSpentKeys(account.agentStore(), () => this.tab.isSending);
     const agent = await openAgent(
       credential,
       { openStore: async () => state, openSocket, randomBytes: secureRandomBytes },
@@ -245,22 +243,22 @@ export class Keeper {
     this.isEnrolling = true;
     this.report.changed();
     try {
-      return await enrol(this.home.setup, account, this.home.device, this.stopping.signal);
+      return await enrol(this.tab.setup, account, this.tab.device, this.stopping.signal);
     } finally {
       this.isEnrolling = false;
     }
   }
 
   private async runAgent(agent: Agent, account: Account, isSuspended: boolean): Promise<void> {
-    const { home, report } = this;
+    const { tab, report } = this;
     const [unsent, backlog] = [agent.keepUnsent(), agent.watchBacklog()];
-    const operations = new Operations(agent, unsent, account, home.setup.timers, isSuspended);
-    const delivery = new Delivery(agent, unsent, home.handlers, home.setup.timers, {
+    const operations = new Operations(agent, unsent, account, tab.setup.timers, isSuspended);
+    const delivery = new Delivery(agent, unsent, tab.handlers, tab.setup.timers, {
       saved: (event) => report.post({ type: "event", event }),
       changed: report.changed,
     });
     const openedAt = Date.now();
-    this.running = { id: home.setup.randomId(), agent, operations, delivery, backlog };
+    this.running = { id: tab.setup.randomId(), agent, operations, delivery, backlog };
     this.failure = null;
     agent.onStatus(report.changed);
     backlog.caughtUp.add(report.changed);
@@ -276,7 +274,7 @@ export class Keeper {
       }
       // The handler's own calls are still served.
       await abortable(Promise.race([delivery.stop(), stopped]), this.overdue.signal).catch(() => {});
-      if (this.farewell) await operations.finish(this.farewell.leave, this.overdue.signal).catch(() => {});
+      if (this.finalFlush) await operations.finish(this.finalFlush.leave, this.overdue.signal).catch(() => {});
     } finally {
       this.running = null;
       delivery.abandon();
@@ -289,7 +287,7 @@ export class Keeper {
     this.isRetryDue = false;
     this.report.failed(this.failure);
     const retried = (signal: AbortSignal) => until(this.retries, () => this.isRetryDue || undefined, signal);
-    await within(this.home.setup.timers, retryDelay(++this.failures), retried, this.stopping.signal);
+    await within(this.tab.setup.timers, retryDelay(++this.failures), retried, this.stopping.signal);
   }
 }
 

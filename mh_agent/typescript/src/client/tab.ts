@@ -83,7 +83,7 @@ export class Tab implements Candidate {
     this.isStarted = true;
     const onActivity = (activity: Activity) => {
       this.activity = activity;
-      if (activity === "visible") this.election?.owner?.keeper.retry(); // the keystore may have been locked
+      if (activity === "visible") this.election?.owner?.supervisor.retry(); // the keystore may have been locked
       this.update();
     };
     // Every tab gets this event, so only the owner acts on it.

@@ -40,7 +40,7 @@ export class Attachment {
   /** The station that the application asked for. Its handshake continues during a session elsewhere. */
   preferred: number | null = null;
   /** The end of the pause after another process has attached with this identity. */
-  holdUntil = 0;
+  backOffUntil = 0;
   readonly roaming: Roaming;
   private readonly handshakes: Handshakes;
   private current: Handshake | null = null;
@@ -153,9 +153,9 @@ export class Attachment {
   // ---- attempts ----
 
   startRound(first: readonly number[] = [this.last], avoid?: number): void {
-    if (this.now < this.holdUntil) {
+    if (this.now < this.backOffUntil) {
       this.problem = "another process has attached with this host's identity";
-      this.pauseFor(this.holdUntil - this.now);
+      this.pauseFor(this.backOffUntil - this.now);
       return;
     }
     this.roaming.beginRound(first, avoid);
@@ -256,8 +256,8 @@ export class Attachment {
   }
 
   /** Pause, because another process has attached with this identity. The two would otherwise alternate rapidly. */
-  hold(): void {
-    this.holdUntil = this.now + HOLD + this.host.context.randomUpTo(HOLD);
+  backOffAfterReplacement(): void {
+    this.backOffUntil = this.now + HOLD + this.host.context.randomUpTo(HOLD);
     this.abandonHandshakes();
     this.startRound();
   }

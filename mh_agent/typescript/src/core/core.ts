@@ -9,7 +9,7 @@ import { AgentEnded, type EndReason } from "../errors.js";
 import { type DownFrame, JOINED_AT, LIVE_BYTES_MAX, type Station, VERSION, type Welcome } from "../wire/frames.js";
 import { Attachment } from "./attachment.js";
 import type { Clocks, Context, Effect, Numbered, Outcome } from "./context.js";
-import { Hurry } from "./fast-reconnect.js";
+import { FastReconnect } from "./fast-reconnect.js";
 import { Host } from "./host.js";
 import type { Delivery } from "./inbox.js";
 import { checkSize, type Outgoing } from "./outbox.js";
@@ -51,7 +51,7 @@ export class Core {
   /** An end after which no run of this incarnation with the same key can attach. */
   private exclusion: (End & { key: string }) | null;
   private readonly redelivery: Redelivery;
-  private readonly hurrying: Hurry;
+  private readonly fastReconnect: FastReconnect;
   private isLeaving = false;
   /** Whether the incarnation was replaced and has not had a session yet. */
   private isRenewed = false;
@@ -64,7 +64,7 @@ export class Core {
   ) {
     this.host = new Host(context);
     this.attachment = new Attachment(this.host, enrolment.stations, enrolment.last);
-    this.hurrying = new Hurry(this.host, this.attachment);
+    this.fastReconnect = new FastReconnect(this.host, this.attachment);
     this.redelivery = new Redelivery(this.host, this.attachment.last);
     this.exclusion = context.state.cell("exclusion", () => this.exclusion) ?? null;
     if (this.exclusion?.key === enrolment.publicKey) this.exclude(this.exclusion.reason, this.exclusion.text);
@@ -88,10 +88,10 @@ export class Core {
   /** The time at which to call `runTimers`, or at which the status changes by itself. */
   get nextDeadline(): number {
     const { session, host } = this;
-    const hurryAt = this.hurrying.nextDeadline;
-    if (!session) return Math.min(this.attachment.nextDeadline, host.outbox.nextExpiry, hurryAt);
+    const reconnectAt = this.fastReconnect.nextDeadline;
+    if (!session) return Math.min(this.attachment.nextDeadline, host.outbox.nextExpiry, reconnectAt);
     const { stalledAt } = host.liveness;
-    return Math.min(session.nextDeadline, stalledAt > this.context.now ? stalledAt : NEVER, hurryAt);
+    return Math.min(session.nextDeadline, stalledAt > this.context.now ? stalledAt : NEVER, reconnectAt);
   }
 
   runTimers(): void {
@@ -104,7 +104,7 @@ export class Core {
     } else {
       this.attachment.runTimers();
     }
-    this.hurrying.runTimers(this.session);
+    this.fastReconnect.runTimers(this.session);
   }
 
   flush(): { changes: Changes; effects: Effect[] } {
@@ -136,8 +136,8 @@ export class Core {
   }
 
   /** Test the link, and replace it within seconds if it is dead, because a drain has begun. */
-  hurry(): void {
-    if (this.attachment.phase !== "off" && !this.end) this.hurrying.begin();
+  reconnectIfDead(): void {
+    if (this.attachment.phase !== "off" && !this.end) this.fastReconnect.begin();
   }
 
   move(id: string): void {
@@ -222,7 +222,7 @@ export class Core {
     if (isDead) this.recordLoss();
     this.closeSession();
     this.attachment.attempt(better);
-    if (isDead) this.hurrying.spareEpoch = this.attachment.epoch;
+    if (isDead) this.fastReconnect.spareEpoch = this.attachment.epoch;
   }
 
   /** Handle the loss of a connection, or the failure to establish it. */
@@ -345,7 +345,7 @@ export class Core {
       this.exclude("replaced", "a newer incarnation of this host has joined");
     } else if (epoch === this.attachment.epoch) {
       this.closeSession();
-      this.attachment.hold();
+      this.attachment.backOffAfterReplacement();
     }
   }
 
@@ -377,7 +377,7 @@ export class Core {
 
   private stop(phase: "off" | "ended", isPolite = false): void {
     this.closeSession();
-    this.hurrying.stop();
+    this.fastReconnect.stop();
     this.attachment.abandonHandshakes();
     this.attachment.stop(phase, isPolite);
   }

@@ -30,7 +30,7 @@ const QUEUEING_MAX = 6 * SECOND;
 const DIAL_INTERVAL = 3 * SECOND;
 
 /** The timers that all drains of an agent share. */
-export class Hurry {
+export class FastReconnect {
   /** The attempt with which a spare last replaced a session. */
   spareEpoch = -1;
   private since = -NEVER;
@@ -95,7 +95,7 @@ export class Hurry {
     const { liveness } = this.host;
     const isOpen = attachment.phase === "open";
     if (this.now > this.until || (isOpen && !liveness.awaitsPong)) return NEVER;
-    let at = Math.max(this.since, this.lastDial + DIAL_INTERVAL, attachment.holdUntil);
+    let at = Math.max(this.since, this.lastDial + DIAL_INTERVAL, attachment.backOffUntil);
     if (attachment.isEstablished) {
       const askedAt = isOpen ? Math.max(this.since, liveness.askedAt) : this.since;
       at = Math.max(at, askedAt + SILENCE, attachment.heardAt + this.silence);

@@ -39,10 +39,10 @@ export class Handshakes {
    */
   reuseOrOpen(station: Station): Handshake {
     const { now } = this.context;
-    const patience = HANDSHAKE_TIMEOUT / 2;
-    const redial = Math.min(Math.max(REDIAL, 2 * this.lastDuration), patience);
+    const acceptedReuse = HANDSHAKE_TIMEOUT / 2;
+    const redial = Math.min(Math.max(REDIAL, 2 * this.lastDuration), acceptedReuse);
     const recent = this.unused.find(
-      (one) => isSameStation(one.station, station) && now - one.started < (one.isAccepted ? patience : redial),
+      (one) => isSameStation(one.station, station) && now - one.started < (one.isAccepted ? acceptedReuse : redial),
     );
     return recent ?? this.open(station);
   }

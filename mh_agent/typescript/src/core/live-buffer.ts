@@ -10,7 +10,7 @@ const BUCKET = 30 * SECOND;
  * Estimate how long a frame was held up. Its delay is the host's clock at its arrival minus the station's at its
  * departure. Its age is the excess over the smallest delay in the last 30 to 60 s of traffic.
  */
-class Age {
+class LiveAge {
   private bucketStart = 0;
   private current = NEVER;
   private previous = NEVER;
@@ -45,13 +45,13 @@ export class LiveBuffer {
   expired = 0;
   private queue: Waiting[] = [];
   private bytes = 0;
-  private age = new Age();
+  private age = new LiveAge();
 
   constructor(private readonly context: Context) {}
 
   /** Start a session. `reading` is the station's clock, or 0. */
   open(reading: number): void {
-    this.age = new Age();
+    this.age = new LiveAge();
     if (reading) this.age.observe(this.context.now, reading);
   }
 

@@ -5,7 +5,7 @@ import { SECOND } from "./settings.js";
 const PROBE_INTERVAL = SECOND;
 const QUEUE_DELAY_MAX = SECOND;
 /** Traffic that is too little to start a probe or a pause: under a second of line time at 10 kbit/s. */
-const HARMLESS_BYTES = 1024;
+const NEGLIGIBLE_BYTES = 1024;
 
 /** A wait until the link's queues have emptied, which the answer to a later PING shows. */
 export class PingBarrier {
@@ -28,7 +28,7 @@ export class PingBarrier {
 
 /** A PING goes among outgoing live messages every second. While its answer is late, further ones are dropped. */
 export class LiveUplink {
-  readonly drain = new PingBarrier();
+  readonly barrier = new PingBarrier();
   /** The live traffic since the last PING. */
   bytes = 0;
   private waitingSince: number | null = null;
@@ -36,7 +36,7 @@ export class LiveUplink {
   constructor(private pingedAt: number) {}
 
   isProbeDue(now: number): boolean {
-    return this.bytes >= HARMLESS_BYTES && now - this.pingedAt >= PROBE_INTERVAL;
+    return this.bytes >= NEGLIGIBLE_BYTES && now - this.pingedAt >= PROBE_INTERVAL;
   }
 
   pinged(now: number): void {
@@ -50,12 +50,12 @@ export class LiveUplink {
   }
 
   ponged(now: number, shortestRoundTrip: number): void {
-    if (!this.drain.ponged() && this.isCongested(now, shortestRoundTrip)) this.drain.start(false);
+    if (!this.barrier.ponged() && this.isCongested(now, shortestRoundTrip)) this.barrier.start(false);
     this.waitingSince = null;
   }
 
   isCongested(now: number, shortestRoundTrip: number): boolean {
     const isLate = this.waitingSince !== null && now - this.waitingSince > shortestRoundTrip + QUEUE_DELAY_MAX;
-    return this.drain.isPending || (isLate && this.bytes >= HARMLESS_BYTES);
+    return this.barrier.isPending || (isLate && this.bytes >= NEGLIGIBLE_BYTES);
   }
 }

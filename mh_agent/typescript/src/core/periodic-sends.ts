@@ -8,9 +8,9 @@
 /** An interval counts as fixed if it differs from the previous one by at most this fraction of itself. */
 const TOLERANCE = 8;
 
-export class Rhythm {
+export class PeriodicSends {
   /** The time at which the next report is overdue; 0 if none is expected. */
-  nextBy = 0;
+  overdueAt = 0;
   private sentAt = 0;
   private interval = 0;
   private pausedUntil = 0;
@@ -24,14 +24,14 @@ export class Rhythm {
     if (!interval) return;
     const slack = Math.floor(interval / TOLERANCE);
     if (Math.abs(interval - this.interval) > slack) this.interrupt(now);
-    else if (now >= this.pausedUntil) this.nextBy = now + interval + slack;
+    else if (now >= this.pausedUntil) this.overdueAt = now + interval + slack;
     this.sentAt = now;
     this.interval = interval;
   }
 
   /** Record other traffic, which lasts until this time. */
   interrupt(until: number): void {
-    this.nextBy = 0;
+    this.overdueAt = 0;
     this.pausedUntil = Math.max(this.pausedUntil, until + this.pause);
   }
 }

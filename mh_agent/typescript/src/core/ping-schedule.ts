@@ -7,15 +7,15 @@
 
 import type { Context } from "./context.js";
 import { IdlePing } from "./idle-ping.js";
-import { Rhythm } from "./periodic-sends.js";
+import { PeriodicSends } from "./periodic-sends.js";
 import { NEVER, SECOND } from "./settings.js";
 
 const ACTIVE_PERIOD = 30 * SECOND;
-const EXCHANGE = 3 * SECOND;
+const LONE_EXCHANGE = 3 * SECOND;
 
 export class PingSchedule {
   readonly idle: IdlePing;
-  private readonly rhythm = new Rhythm(ACTIVE_PERIOD);
+  private readonly periodicSends = new PeriodicSends(ACTIVE_PERIOD);
   private dueAt = NEVER;
   private isActive = false;
   private trafficAt = -NEVER;
@@ -35,7 +35,7 @@ export class PingSchedule {
 
   /** The time of the next PING while no message is unconfirmed. The next report may come first. */
   whenConfirmed(lastPingAt: number): number {
-    return this.postponed(this.rhythm.nextBy, lastPingAt);
+    return this.postponed(this.periodicSends.overdueAt, lastPingAt);
   }
 
   open(): void {
@@ -50,33 +50,33 @@ export class PingSchedule {
   }
 
   recordTraffic(): void {
-    this.rhythm.interrupt(this.context.now);
+    this.periodicSends.interrupt(this.context.now);
     this.prolong();
   }
 
   recordReceived(): void {
-    this.rhythm.interrupt(this.context.now);
+    this.periodicSends.interrupt(this.context.now);
     this.recordMessage();
   }
 
   recordSent(): void {
-    if (this.hasToken()) this.rhythm.sent(this.context.now);
+    if (this.hasToken()) this.periodicSends.sent(this.context.now);
     this.recordMessage();
   }
 
   /** Record an acknowledgement in either direction. It prolongs traffic, but starts none. */
   recordAnswer(): void {
-    if (!this.isResting) this.prolong();
+    if (!this.isQuiet) this.prolong();
   }
 
   expectMessages(duration: number): void {
     this.expectsUntil = Math.max(this.expectsUntil, this.context.now + duration);
-    this.rhythm.interrupt(this.expectsUntil);
+    this.periodicSends.interrupt(this.expectsUntil);
     this.activate();
   }
 
   pinged(hasUnacknowledged: boolean): void {
-    this.isActive = hasUnacknowledged || (this.hasToken() && !this.isResting) || this.context.now < this.expectsUntil;
+    this.isActive = hasUnacknowledged || (this.hasToken() && !this.isQuiet) || this.context.now < this.expectsUntil;
     this.postpone();
   }
 
@@ -100,9 +100,9 @@ export class PingSchedule {
   /** Count a durable message as traffic, unless it belongs to a lone exchange. */
   private recordMessage(): void {
     const { now } = this.context;
-    if (this.isResting) {
+    if (this.isQuiet) {
       if (now >= this.exchangeAt + ACTIVE_PERIOD) this.exchangeAt = now;
-      if (now <= this.exchangeAt + EXCHANGE) return;
+      if (now <= this.exchangeAt + LONE_EXCHANGE) return;
     }
     this.prolong();
   }
@@ -121,7 +121,7 @@ export class PingSchedule {
     return (this.hasToken() ? 3 : 5) * SECOND;
   }
 
-  private get isResting(): boolean {
+  private get isQuiet(): boolean {
     return this.context.now >= this.trafficAt + ACTIVE_PERIOD;
   }
 }

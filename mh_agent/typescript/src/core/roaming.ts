@@ -15,7 +15,7 @@ const BACKOFF_MAX = 8 * SECOND;
 /** A session of this age counts as stable. */
 const SETTLED = 5 * SECOND;
 /** With a resume token, a MOVE that ends a session of this age is not part of a redirect loop. */
-const SERVED = 250 * MS;
+const REDIRECT_LOOP_AGE = 250 * MS;
 
 export function isSameStation(a: Station, b: Station): boolean {
   return a.every((part, at) => part === b[at]);
@@ -85,7 +85,7 @@ export class Roaming {
 
   /** Record a MOVE. Return whether to try another station at once, which each station allows once. */
   redirected(slot: number, age: number, hasToken: boolean): boolean {
-    this.settle(hasToken && age >= SERVED ? SETTLED : age);
+    this.resetIfStable(hasToken && age >= REDIRECT_LOOP_AGE ? SETTLED : age);
     const isFirst = !this.redirectedBy.has(slot);
     this.redirectedBy.add(slot);
     return isFirst && this.stations.some(([, other]) => !this.redirectedBy.has(other));
@@ -98,7 +98,7 @@ export class Roaming {
 
   /** Return the pause after losing a session of this age; 0 means to attach at once. */
   pauseAfterSession(age: number): number {
-    if (this.settle(age)) return 0;
+    if (this.resetIfStable(age)) return 0;
     const pause = this.failures ? this.jitter() : 0;
     this.failures++;
     return pause;
@@ -119,7 +119,7 @@ export class Roaming {
     this.failures = 0;
   }
 
-  private settle(age: number): boolean {
+  private resetIfStable(age: number): boolean {
     if (age < SETTLED) return false;
     this.failures = 0;
     this.lostAt = null;

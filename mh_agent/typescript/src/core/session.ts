@@ -186,7 +186,7 @@ export class Session {
     liveness.pings.limitIdle(frame.pingMax * SECOND);
     this.liveUplink.ponged(context.now, liveness.delay.shortest);
     if (this.livePause.ponged()) context.send({ type: "liveFlow", paused: false });
-    if (this.liveUplink.drain.isPending || this.livePause.isPending || inbox.clock.isInDoubt) this.ping();
+    if (this.liveUplink.barrier.isPending || this.livePause.isPending || inbox.clock.isInDoubt) this.ping();
     outcomes.replicated(frame.safe);
     identity.keepProof(frame.proof);
     inbox.repeats.forget(frame.stable);

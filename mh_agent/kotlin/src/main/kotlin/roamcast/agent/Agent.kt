@@ -357,6 +357,6 @@ public class Agent internal constructor(private val driver: Driver) {
          *
          * @throws StateInUseException If another process has the state open.
          */
-        public suspend fun erase(directory: File): Unit = Succession.of(directory).erase()
+        public suspend fun erase(directory: File): Unit = OpenQueue.of(directory).erase()
     }
 }

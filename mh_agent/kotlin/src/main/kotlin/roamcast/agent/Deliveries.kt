@@ -19,7 +19,7 @@ internal class Taken(val delivery: Delivery, isRedelivered: Boolean) {
 }
 
 /** The deliveries between the core and their acknowledgement. Only the core's thread uses this. */
-internal class Handover(private val core: Core, private val clock: DeviceClock) {
+internal class Deliveries(private val core: Core, private val clock: DeviceClock) {
     private val inbox = core.host.inbox
 
     /** The deliveries that the current reader has, and behind them those that an earlier reader has left. */

@@ -15,7 +15,7 @@ private const val PROBE_INTERVAL = 200 * MS
  * 3. The station confirms the acknowledgements, and the messages that the handlers have sent. The drain takes no event
  *    then, because its handler could send another.
  */
-internal class CatchUp(private val driver: Driver, private val timeout: Long) {
+internal class DrainProgress(private val driver: Driver, private val timeout: Long) {
     enum class Step { TAKE, WAIT, END }
 
     @Volatile
@@ -25,7 +25,7 @@ internal class CatchUp(private val driver: Driver, private val timeout: Long) {
     private val host = driver.core.host
     private var backlog: BacklogMark? = null
     private var confirmation: BacklogMark? = null
-    private var queued = emptyList<Tracker>()
+    private var queued = emptyList<ReceiptTracker>()
     private var deadline = 0L
     private var nextProbe = 0L
 

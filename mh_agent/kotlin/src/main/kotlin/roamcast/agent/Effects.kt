@@ -27,7 +27,7 @@ internal class Effects(private val driver: Driver, private val links: Links) {
 
     val areSocketsClosed: Boolean get() = !links.isClosing
 
-    fun sendLive(message: Outgoing, deadline: Long): Tracker {
+    fun sendLive(message: Outgoing, deadline: Long): ReceiptTracker {
         val outcome = core.sendLive(message, deadline, liveWaiting < LIVE_WAITING_MAX)
         if (outcome.state == CoreState.SENT) {
             liveSent++

@@ -13,13 +13,13 @@ import java.time.temporal.ChronoUnit
 
 /** An entry of the host's incoming stream. No event shows a body or a header in its `toString`. */
 public sealed class Event {
-    internal abstract val ticket: Ticket
+    internal abstract val ackHandle: AckHandle
 
     /** Whether the application may have been given this event before, without acknowledging it. */
-    public val redelivered: Boolean get() = ticket.isRedelivered
+    public val redelivered: Boolean get() = ackHandle.isRedelivered
 
     /** Acknowledges this event and all earlier ones, and returns once that is durable. Repeating it is harmless. */
-    public suspend fun ack(): Unit = ticket.acknowledge()
+    public suspend fun ack(): Unit = ackHandle.acknowledge()
 }
 
 /** A [Message] or a [Live] message. */
@@ -56,7 +56,7 @@ public sealed class BodyEvent : Event() {
  * @property retained Whether it was delivered because this host subscribed. It may be older than earlier events.
  */
 public class Message internal constructor(
-    override val ticket: Ticket,
+    override val ackHandle: AckHandle,
     override val content: Item,
     public val own: Boolean,
     public val retained: Boolean,
@@ -84,7 +84,7 @@ public class Message internal constructor(
 }
 
 /** A message with a deadline. It is delivered at most once, and needs no acknowledgement. */
-public class Live internal constructor(override val ticket: Ticket, override val content: LiveMsg) : BodyEvent() {
+public class Live internal constructor(override val ackHandle: AckHandle, override val content: LiveMsg) : BodyEvent() {
     override val sender: String get() = content.sender
     override val mail: Boolean get() = content.kind == Kind.MAIL
     override val topic: String? get() = content.topic.ifEmpty { null }
@@ -100,7 +100,7 @@ public class Live internal constructor(override val ticket: Ticket, override val
  * @property reason The cause of a refusal or an end; otherwise empty.
  */
 public class Subscription internal constructor(
-    override val ticket: Ticket,
+    override val ackHandle: AckHandle,
     public val topic: String,
     public val state: SubscriptionState,
     public val reason: String,
@@ -128,8 +128,11 @@ public enum class SubscriptionState {
  *
  * @property retained Whether this is the host's state at the time of subscribing, rather than a change.
  */
-public class Presence internal constructor(override val ticket: Ticket, item: Item, public val retained: Boolean) :
-    Event() {
+public class Presence internal constructor(
+    override val ackHandle: AckHandle,
+    item: Item,
+    public val retained: Boolean,
+) : Event() {
     /** The name of the host. */
     public val host: String = item.sender
 
@@ -146,12 +149,12 @@ public class Presence internal constructor(override val ticket: Ticket, item: It
 }
 
 /** Messages for this host were discarded at this point in the stream. */
-public class Discontinuity internal constructor(override val ticket: Ticket) : Event() {
+public class Discontinuity internal constructor(override val ackHandle: AckHandle) : Event() {
     override fun toString(): String = "Discontinuity"
 }
 
 /** The state was lost or rolled back. The host continues as a new incarnation, and must subscribe again. */
-public class StateLost internal constructor(override val ticket: Ticket) : Event() {
+public class StateLost internal constructor(override val ackHandle: AckHandle) : Event() {
     override fun toString(): String = "StateLost"
 }
 
@@ -159,30 +162,30 @@ public class StateLost internal constructor(override val ticket: Ticket) : Event
 public fun presenceTopic(host: String): String = "\$presence/$host"
 
 /** Ties an event to its delivery. */
-internal class Ticket(val isRedelivered: Boolean, val acknowledge: suspend () -> Unit)
+internal class AckHandle(val isRedelivered: Boolean, val acknowledge: suspend () -> Unit)
 
-internal fun eventOf(delivery: Delivery, ticket: Ticket): Event = when (delivery) {
-    is Delivery.OfItem -> eventOfItem(delivery, ticket)
-    is Delivery.OfLive -> Live(ticket, delivery.frame)
-    is Delivery.OfNotice -> eventOfNotice(delivery.notice, ticket)
+internal fun eventOf(delivery: Delivery, ackHandle: AckHandle): Event = when (delivery) {
+    is Delivery.OfItem -> eventOfItem(delivery, ackHandle)
+    is Delivery.OfLive -> Live(ackHandle, delivery.frame)
+    is Delivery.OfNotice -> eventOfNotice(delivery.notice, ackHandle)
 }
 
-private fun eventOfItem(delivery: Delivery.OfItem, ticket: Ticket): Event {
+private fun eventOfItem(delivery: Delivery.OfItem, ackHandle: AckHandle): Event {
     val item = delivery.item
     val state = when (item.kind) {
         Kind.SUB -> SubscriptionState.SUBSCRIBED
         Kind.UNSUB -> SubscriptionState.UNSUBSCRIBED
         Kind.NOSUB -> SubscriptionState.REFUSED
-        Kind.ONLINE, Kind.OFFLINE -> return Presence(ticket, item, delivery.entry.isRetained)
-        else -> return Message(ticket, item, delivery.isOwn, delivery.entry.isRetained)
+        Kind.ONLINE, Kind.OFFLINE -> return Presence(ackHandle, item, delivery.entry.isRetained)
+        else -> return Message(ackHandle, item, delivery.isOwn, delivery.entry.isRetained)
     }
-    return Subscription(ticket, item.topic, state, item.body.decodeToString())
+    return Subscription(ackHandle, item.topic, state, item.body.decodeToString())
 }
 
-private fun eventOfNotice(notice: Notice, ticket: Ticket): Event = when (notice.type) {
-    Notice.Type.DISCONTINUITY -> Discontinuity(ticket)
-    Notice.Type.STATE_LOST -> StateLost(ticket)
-    Notice.Type.ENDED -> Subscription(ticket, notice.topic, SubscriptionState.ENDED, ENDED_REASON)
+private fun eventOfNotice(notice: Notice, ackHandle: AckHandle): Event = when (notice.type) {
+    Notice.Type.DISCONTINUITY -> Discontinuity(ackHandle)
+    Notice.Type.STATE_LOST -> StateLost(ackHandle)
+    Notice.Type.ENDED -> Subscription(ackHandle, notice.topic, SubscriptionState.ENDED, ENDED_REASON)
 }
 
 private const val ENDED_REASON = "any messages that had not yet arrived are discarded"

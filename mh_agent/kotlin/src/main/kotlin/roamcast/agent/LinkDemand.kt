@@ -21,7 +21,7 @@ internal class LinkDemand(private val driver: Driver) {
     fun beginDrain() {
         drains++
         update()
-        core.hurry()
+        core.reconnectIfDead()
     }
 
     fun endDrain() {

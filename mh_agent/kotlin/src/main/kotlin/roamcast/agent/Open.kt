@@ -26,7 +26,7 @@ import kotlin.time.Duration
 internal typealias Network = (coreThread: Executor) -> Links
 
 internal suspend fun openIn(directory: File, options: Options, readCredential: () -> Credential): Agent =
-    Succession.of(directory).open {
+    OpenQueue.of(directory).open {
         Opening(options, null).open {
             val credential = readCredential()
             assemble(credential, networkOf(credential, options)) { FileStore.open(directory) }

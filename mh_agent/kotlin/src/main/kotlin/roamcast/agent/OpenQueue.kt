@@ -22,7 +22,7 @@ private val GRACE = 1.seconds
  * `onDestroy` cannot wait for `close`, so a recreated activity finds the state locked by an agent that is closing. This
  * class only waits for such an agent. The store's lock is what excludes a second one.
  */
-internal class Succession private constructor(private val directory: File) {
+internal class OpenQueue private constructor(private val directory: File) {
     private val mutex = Mutex()
     private val current = AtomicReference<Closing?>()
 
@@ -47,9 +47,9 @@ internal class Succession private constructor(private val directory: File) {
     }
 
     companion object {
-        private val all = ConcurrentHashMap<File, Succession>()
+        private val all = ConcurrentHashMap<File, OpenQueue>()
 
         /** This does not resolve symbolic links, because it runs on the caller's thread. */
-        fun of(directory: File): Succession = all.getOrPut(directory.absoluteFile) { Succession(directory) }
+        fun of(directory: File): OpenQueue = all.getOrPut(directory.absoluteFile) { OpenQueue(directory) }
     }
 }

@@ -8,7 +8,7 @@ import kotlinx.coroutines.flow.first
  *
  * @property repeated Whether the call that returned this receipt queued nothing, because its idempotency key was known.
  */
-public class Receipt internal constructor(private val tracker: Tracker, public val repeated: Boolean = false) {
+public class Receipt internal constructor(private val tracker: ReceiptTracker, public val repeated: Boolean = false) {
     /** The current state. */
     public val state: ReceiptState get() = tracker.state.value
 

@@ -13,7 +13,7 @@ import roamcast.core.ReceiptState as CoreState
 private const val SETTLED_MAX = 1000
 
 /** The outcome that all receipts of one message show. Only the core's thread changes it. */
-internal class Tracker(val host: String, @Volatile var outcome: Outcome) {
+internal class ReceiptTracker(val host: String, @Volatile var outcome: Outcome) {
     val state = MutableStateFlow(publicState(outcome.state))
     val isAwaitable = MutableStateFlow(false)
 
@@ -21,7 +21,7 @@ internal class Tracker(val host: String, @Volatile var outcome: Outcome) {
     var reported = CoreState.PENDING
 
     /** A second tracker of the message, which was asked for under its new number before this one had got that. */
-    var twin: Tracker? = null
+    var alias: ReceiptTracker? = null
 
     val isPending: Boolean get() = outcome.state == CoreState.PENDING
 
@@ -32,15 +32,15 @@ internal class Tracker(val host: String, @Volatile var outcome: Outcome) {
         outcome = latest
         state.value = publicState(latest.state)
         isAwaitable.value = isPending && !isFinal
-        twin?.show(latest, isFinal)
+        alias?.show(latest, isFinal)
     }
 }
 
 /** The index through which the core's thread updates the receipts. */
 internal class Receipts(private val host: String) {
-    private val pending = HashMap<Numbered, Tracker>()
-    private val settled = LinkedHashMap<Numbered, Tracker>()
-    private val live = LinkedHashMap<Numbered, Tracker>()
+    private val pending = HashMap<Numbered, ReceiptTracker>()
+    private val settled = LinkedHashMap<Numbered, ReceiptTracker>()
+    private val live = LinkedHashMap<Numbered, ReceiptTracker>()
     private val listeners = CopyOnWriteArrayList<UnreadReceipts>()
     private var outboxPeak = 0
 
@@ -66,11 +66,11 @@ internal class Receipts(private val host: String) {
     }
 
     /** Returns the message's tracker. A new one starts with this outcome. */
-    fun of(outcome: Outcome): Tracker = outcome.message.let { pending[it] ?: settled[it] ?: live[it] }
-        ?: Tracker(host, outcome).also { index(it, outcome) }
+    fun of(outcome: Outcome): ReceiptTracker = outcome.message.let { pending[it] ?: settled[it] ?: live[it] }
+        ?: ReceiptTracker(host, outcome).also { index(it, outcome) }
 
     /** Returns the trackers of the messages that wait for a station. */
-    fun ofOutbox(core: Core): List<Tracker> =
+    fun ofOutbox(core: Core): List<ReceiptTracker> =
         with(core.host) { outbox.pending.map { of(outcomes.find(outcomes.numbered(it))) } }
 
     /** Makes room for the changes of this many messages in the collectors' queues. */
@@ -79,14 +79,14 @@ internal class Receipts(private val host: String) {
     }
 
     fun update(outcome: Outcome) {
-        val tracker = remove(outcome.message) ?: Tracker(host, outcome)
+        val tracker = remove(outcome.message) ?: ReceiptTracker(host, outcome)
         index(tracker, outcome.copy(id = outcome.id ?: tracker.outcome.id))
         if (tracker.reported != outcome.state) report(tracker)
     }
 
     fun renumber(message: Numbered, became: Numbered) {
         val tracker = remove(message) ?: return
-        generateSequence(tracker) { it.twin }.last().twin = remove(became)
+        generateSequence(tracker) { it.alias }.last().alias = remove(became)
         index(tracker, tracker.outcome.copy(message = became))
         report(tracker)
     }
@@ -97,14 +97,14 @@ internal class Receipts(private val host: String) {
         listeners.forEach { it.close() }
     }
 
-    private fun report(tracker: Tracker) {
+    private fun report(tracker: ReceiptTracker) {
         tracker.reported = tracker.outcome.state
         listeners.forEach { it.add(tracker, outboxPeak) }
     }
 
     private fun remove(message: Numbered) = pending.remove(message) ?: settled.remove(message) ?: live.remove(message)
 
-    private fun index(tracker: Tracker, outcome: Outcome) {
+    private fun index(tracker: ReceiptTracker, outcome: Outcome) {
         tracker.show(outcome, isFinal)
         val index = when {
             tracker.isPending -> pending

@@ -15,7 +15,7 @@ import kotlin.coroutines.CoroutineContext
  * therefore loses nothing, wherever it strikes.
  */
 internal class Receiver(private val driver: Driver, private val link: LinkDemand) {
-    private val handover = Handover(driver.core, driver.clock)
+    private val unacknowledged = Deliveries(driver.core, driver.clock)
     private val loops = ArrayList<Reader>()
     private var holder: Reader? = null
 
@@ -29,8 +29,8 @@ internal class Receiver(private val driver: Driver, private val link: LinkDemand
     private val handlerKey = object : CoroutineContext.Key<CoroutineContext.Element> {}
     private val handlerMark = object : AbstractCoroutineContextElement(handlerKey) {}
 
-    /** A reader with a [limit] of 0 only waits for its [catchUp]. */
-    private class Reader(val limit: Int, val isManual: Boolean = false, val catchUp: CatchUp? = null)
+    /** A reader with a [limit] of 0 only waits for its [progress]. */
+    private class Reader(val limit: Int, val isManual: Boolean = false, val progress: DrainProgress? = null)
 
     suspend fun isInHandler(): Boolean = currentCoroutineContext()[handlerKey] != null
 
@@ -42,10 +42,10 @@ internal class Receiver(private val driver: Driver, private val link: LinkDemand
     }
 
     suspend fun drain(timeout: Long, handler: (suspend (Event) -> Unit)?): Boolean {
-        val catchUp = CatchUp(driver, timeout)
-        handle(Reader(if (handler == null) 0 else 1, catchUp = catchUp)) { handler?.invoke(it.single()) }
+        val progress = DrainProgress(driver, timeout)
+        handle(Reader(if (handler == null) 0 else 1, progress = progress)) { handler?.invoke(it.single()) }
         link.awaitClosedSockets()
-        return catchUp.isComplete
+        return progress.isComplete
     }
 
     private suspend fun checkNotInHandler() = check(!isInHandler()) {
@@ -81,7 +81,7 @@ internal class Receiver(private val driver: Driver, private val link: LinkDemand
      */
     private suspend fun next(reader: Reader, handled: Taken?): List<Taken> = unlessClosed {
         driver.await(
-            watchesEffects = reader.catchUp != null,
+            watchesEffects = reader.progress != null,
             begin = {
                 if (handled != null) finish(handled)
                 null
@@ -100,46 +100,46 @@ internal class Receiver(private val driver: Driver, private val link: LinkDemand
     private fun withoutExpired(batch: List<Taken>): List<Taken> {
         val now = driver.clock.elapsed()
         val (expired, current) = batch.partition { now > it.expiresAt }
-        if (expired.isNotEmpty()) driver.post { handover.skipGiven(expired) }
+        if (expired.isNotEmpty()) driver.post { unacknowledged.skipGiven(expired) }
         return current
     }
 
     private fun eventFor(taken: Taken): Event {
         val number = taken.delivery.number
-        val ticket = Ticket(taken.wasSeen) { driver.call { handover.acknowledge(number) } }
+        val ackHandle = AckHandle(taken.wasSeen) { driver.call { unacknowledged.acknowledge(number) } }
         taken.wasSeen = true
-        return eventOf(taken.delivery, ticket)
+        return eventOf(taken.delivery, ackHandle)
     }
 
     // ---- on the core's thread ----
 
     private fun join(reader: Reader) {
-        if (reader.catchUp == null) {
+        if (reader.progress == null) {
             loops.add(reader)
         } else {
             link.beginDrain()
-            reader.catchUp.begin()
+            reader.progress.begin()
         }
     }
 
     private fun leave(reader: Reader) {
         if (holder === reader) {
             holder = null
-            handover.takeBack()
+            unacknowledged.takeBack()
         }
-        if (reader.catchUp == null) loops.remove(reader) else link.endDrain()
+        if (reader.progress == null) loops.remove(reader) else link.endDrain()
     }
 
     private fun finish(handled: Taken) {
-        handover.acknowledge(handled.delivery.number)
+        unacknowledged.acknowledge(handled.delivery.number)
         holder = null
     }
 
     private fun poll(reader: Reader): List<Taken>? {
-        val step = if (isClosing) CatchUp.Step.END else reader.catchUp?.next() ?: CatchUp.Step.TAKE
-        if (step == CatchUp.Step.END) return emptyList()
+        val step = if (isClosing) DrainProgress.Step.END else reader.progress?.next() ?: DrainProgress.Step.TAKE
+        if (step == DrainProgress.Step.END) return emptyList()
         val hasTurn = (holder ?: loops.firstOrNull() ?: reader) === reader
-        val batch = if (hasTurn && step == CatchUp.Step.TAKE) handover.take(reader.limit) else emptyList()
+        val batch = if (hasTurn && step == DrainProgress.Step.TAKE) unacknowledged.take(reader.limit) else emptyList()
         if (batch.isNotEmpty()) return batch.also { holder = reader }
         val end = driver.core.end ?: return null
         return if (end.reason == EndReason.LEFT) emptyList() else throw AgentEndedException(end.reason, end.text)

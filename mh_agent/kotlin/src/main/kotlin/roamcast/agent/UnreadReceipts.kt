@@ -11,11 +11,11 @@ private const val NEWEST = 1000
  * A burst of changes can be as large as the outbox before any collector gets to run, so the limit follows its size.
  */
 internal class UnreadReceipts {
-    private var trackers = ArrayDeque<Tracker>()
+    private var trackers = ArrayDeque<ReceiptTracker>()
     private val signal = Channel<Unit>(Channel.CONFLATED)
 
     /** Adds a change. [outboxPeak] is the largest number of messages that the outbox has held. */
-    fun add(tracker: Tracker, outboxPeak: Int) {
+    fun add(tracker: ReceiptTracker, outboxPeak: Int) {
         synchronized(this) {
             trackers.add(tracker)
             // Thinning leaves about half of the limit at most, so its cost for each change is constant.
@@ -30,7 +30,7 @@ internal class UnreadReceipts {
     }
 
     /** Waits for the oldest change. Returns null after the last one. */
-    suspend fun next(): Tracker? {
+    suspend fun next(): ReceiptTracker? {
         while (true) {
             synchronized(this) { trackers.removeFirstOrNull() }?.let { return it }
             if (awaitCore { signal.receiveCatching() }.isClosed) return null

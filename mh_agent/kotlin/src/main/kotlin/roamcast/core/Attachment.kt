@@ -69,7 +69,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
     private var timeoutStarted = 0L
 
     /** The end of the pause after another process has attached with this identity. */
-    var holdUntil = 0L
+    var backOffUntil = 0L
         private set
 
     init {
@@ -168,9 +168,9 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
 
     fun startRound(first: List<Int> = listOf(last), avoid: Int? = null) {
         versionProblem = null
-        if (context.now < holdUntil) {
+        if (context.now < backOffUntil) {
             problem = "another process has attached with this host's identity"
-            pauseFor(holdUntil - context.now)
+            pauseFor(backOffUntil - context.now)
             return
         }
         roaming.beginRound(first, avoid)
@@ -272,8 +272,8 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
     }
 
     /** Pauses, because another process has attached with this identity. The two would otherwise alternate rapidly. */
-    fun hold() {
-        holdUntil = context.now + HOLD + context.randomUpTo(HOLD)
+    fun backOffAfterReplacement() {
+        backOffUntil = context.now + HOLD + context.randomUpTo(HOLD)
         abandonHandshakes()
         startRound()
     }

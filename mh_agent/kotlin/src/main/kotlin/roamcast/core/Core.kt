@@ -67,7 +67,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         private set
     private var exclusion: Exclusion? = null
     private val redelivery = Redelivery(host, attachment.last)
-    private val hurry = Hurry(host, attachment)
+    private val fastReconnect = FastReconnect(host, attachment)
     private var isLeaving = false
 
     /** Whether the incarnation was replaced and has not had a session yet. */
@@ -101,15 +101,16 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
     /** The time at which to call [runTimers], or at which the status changes by itself. */
     val nextDeadline: Long
         get() {
-            val session = session ?: return minOf(attachment.nextDeadline, host.outbox.nextExpiry, hurry.nextDeadline)
+            val reconnectAt = fastReconnect.nextDeadline
+            val session = session ?: return minOf(attachment.nextDeadline, host.outbox.nextExpiry, reconnectAt)
             val stalledAt = host.liveness.stalledAt
-            return minOf(session.nextDeadline, if (stalledAt > context.now) stalledAt else NEVER, hurry.nextDeadline)
+            return minOf(session.nextDeadline, if (stalledAt > context.now) stalledAt else NEVER, reconnectAt)
         }
 
     fun runTimers() {
         host.expireUnsent()
         runLinkTimers()
-        hurry.runTimers(session)
+        fastReconnect.runTimers(session)
     }
 
     private fun runLinkTimers() {
@@ -149,8 +150,8 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
     }
 
     /** Tests the link, and replaces it within seconds if it is dead, because a drain has begun. */
-    fun hurry() {
-        if (attachment.phase != Phase.OFF && end == null) hurry.begin()
+    fun reconnectIfDead() {
+        if (attachment.phase != Phase.OFF && end == null) fastReconnect.begin()
     }
 
     fun move(id: String) {
@@ -225,7 +226,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         if (isDead) recordLoss()
         closeSession()
         attachment.attempt(better)
-        if (isDead) hurry.spareEpoch = attachment.epoch
+        if (isDead) fastReconnect.spareEpoch = attachment.epoch
     }
 
     /** Handles the loss of a connection, or the failure to establish it. */
@@ -347,7 +348,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
             exclude(EndReason.REPLACED, "a newer incarnation of this host has joined")
         } else if (epoch == attachment.epoch) {
             closeSession()
-            attachment.hold()
+            attachment.backOffAfterReplacement()
         }
     }
 
@@ -384,7 +385,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     private fun stop(phase: Phase, isPolite: Boolean = false) {
         closeSession()
-        hurry.stop()
+        fastReconnect.stop()
         attachment.abandonHandshakes()
         attachment.stop(phase, isPolite)
     }

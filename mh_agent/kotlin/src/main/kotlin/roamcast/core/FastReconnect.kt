@@ -31,7 +31,7 @@ private const val DIAL_INTERVAL = 3 * SECOND
  * connection beside the silent one. A handshake needs more round trips than an answer, so the spare takes over if it is
  * established first. Handshakes that are already running continue, and the first one to complete is used.
  */
-internal class Hurry(private val host: Host, private val attachment: Attachment) {
+internal class FastReconnect(private val host: Host, private val attachment: Attachment) {
     /** The attempt with which a spare last replaced a session. */
     var spareEpoch = -1L
     private var since = -NEVER
@@ -54,7 +54,7 @@ internal class Hurry(private val host: Host, private val attachment: Attachment)
             val liveness = host.liveness
             val isOpen = attachment.phase == Phase.OPEN
             if (now > until || (isOpen && !liveness.awaitsPong)) return NEVER
-            var at = maxOf(since, lastDial + DIAL_INTERVAL, attachment.holdUntil)
+            var at = maxOf(since, lastDial + DIAL_INTERVAL, attachment.backOffUntil)
             if (attachment.isEstablished) {
                 val askedAt = if (isOpen) maxOf(since, liveness.askedAt) else since
                 at = maxOf(at, askedAt + SILENCE, attachment.heardAt + silence)

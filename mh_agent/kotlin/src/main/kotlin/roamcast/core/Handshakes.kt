@@ -37,9 +37,9 @@ internal class Handshakes(private val context: Context) {
      * one is reused for longer: its station is probably busy, and each new one would add to that.
      */
     fun reuseOrOpen(station: Station): Handshake {
-        val patience = HANDSHAKE_TIMEOUT / 2
-        val redial = (2 * lastDuration).coerceIn(REDIAL, patience)
-        val recent = unused.find { it.station == station && it.age < (if (it.isAccepted) patience else redial) }
+        val acceptedReuse = HANDSHAKE_TIMEOUT / 2
+        val redial = (2 * lastDuration).coerceIn(REDIAL, acceptedReuse)
+        val recent = unused.find { it.station == station && it.age < (if (it.isAccepted) acceptedReuse else redial) }
         return recent ?: open(station)
     }
 

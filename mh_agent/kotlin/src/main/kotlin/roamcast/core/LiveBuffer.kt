@@ -8,7 +8,7 @@ private const val BUCKET = 30 * SECOND
  * Estimates how long a frame was held up. Its delay is the host's clock at its arrival minus the station's at its
  * departure. Its age is the excess over the smallest delay in the last 30 to 60 s of traffic.
  */
-private class Age {
+private class LiveAge {
     private var bucketStart = 0L
     private var current = NEVER
     private var previous = NEVER
@@ -37,13 +37,13 @@ internal class LiveBuffer(private val context: Context) {
     var expired = 0L
     private val queue = ArrayDeque<Waiting>()
     private var bytes = 0L
-    private var age = Age()
+    private var age = LiveAge()
 
     private val isFull get() = queue.size >= context.settings.liveInHand || bytes > context.settings.liveInHandBytes
 
     /** Starts a session. [reading] is the station's clock, or 0. */
     fun open(reading: Long) {
-        age = Age()
+        age = LiveAge()
         if (reading != 0L) age.observe(context.now, reading)
     }
 

@@ -6,7 +6,7 @@ private const val PROBE_INTERVAL = SECOND
 private const val QUEUE_DELAY_MAX = SECOND
 
 /** Traffic that is too little to start a probe or a pause: under a second of line time at 10 kbit/s. */
-private const val HARMLESS_BYTES = 1024
+private const val NEGLIGIBLE_BYTES = 1024
 
 /** A wait until the link's queues have emptied, which the answer to a later PING shows. */
 internal class PingBarrier {
@@ -25,13 +25,13 @@ internal class PingBarrier {
 
 /** A PING goes among outgoing live messages every second. While its answer is late, further ones are dropped. */
 internal class LiveUplink(private var pingedAt: Long) {
-    val drain = PingBarrier()
+    val barrier = PingBarrier()
 
     /** The live traffic since the last PING. */
     var bytes = 0L
     private var waitingSince: Long? = null
 
-    fun isProbeDue(now: Long): Boolean = bytes >= HARMLESS_BYTES && now - pingedAt >= PROBE_INTERVAL
+    fun isProbeDue(now: Long): Boolean = bytes >= NEGLIGIBLE_BYTES && now - pingedAt >= PROBE_INTERVAL
 
     fun pinged(now: Long) {
         pingedAt = now
@@ -45,12 +45,12 @@ internal class LiveUplink(private var pingedAt: Long) {
     }
 
     fun ponged(now: Long, shortestRoundTrip: Double) {
-        if (!drain.ponged() && isCongested(now, shortestRoundTrip)) drain.start(isPingOutstanding = false)
+        if (!barrier.ponged() && isCongested(now, shortestRoundTrip)) barrier.start(isPingOutstanding = false)
         waitingSince = null
     }
 
     fun isCongested(now: Long, shortestRoundTrip: Double): Boolean {
         val isLate = now - (waitingSince ?: now) > shortestRoundTrip + QUEUE_DELAY_MAX
-        return drain.isPending || (isLate && bytes >= HARMLESS_BYTES)
+        return barrier.isPending || (isLate && bytes >= NEGLIGIBLE_BYTES)
     }
 }

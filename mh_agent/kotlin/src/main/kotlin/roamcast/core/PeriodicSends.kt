@@ -12,9 +12,9 @@ private const val TOLERANCE = 8
  * that has asked or received something must notice a dead station within seconds. No message is therefore a report
  * within [pause] after any other traffic.
  */
-internal class Rhythm(private val pause: Long) {
+internal class PeriodicSends(private val pause: Long) {
     /** The time at which the next report is overdue; 0 if none is expected. */
-    var nextBy = 0L
+    var overdueAt = 0L
         private set
     private var sentAt = 0L
     private var lastInterval = 0L
@@ -27,7 +27,7 @@ internal class Rhythm(private val pause: Long) {
         val slack = interval / TOLERANCE
         when {
             abs(interval - lastInterval) > slack -> interrupt(now)
-            now >= pausedUntil -> nextBy = now + interval + slack
+            now >= pausedUntil -> overdueAt = now + interval + slack
         }
         sentAt = now
         lastInterval = interval
@@ -35,7 +35,7 @@ internal class Rhythm(private val pause: Long) {
 
     /** Records other traffic, which lasts until this time. */
     fun interrupt(until: Long) {
-        nextBy = 0
+        overdueAt = 0
         pausedUntil = maxOf(pausedUntil, until.saturatingPlus(pause))
     }
 }

@@ -1,7 +1,7 @@
 package roamcast.core
 
 private const val ACTIVE_PERIOD = 30 * SECOND
-private const val EXCHANGE = 3 * SECOND
+private const val LONE_EXCHANGE = 3 * SECOND
 
 /**
  * The time of the next PING: every few seconds while something is unacknowledged and once after traffic, otherwise at
@@ -13,14 +13,14 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
     val idle = IdlePing(context.settings.pingIdle.toDouble())
     var at = NEVER
         private set
-    private val rhythm = Rhythm(ACTIVE_PERIOD)
+    private val periodicSends = PeriodicSends(ACTIVE_PERIOD)
     private var isActive = false
     private var trafficAt = -NEVER
     private var exchangeAt = -NEVER
     private var expectsUntil = 0L
 
     /** Returns the time of the next PING while no message is unconfirmed. The next report may come first. */
-    fun whenConfirmed(lastPingAt: Double) = postponed(rhythm.nextBy, lastPingAt)
+    fun whenConfirmed(lastPingAt: Double) = postponed(periodicSends.overdueAt, lastPingAt)
 
     fun open() {
         isActive = false
@@ -35,33 +35,33 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
     }
 
     fun recordTraffic() {
-        rhythm.interrupt(context.now)
+        periodicSends.interrupt(context.now)
         prolong()
     }
 
     fun recordReceived() {
-        rhythm.interrupt(context.now)
+        periodicSends.interrupt(context.now)
         recordMessage()
     }
 
     fun recordSent() {
-        if (hasToken()) rhythm.sent(context.now)
+        if (hasToken()) periodicSends.sent(context.now)
         recordMessage()
     }
 
     /** Records an acknowledgement in either direction. It prolongs traffic, but starts none. */
     fun recordAnswer() {
-        if (!isResting) prolong()
+        if (!isQuiet) prolong()
     }
 
     fun expectMessages(duration: Long) {
         expectsUntil = maxOf(expectsUntil, context.now.saturatingPlus(duration))
-        rhythm.interrupt(expectsUntil)
+        periodicSends.interrupt(expectsUntil)
         activate()
     }
 
     fun pinged(hasUnacknowledged: Boolean) {
-        isActive = hasUnacknowledged || (hasToken() && !isResting) || context.now < expectsUntil
+        isActive = hasUnacknowledged || (hasToken() && !isQuiet) || context.now < expectsUntil
         postpone()
     }
 
@@ -83,9 +83,9 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
 
     /** Counts a durable message as traffic, unless it belongs to a lone exchange. */
     private fun recordMessage() {
-        if (isResting) {
+        if (isQuiet) {
             if (context.now >= exchangeAt + ACTIVE_PERIOD) exchangeAt = context.now
-            if (context.now <= exchangeAt + EXCHANGE) return
+            if (context.now <= exchangeAt + LONE_EXCHANGE) return
         }
         prolong()
     }
@@ -104,5 +104,5 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
 
     private val nextIdle get() = roundUp(context.now + idle.interval)
 
-    private val isResting get() = context.now >= trafficAt + ACTIVE_PERIOD
+    private val isQuiet get() = context.now >= trafficAt + ACTIVE_PERIOD
 }

@@ -11,7 +11,7 @@ private const val DOUBLINGS_MAX = 4
 private const val SETTLED = 5 * SECOND
 
 /** With a resume token, a MOVE that ends a session of this age is not part of a redirect loop. */
-private const val SERVED = 250 * MS
+private const val REDIRECT_LOOP_AGE = 250 * MS
 
 /**
  * Chooses the next station to try, and the pause between rounds of attempts.
@@ -66,7 +66,7 @@ internal class Roaming(private val context: Context, private val enrolled: List<
 
     /** Records a MOVE. Returns whether to try another station at once, which each station allows once. */
     fun redirected(slot: Int, age: Long, hasToken: Boolean): Boolean {
-        settle(if (hasToken && age >= SERVED) SETTLED else age)
+        resetIfStable(if (hasToken && age >= REDIRECT_LOOP_AGE) SETTLED else age)
         val isFirst = redirectedBy.add(slot)
         return isFirst && stations.any { it.slot !in redirectedBy }
     }
@@ -78,7 +78,7 @@ internal class Roaming(private val context: Context, private val enrolled: List<
 
     /** Returns the pause after losing a session of this age; 0 means to attach at once. */
     fun pauseAfterSession(age: Long): Long {
-        if (settle(age)) return 0
+        if (resetIfStable(age)) return 0
         val pause = if (failures > 0) jitter() else 0
         failures++
         return pause
@@ -99,7 +99,7 @@ internal class Roaming(private val context: Context, private val enrolled: List<
         failures = 0
     }
 
-    private fun settle(age: Long): Boolean {
+    private fun resetIfStable(age: Long): Boolean {
         if (age < SETTLED) return false
         failures = 0
         lostAt = null

@@ -184,7 +184,7 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
         liveness.pings.limitIdle(frame.pingMax)
         liveUplink.ponged(context.now, liveness.delay.shortest)
         if (livePause.ponged()) context.send(LiveFlow(paused = false))
-        if (liveUplink.drain.isPending || livePause.isPending || inbox.clock.isInDoubt) ping()
+        if (liveUplink.barrier.isPending || livePause.isPending || inbox.clock.isInDoubt) ping()
         host.outcomes.replicated(frame.safe)
         host.identity.keepProof(frame.proof)
         inbox.repeats.forget(frame.stable)

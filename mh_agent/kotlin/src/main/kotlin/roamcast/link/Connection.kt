@@ -29,14 +29,14 @@ private val ZAP_STATUSES = mapOf(
  * The constructor starts to dial, or throws [DecodeError] if the station's key is invalid.
  */
 internal class Connection(
-    private val dialler: Dialler,
+    private val dialer: Dialer,
     private val transport: Transport,
     private val station: Station,
     private val listener: ConnectionListener,
 ) {
     /** Completes when the socket is closed. */
     val closed = CompletableFuture<Unit>()
-    private val curve = dialler.takeClient(station.key)
+    private val curve = dialer.takeClient(station.key)
     private val codec = FragmentingCodec()
     private val room = Semaphore(UNREAD_BYTES_MAX)
     private var isEstablished = false
@@ -57,7 +57,7 @@ internal class Connection(
         isOver = true
         room.release(UNREAD_BYTES_MAX)
         if (isPolite && isEstablished) finish() else abort()
-        if (pipe.isAnswered) curve.destroy() else dialler.returnClient(station.key, curve)
+        if (pipe.isAnswered) curve.destroy() else dialer.returnClient(station.key, curve)
     }
 
     private fun finish() {
@@ -76,7 +76,7 @@ internal class Connection(
 
     private fun write(bytes: ByteArray) {
         if (hasOverflowed) return
-        hasOverflowed = pipe.queuedBytes + bytes.size > dialler.queuedBytesMax
+        hasOverflowed = pipe.queuedBytes + bytes.size > dialer.queuedBytesMax
         if (hasOverflowed) post { fail("the link is too slow for the messages sent") } else pipe.write(bytes)
     }
 
@@ -120,7 +120,7 @@ internal class Connection(
         listener.lost(reason)
     }
 
-    private inline fun post(crossinline task: () -> Unit) = dialler.coreThread.execute { if (!isOver) task() }
+    private inline fun post(crossinline task: () -> Unit) = dialer.coreThread.execute { if (!isOver) task() }
 
     private inner class Input : PipeListener {
         override fun opened() = post(listener::accepted)

@@ -7,12 +7,12 @@ import roamcast.wire.decodeKey
 import java.util.concurrent.Executor
 
 /** What the connections of one agent share: its key, its thread, and what earlier dials have left. */
-internal class Dialler(private val keys: KeyPair, val coreThread: Executor, val queuedBytesMax: Long) {
+internal class Dialer(private val keys: KeyPair, val coreThread: Executor, val queuedBytesMax: Long) {
     /** By the station's key, a client whose socket never opened. */
-    private val spares = HashMap<String, CurveClient>()
+    private val unusedClients = HashMap<String, CurveClient>()
 
     /** Returns a client that has received nothing. Throws [DecodeError] if the key is invalid. */
-    fun takeClient(stationKey: String): CurveClient = spares.remove(stationKey)
+    fun takeClient(stationKey: String): CurveClient = unusedClients.remove(stationKey)
         ?: CurveClient(keys, decodeKey(stationKey) ?: throw DecodeError("the station's key is invalid"))
 
     /**
@@ -20,11 +20,11 @@ internal class Dialler(private val keys: KeyPair, val coreThread: Executor, val 
      * opening is repeated byte for byte, so no nonce covers two texts, and its key still serves at most one session.
      */
     fun returnClient(stationKey: String, client: CurveClient) {
-        spares.put(stationKey, client)?.destroy()
+        unusedClients.put(stationKey, client)?.destroy()
     }
 
     fun close() {
-        spares.values.forEach(CurveClient::destroy)
-        spares.clear()
+        unusedClients.values.forEach(CurveClient::destroy)
+        unusedClients.clear()
     }
 }

@@ -78,7 +78,7 @@ internal class RelayDial(private val app: OkHttpClient) : SocketFactory(), Dns {
     }
 
     @Synchronized
-    override fun createSocket(): Socket = Racing().also { if (isClosed) it.close() else sockets.add(it) }
+    override fun createSocket(): Socket = RacingSocket().also { if (isClosed) it.close() else sockets.add(it) }
 
     override fun createSocket(host: String, port: Int) = unsupported()
 
@@ -93,7 +93,7 @@ internal class RelayDial(private val app: OkHttpClient) : SocketFactory(), Dns {
      *
      * OkHttp writes and closes on a thread of its own, where it catches only an IOException.
      */
-    inner class Racing : Socket() {
+    inner class RacingSocket : Socket() {
         private val dial = TcpDial(app.socketFactory)
         private var readTimeout = 0
 
@@ -122,7 +122,7 @@ internal class RelayDial(private val app: OkHttpClient) : SocketFactory(), Dns {
         }
 
         override fun getInputStream(): InputStream = object : FilterInputStream(winner.getInputStream()) {
-            override fun close() = this@Racing.close()
+            override fun close() = this@RacingSocket.close()
         }
 
         override fun getOutputStream(): OutputStream = object : FilterOutputStream(winner.getOutputStream()) {
@@ -130,7 +130,7 @@ internal class RelayDial(private val app: OkHttpClient) : SocketFactory(), Dns {
 
             override fun flush() = failingAsIo(out::flush)
 
-            override fun close() = this@Racing.close()
+            override fun close() = this@RacingSocket.close()
         }
 
         override fun shutdownInput() = failingAsIo(winner::shutdownInput)
@@ -148,7 +148,7 @@ internal class RelayDial(private val app: OkHttpClient) : SocketFactory(), Dns {
 /** Layers the app's [tls] over the winner of a race itself, because Android's TLS uses the socket's file descriptor. */
 internal class TlsOverWinner(private val tls: SSLSocketFactory) : SSLSocketFactory() {
     override fun createSocket(socket: Socket, host: String, port: Int, autoClose: Boolean): Socket =
-        tls.createSocket((socket as? RelayDial.Racing)?.winner ?: socket, host, port, autoClose)
+        tls.createSocket((socket as? RelayDial.RacingSocket)?.winner ?: socket, host, port, autoClose)
 
     override fun getDefaultCipherSuites(): Array<String> = tls.defaultCipherSuites
 

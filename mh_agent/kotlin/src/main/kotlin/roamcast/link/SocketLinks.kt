@@ -30,7 +30,7 @@ internal class SocketLinks(
     private val coreThread: Executor,
     queuedBytesMax: Long,
 ) : Links {
-    private val dialler = Dialler(keys, coreThread, queuedBytesMax)
+    private val dialer = Dialer(keys, coreThread, queuedBytesMax)
     private val races = HashMap<Int, Race>()
     private val closing = HashSet<Connection>()
 
@@ -52,7 +52,7 @@ internal class SocketLinks(
 
     override fun close() {
         keep(emptyList())
-        dialler.close()
+        dialer.close()
         closing.forEach { it.closed.join() }
         closing.clear()
     }
@@ -89,7 +89,7 @@ internal class SocketLinks(
         }
 
         private inner class Runner(private val transport: Transport) : ConnectionListener by listener {
-            val connection = Connection(dialler, transport, station, this)
+            val connection = Connection(dialer, transport, station, this)
 
             override fun established() {
                 running.remove(connection)
