@@ -185,6 +185,8 @@ class Attachment:
         `stations` is the list in WELCOME. It shows if another station has taken the dialled one's address and key.
         """
         assert self._current is not None
+        # A station has been replaced by one with the same address and key, but a new slot. If the host kept the slot
+        # that it had dialled, its next HELLO would name the wrong station for this session.
         if all(slot != self.station for _, slot, _, _ in stations):
             dialled = self._current.station[2:]
             self.station = next((listed[1] for listed in stations if listed[2:] == dialled), self.station)

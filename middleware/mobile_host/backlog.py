@@ -8,6 +8,7 @@ from roamcast.middleware.mobile_host.session import Session
 class BacklogMark:
     """A moment in a session. The answer to a later PING gives a position that covers everything pending at that moment.
 
+    Silence cannot replace that position: a busy topic is never silent, and a station is silent while it fetches a body.
     Stations before host link 1.7 name no position. A new session starts the mark again, because positions change.
     """
 
@@ -18,6 +19,7 @@ class BacklogMark:
     def _start(self) -> None:
         session = self._session
         self._epoch = session.inbox.last_epoch
+        # The answer to an outstanding PING may have left the station before this moment, so it does not count.
         self._pongs = session.pongs + (2 if session.liveness.awaits_pong else 1)
         self.end: int | None = None
         """The lowest position that such an answer has named."""

@@ -355,8 +355,11 @@ class AgentCore:
 
     def take(self) -> Delivery | None:
         """Deliver the next event, or return None if there is none. After the end, every call returns Ended."""
+        # Suppose that UNSUBSCRIBED raises the token's `past`, and that Save fails. The notice stays queued when the
+        # session ends. If the application got it now and then crashed, the next run could resume at a station that has
+        # not yet delivered what preceded the notice.
         if self.unsaved and self._session.inbox.resume.is_valid:
-            return self._end  # the saved token may not cover a notice that outlived the session
+            return self._end
         return self._session.inbox.take(self._now) or self._end
 
     def ack(self, token: int) -> None:
@@ -493,6 +496,9 @@ class AgentCore:
                 self._receive_in_session(frame)
 
     def _receive_in_session(self, frame: SessionFrame) -> None:
+        # Suppose that a WELCOME is lost, and its session's first MSG arrives. That frame's positions would move the
+        # cursor of the previous session, and the next HELLO would report a position that the host has never reached
+        # there.
         if self._attachment.phase is not _OPEN:
             return
         reason = self._session.receive(frame)
@@ -513,8 +519,13 @@ class AgentCore:
         elif joined and not (self._settings.may_take_over or self._identity.renewed):
             self._finish("taken", TAKEN)
         elif self._slept_in_epoch == attachment.epoch and frame.lifetimes:
-            attachment.failed("frozen while attaching")  # by this old reading of the clock, nothing would have expired
+            # A WELCOME arrives, and the device sleeps for an hour before the agent reads it. The reading of the
+            # station's clock in it is then an hour old, and a message with a lifetime of a minute would still be
+            # delivered.
+            attachment.failed("frozen while attaching")
         elif self._session.outbox.is_rolled_back(frame.last_number):
+            # The state is a backup from before message 7 was sent. If the host continued, its next message would be a
+            # second number 7, which the station would confirm and discard as a duplicate.
             self._lose_state("the agent's state was rolled back", frame.last_number)
         else:
             attachment.welcomed(frame.stations)
@@ -548,7 +559,9 @@ class AgentCore:
         if self._session.is_open:
             self._session.close()
             self.redelivery.session_closed()
-            if self._answers_later_runs:  # or a stored message would be pending again, until the next session
+            # A UACK is saved only with the next fact. If the agent closed without one, the next run would report the
+            # stored message as pending until it had attached.
+            if self._answers_later_runs:
                 self._effects.save_lazy_facts()
             self._effects.report("session-ended", station=self._attachment.station, reason=reason)
 
@@ -591,7 +604,9 @@ class AgentCore:
     def _refused(self, code: str, text: str) -> None:
         if code == "gone" and self._leaving:
             self._exclude("left", "the host has left")
-        elif code == "gone" or (code == "revoked" and self._session.is_open):  # before WELCOME, it may be too new
+        # "revoked" is saved as permanent only in a session. Before WELCOME it may come from a station that has not
+        # learnt of the host yet, and a later run must then be free to try again.
+        elif code == "gone" or (code == "revoked" and self._session.is_open):
             self._exclude(code, text)
         elif code in FINAL_CODES:
             self._finish(code, text)

@@ -53,6 +53,9 @@ class EffectBuffer:
     def flush(self, epoch: int) -> list[AgentEffect]:
         """Return and clear the tick's effects. A changed `epoch` is saved, so that it is durable before its HELLO."""
         effects, self._effects = self._effects, []
+        # A new epoch causes a Save even in a tick without other facts. Suppose that HELLO 5 left unsaved, and the
+        # process crashed. The next run would send another HELLO 5, and a station could take the delayed first one for
+        # the current attempt.
         if epoch != self._epoch:
             self._epoch = epoch
             self._facts.append(Epoch(epoch))
@@ -61,4 +64,11 @@ class EffectBuffer:
         facts = (*self._lazy.values(), *self._facts)
         self._lazy = {}
         self._facts = []
+        # The Save comes first, because the process can crash between any two effects:
+        # - If DATA 7 left first, the next run could give the number 7 to another message, although the station has one
+        #   already.
+        # - If an ACK of position 10 left first, the next HELLO could ask to resume from position 8, although the
+        #   station need not have kept 9 and 10.
+        # - If the ACK of a WELCOME left first, the next HELLO could name the previous session, although the station
+        #   knows that the host has left it.
         return [Save(facts), *effects]

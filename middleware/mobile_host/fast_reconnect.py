@@ -76,6 +76,8 @@ class FastReconnect:
         if session.now >= self._ping_at:
             is_silent = session.liveness.received_at <= self._ping_at - PING_DELAY
             self._ping_at = NEVER
+            # A drain sends its own PING only once its outbox is empty. If one message is confirmed and the link then
+            # dies, nothing else would test the link.
             if session.is_open and (is_silent or len(session.outbox)) and not session.liveness.awaits_pong:
                 session.ping()
         if session.now >= self._dial_at:
@@ -105,11 +107,18 @@ class FastReconnect:
     def _silence(self) -> int:
         """The time after the last frame from which the current connection is in doubt."""
         liveness, heard_at, is_open = self._session.liveness, self._attachment.heard_at, self._session.is_open
+        # On a narrow link, a radio stall can delay a fragment by more than SILENCE. A spare would then overtake a
+        # transfer that was working, and the transfer would start again.
         transfer = TRANSFER_GAPS * liveness.delay.gap if is_open and liveness.is_transferring else 0
         if is_open and liveness.is_new and self._attachment.epoch == self.spare_epoch:
+            # Through a relay on a narrow link, a session's first fragment can take longer than SILENCE. If the
+            # application drains in a loop, each spare would replace the previous one, and the download would never
+            # finish.
             return SILENCE_AFTER_SPARE + transfer
         if heard_at < liveness.wait_until:
             return SILENCE_AFTER_WAIT + transfer
+        # Frames that arrived after the PING show that it is queued on a narrow link. A freeze of the process shows
+        # nothing of the kind, and counting it would delay the spare just when a push has woken the device.
         queueing = min(heard_at - max(liveness.asked_at, liveness.restarted_at), QUEUEING_MAX) if is_open else 0
         return SILENCE + max(transfer, queueing)
 

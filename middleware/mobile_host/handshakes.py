@@ -53,11 +53,13 @@ class Handshakes:
     def reuse_or_open(self, station: Station, now: int) -> Handshake:
         """Return a recent connection to `station`, or a new one if the others may have been lost in an outage.
 
-        An accepted connection is reused for longer. Its station is probably busy, and each new one would add to that.
+        A connection that the other end has accepted is reused for longer, because its station is probably just busy.
         """
         accepted_reuse = self._settings.handshake_timeout // 2
         redial = min(max(self._settings.redial, 2 * self._last_duration), accepted_reuse)
         for handshake in self.unused.values():
+            # When many hosts wait for admission at one station, each would otherwise redial every few seconds. Every
+            # new connection would cost that station another key exchange.
             reuse_age_max = accepted_reuse if handshake.is_accepted else redial
             if handshake.station == station and now - handshake.started < reuse_age_max:
                 return handshake

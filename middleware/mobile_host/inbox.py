@@ -266,6 +266,8 @@ class Inbox:
         """Drop everything undelivered at the end of a session. The next session replays the durable messages."""
         self._live.clear()
         self._live_bytes = 0
+        # The next session replays every message that was not delivered. One that also stayed in the buffer would be
+        # delivered twice.
         kept = sum(1 for _ in takewhile(self._outlives_session, (entry for entry, _, _ in self._buffer)))
         while len(self._buffer) > kept:
             entry = self._buffer.pop()[0]
@@ -294,6 +296,8 @@ class Inbox:
         self.unreported = self.unreported_bytes = 0
         if gap:
             self.notify(Discontinuity(0))
+            # The newest presence of a host may have been lost with a station. If the agent kept that value, it would
+            # skip the report that the host's previous session has ended, and the host would seem to stay online.
             self._forget_presence()
         self._token_at_open = self._token
         self.resume.open(grant, at)
@@ -302,6 +306,8 @@ class Inbox:
             self._find_orphans(grant)
         keep = list(self._late.values())
         if not self.resume.is_valid:
+            # The application has read message (2, 1), and the link breaks before it acknowledges. The new session
+            # replays the message under another position, and only its id shows that it must not be delivered again.
             keep += [entry for entry in self._delivered if isinstance(entry, Entry) and not entry.unrepeatable]
         by_origin: dict[int, list[Entry]] = {}
         for entry in keep:
@@ -346,13 +352,18 @@ class Inbox:
     def end_subscriptions(self, ended: tuple[tuple[int, int, str], ...], welcome: bool) -> None:
         """Process a station's list of ended subscriptions, from its WELCOME or from UNSUBSCRIBED."""
         notices, fact = self._ended.receive(ended, self.last_epoch, welcome)
+        # A station ends the subscription (1, 3). The host subscribes again and is given the new SUB (1, 5), before the
+        # report of that end arrives. A notice at that point would tell the application that its current subscription
+        # has ended.
         superseded = {notice.sub for notice in notices if self._is_former(notice)}
         for notice in notices:
             if notice.sub not in superseded:
                 self.notify(notice)
+        # The session's first ACK tells the station that it can stop repeating these ends. If the process crashed after
+        # that ACK without having saved them, the application would never learn of them.
         if fact is not None:
             self.facts.append(fact)
-        if superseded:  # a notice would seem to end the newer subscription
+        if superseded:
             self.facts.append(self._ended.acknowledge(superseded))
 
     def _is_former(self, notice: SubscriptionEnded) -> bool:
@@ -428,6 +439,8 @@ class Inbox:
         Returns:
             The time for which it was held up on its way, in microseconds.
         """
+        # A message with 1 s left waits for 2 s in the socket's buffer while the device sleeps. If its deadline counted
+        # from the moment at which it is read, it would be delivered late.
         age = self._age.observe(now, at)
         self._live_bytes += len(live.body)
         while self._live and (
@@ -466,6 +479,8 @@ class Inbox:
                 return None
             entry, item, own = self._buffer[0]
             is_over = item.expires and (item.is_placeholder or has_expired(item.expires, self.clock.at(now)))
+            # The station has sent this message although the estimate says that it has expired. If the station's clock
+            # was set back by an hour, skipping it would lose a fresh message, so it waits for the next PONG.
             if is_over and self.clock.is_in_doubt and not item.is_placeholder:
                 return None
             self._buffer.popleft()
@@ -506,6 +521,8 @@ class Inbox:
             )
 
     def _skip(self, entry: Entry, item: Item) -> None:
+        # The entry counts as delivered. Suppose that the host skips message 2, delivers 3, and moves to a station whose
+        # clock is a minute behind. That station replays 2 as unexpired, and the application would get it after 3.
         entry.token = self._skipped_after = self._token
         entry.fingerprint = None
         if item.is_placeholder and not entry.retained:  # the station's window counts the omitted body: ACK at once
@@ -553,6 +570,9 @@ class Inbox:
                 if not entry.settled:
                     self.resume.sub_acknowledged(entry.number)
             elif (self.frozen or entry.last_epoch != self.last_epoch) and not entry.unrepeatable:
+                # The application acknowledges a message after HELLO has reported the cursor, so the next session will
+                # replay it. Unless the acknowledgement is saved by id, a crash before that replay makes the application
+                # get the message again.
                 self._ack_late(entry)
             else:
                 in_session.append(entry)
@@ -585,6 +605,8 @@ class Inbox:
     def advance(self) -> None:
         """Move the cursor past the acknowledged entries at the head of the queue, unless it is frozen."""
         queue, seen = self._queue, self.seen
+        # A SUB is settled only together with its retained message. If the cursor passed an acknowledged SUB and the
+        # process then crashed, no replay would bring the retained message that the application had not finished.
         while queue and queue[0].settled and not self.frozen:
             entry = queue.popleft()
             self.unreported += 1
@@ -605,6 +627,8 @@ class Inbox:
             for entry in [entry for entry in self._late.values() if not resume.may_follow(entry.slot, entry.n)]:
                 self._forget(entry)
             earlier = next((entry for entry in self._delivered if isinstance(entry, Entry)), None)
+            # A valid token turns off the recognition of replays by id. If the application still held a message from a
+            # session without a token, this session's replay of it would be delivered a second time.
             if not self._late and (earlier is None or earlier.token > self._token_at_open):
                 self._remembered = {}
                 resume.validate()

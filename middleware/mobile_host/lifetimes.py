@@ -75,6 +75,9 @@ class StationClock:
         offset = reading - now
         if self._offset is not None:
             known = self._offset - (now - self._read_at) // DRIFT
+            # A PONG waits for two minutes behind a download. Adopting its reading would set the estimate back by that
+            # much, and messages that had expired meanwhile would be delivered. The estimate is wrong only if it was
+            # ahead of this reading already when the PING left.
             if offset < known <= reading - asked_at:
                 offset = known
         self._offset, self._read_at = offset, now

@@ -287,6 +287,8 @@ class Liveness:
 
     def received(self, now: int, size: int) -> None:
         """Extend all timeouts by the time for which `size` bytes may have occupied the downlink."""
+        # This does not restart the timeouts. If the uplink is dead and a small message arrives every few seconds, the
+        # session would otherwise never end, and the outbox would never leave.
         self._extend(now, size * SECOND // self._settings.slowest_bytes_per_s)
 
     def data_answered(self, now: int) -> None:
@@ -329,6 +331,8 @@ class Liveness:
         """Record that a timeout has ended the session. With a token, one new session that fails blames the station."""
         blames_link = self._is_new and (self._new_session_failed or not self.has_token)
         self._new_session_failed |= self._is_new
+        # On a congested link of 10 kbit/s, TCP's retransmissions can pause for longer than the timeout. Each new
+        # session would restart the large message and time out again, so the next one waits longer.
         if self._transferring or blames_link:
             longer = max(2 * self._backoff, 3 * self._settings.answer_timeout)
             self._backoff = min(longer, self._settings.timeout_backoff_max)

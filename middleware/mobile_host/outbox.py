@@ -133,6 +133,8 @@ class Outbox:
         """Replace the messages that have expired, and were never sent, by placeholders. Return their numbers."""
         if self.next_expiry is None or now < self.next_expiry:
             return []
+        # A message that has been sent may be stored although its UACK was lost. The receipt `expired` would then claim
+        # that nobody receives a message that others already have.
         ends = {number: lifetime.end for number, lifetime in self.lifetimes.items() if number > self.highest_sent}
         expired = [number for number, end in ends.items() if end <= now]
         for number in expired:
@@ -210,8 +212,10 @@ class Outbox:
         """Start a new incarnation. Return the removed numbers of unknown outcome, and (old, new) of the others.
 
         The stations have the numbers up to `last_number`. If the state was restored from a backup, those may be the
-        very messages that it holds as unsent or expired. Those that this process has queued are certainly others.
+        very messages that it holds as unsent or expired. A message that this process has queued cannot be among them.
         """
+        # A backup is made while message 1 is queued. The device sends that message, and is later restored from the
+        # backup. If the restored state renumbered message 1 and sent it, its recipients would get it twice.
         doubtful = max(self.highest_sent, min(last_number, self._inherited))
         entries = self.entries.items()
         unknown = [n for n, entry in entries if n <= doubtful and (n > self.highest_sent or not entry.is_placeholder)]

@@ -70,10 +70,14 @@ class Outcomes:
         """Start a new incarnation, with the result and the argument of `Outbox.renumber`."""
         renewed = incarnation & 0xFFFFFFFF
         for number in unknown:
-            self._failed.pop((self.incarnation32, number), None)  # it may have expired only in this copy of the state
+            # A message is queued, backed up and sent. In the restored backup it expires before it is sent, but its
+            # recipients may have it, so its outcome must not stay `expired`.
+            self._failed.pop((self.incarnation32, number), None)
             self.fail(Receipt(number, "unknown"))
         for old, new in moved:
-            if old > last_number:  # otherwise the old key is also that of a message from another copy of the state
+            # A restored state has given this number to a new message, but the stations may have another message with
+            # it. A lookup of that one's key must not lead to the renumbered message.
+            if old > last_number:
                 self._save(Failed(self.incarnation32, old, "renumbered", became=(renewed, new)))
             self._effects.emit(Receipt(old, "renumbered", became=new))
         self.incarnation32 = renewed

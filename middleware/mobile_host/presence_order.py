@@ -24,6 +24,8 @@ class PresenceOrder:
         """Record and return the item's value, or return None if it is outdated."""
         host = item.sender, item.incarnation32
         order = item.number, item.kind is Kind.OFFLINE
+        # A retained value is not compared with the saved one. If the newest value was lost with a station, the stations
+        # have an older one, and a subscription after a restart would otherwise begin without any value.
         newest = self._delivered.get(host) or (None if is_retained else self._stored.get(host))
         if newest is not None and order < newest:
             return None

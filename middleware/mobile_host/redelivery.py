@@ -10,7 +10,7 @@ about all messages, as is a new incarnation that replaces an older one. The doub
 position that a PONG names, or with an older station after two PONGs in a row without messages. It also ends after more
 messages than a station sends without an ACK.
 
-Release 0.1.0 saves no marks, so a state that has had a session and has neither marks nor `Marking` starts in doubt too.
+A state that has had a session, and has neither marks nor `Marking`, starts in doubt too.
 
 With a resume token, the station's `Grant.past` covers everything that was given, and replaces the doubt. It also
 replaces the marks of unacknowledged messages at another station, which may know a resent message under another id.
@@ -66,6 +66,8 @@ class Redelivery:
         """The place of the last SUB, if it was given for the first time."""
         self.doubt = stored.doubt or stored.boot == UNKNOWN_BOOT or stored.boot not in ("", boot)
         self._is_marking = image.is_marking
+        # Release 0.1.0 saves no marks. After an upgrade, a message that it had delivered and not acknowledged would
+        # come again without the flag `redelivered`.
         if boot and image.last_epoch and not (image.is_marking or self._has_saved_marks):
             self.doubt = True
         self._has_orphans = False
@@ -79,7 +81,8 @@ class Redelivery:
     def check(self, delivery: Delivered | Notice) -> bool:
         """Record that `delivery` is being given. Return whether it may have been given before."""
         if type(delivery) is not Delivered:
-            ends_all = type(delivery) is SubscriptionEnded and not delivery.topic  # its repeats look like new ones
+            # A later session can repeat the end of all subscriptions, which has no id to tell it from a new end.
+            ends_all = type(delivery) is SubscriptionEnded and not delivery.topic
             return ends_all or delivery.token <= self._old_notices
         if delivery.retained:  # outside the order of its origin; it is new if its SUB is
             return delivery.place != self._fresh_sub
@@ -103,6 +106,8 @@ class Redelivery:
         self._entries = self._bytes = self._idle_pongs = 0
         self._backlog = BacklogMark(self._session)
         self._inherited = self._unacknowledged(self._inherited)
+        # The old incarnation's recent messages are still in the log, so their positions do not tell them from new ones.
+        # The application may have handled any of them before it lost its state.
         self.doubt |= joined
         if not self._is_marking:
             self._is_marking = True

@@ -93,6 +93,8 @@ class TokenTracker:
 
     def token(self) -> ResumeToken | None:
         """Return the token for a HELLO, or None if there is no valid one."""
+        # The session starts after `given`. If it started after `acked`, a process that has read a message and not yet
+        # acknowledged it would get that message again after every reconnect.
         return ResumeToken(self._acked, raised(self._given, self._acked), self._past) if self.is_valid else None
 
     # ---- frames ----
@@ -133,6 +135,9 @@ class TokenTracker:
 
     def extend_past(self, vector: Vector) -> None:
         """Add the entries that precede a live message or a notice."""
+        # Bob sends a durable message to Carol, and then a live one to this host. The host fails over, and writes to
+        # Carol in response. Unless `past` covers Bob's durable message, the new station may not have it yet, and Carol
+        # gets the effect before its cause.
         if vector:
             self._past = raised(self._past, vector)
 
@@ -142,6 +147,8 @@ class TokenTracker:
         """Move a valid token past the acknowledged entries."""
         marks = self._marks
         vector = None
+        # Delivery is not enough. Stations delete what `acked` covers, so a message would be lost if the process crashed
+        # while the application was still handling it.
         while marks and ((first := marks[0].entry) is None or first.settled):
             vector = marks.popleft().vector
         if vector is not None:
@@ -178,6 +185,9 @@ class TokenTracker:
     def take_unsaved(self) -> Token | None:
         """Return the fact to save in this tick, or None if nothing has changed."""
         saved = self._saved
+        # `past` is saved too. The application reads a question, queues its reply, and crashes before it acknowledges.
+        # Without the saved vector, the next run could attach at a station that lacks the question, and other hosts
+        # would get the reply first.
         current = (self._acked, self._past, self.acked_sub) if self.is_valid else ((), (), 0)
         if current == (saved.acked, saved.past, saved.acked_sub):
             return None

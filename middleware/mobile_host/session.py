@@ -293,6 +293,8 @@ class Session:
                 if frame.stable and self.inbox.repeats.forget(stable := Stable(frame.stable)):
                     self._effects.save_lazily(stable)
                 self._raise_seen(passed)
+                # If the last MSG of a burst is lost, no later frame has a `prev` that shows the gap. Its messages would
+                # wait until the station had something else to send.
                 if sent > self.inbox.position or pages > self.inbox.pages.received:
                     return "frame lost"
                 self.inbox.pages.repeat_report()
@@ -326,6 +328,8 @@ class Session:
     def receive_messages(self, frame: Msg) -> str | None:
         """Buffer the entries of a MSG frame. Return why the session is over, or None."""
         inbox = self.inbox
+        # If the frame with position 1 was lost and this one with position 2 were accepted, the cursor would pass
+        # position 1, and no later session would replay that message.
         if frame.prev != inbox.position or inbox.pages.is_awaited:
             return "frame lost"
         inbox.resume.begin_frame(frame.skipped)
@@ -394,6 +398,8 @@ class Session:
 
     def _receive_live(self, frame: LiveMsg) -> str | None:
         """Buffer a live message behind all earlier ones. Return why the session is over, or None."""
+        # If the MSG before this frame was lost, the live message would be delivered now, and the durable message that
+        # precedes it only in the next session.
         if frame.last != self.inbox.position:
             return "frame lost"
         self.inbox.resume.extend_past(frame.past)
@@ -421,6 +427,8 @@ class Session:
 
     def _own_message_received(self, item: Item) -> None:
         """Handle the host's own message in its stream: it and all earlier ones are stored, even without a UACK."""
+        # If the UACK is lost, the application has received a message that is still in its outbox. The agent would send
+        # it again, or report it as `unknown` after a loss of state.
         self._accepted(item.number, (item.slot, item.n))
         if item.kind in (Kind.REFUSED, Kind.NOSUB):
             self.outcomes.fail(_refusal(item.number, (item.slot, item.n), item.body.decode(errors="replace")))
@@ -516,6 +524,9 @@ class Session:
                 entry.timestamp = self._timestamps.next(self.now)
                 stamped.append((number, entry.timestamp))
         if stamped:
+            # A retained message is sent, its UACK is lost, and the process crashes. The next run resends it at another
+            # station. If that copy had a new timestamp, subscribers of the two stations would see different stamps, and
+            # it could replace a newer retained message.
             self._effects.save(Stamped(tuple(stamped)))
 
     def send_live(self, payload: bytes, to: str | None, kind: Kind, deadline: float, room: bool, since: int) -> Receipt:
@@ -649,6 +660,8 @@ class Session:
             seen = tuple(inbox.seen_changes.items())
             if cursor != self._saved_cursor or seen or inbox.covered_late:
                 self._saved_cursor = cursor
+                # `seen` is saved with the cursor. If a crash could undo it, the host would answer a second ASK with
+                # less than it has reported in its first SEEN.
                 self._effects.save(Acked(inbox.last_epoch, cursor, tuple(inbox.covered_late), seen))
                 inbox.covered_late = []
                 inbox.seen_changes = {}
@@ -670,6 +683,8 @@ class Session:
         for number in numbers:
             entry = self.outbox.entries[number]
             lifetime = self.outbox.lifetimes.get(number)
+            # The frame carries the rest of the lifetime. With the whole `ttl`, each resend would start the lifetime
+            # again.
             times = () if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
             if times and not self._has_lifetimes:
                 self._refusals[number] = Receipt(number, "refused", reason=NO_LIFETIMES)

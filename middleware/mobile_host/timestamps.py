@@ -30,6 +30,9 @@ class Timestamps:
 
     def follow(self, clock: int) -> None:
         """Make later timestamps exceed the station's hybrid clock, and so those of all messages received."""
+        # A host receives a retained message from a station whose clock is ahead, and publishes a new value in response.
+        # With a timestamp from its own station's wall clock, the response would count as older, and would not replace
+        # that message.
         self._latest = max(self._latest, clock + self._offset)
 
     def next(self, now: int) -> int:

@@ -3,6 +3,8 @@
  *
  * The driver calls `setClocks` before every input, and `flush` after one or more. It makes the changes that `flush`
  * returns durable before it performs the effects, or passes on anything that `take` has returned.
+ *
+ * The Python core in middleware/mobile_host follows the same rules. Its comments explain what goes wrong without each.
  */
 
 import { AgentEnded, type EndReason } from "../errors.js";

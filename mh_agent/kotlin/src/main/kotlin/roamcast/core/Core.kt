@@ -40,6 +40,7 @@ internal class Enrolment(val stations: List<Station>, val last: Int, val publicK
  * returns durable before it performs the effects, or passes on anything that [take] has returned.
  *
  * This package is a port of mh_agent/typescript/src/core. tests/simulation/ports checks that both behave alike.
+ * The Python core in middleware/mobile_host follows the same rules. Its comments explain what goes wrong without each.
  */
 internal class Core(val context: Context, private val enrolment: Enrolment) {
     data class End(val reason: EndReason, val text: String)
