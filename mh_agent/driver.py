@@ -78,7 +78,8 @@ class Driver:
     """The core, the state, the lock and the thread of one agent. It does nothing until `start`.
 
     Args:
-        problem: returns a problem of the application's making, for the status. It is called after every tick.
+        problem: returns a problem for the status that the application has caused, such as missing acknowledgements.
+            It is called after every tick.
     """
 
     def __init__(
@@ -103,6 +104,7 @@ class Driver:
         self._deferred = deferred
         self._problem = problem
         self._syncs_unlocked = isinstance(state, Path)
+        """Whether the thread may sync without the lock, which only a state file allows."""
         self.receipts = Receipts()
         self._mutex = threading.RLock()
         self.changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
@@ -112,11 +114,13 @@ class Driver:
         self._boot = clock.boot_id() or ""
         self.closed = False
         self._woken = False
+        """Whether the thread has been woken and has not run yet, so that another wake-up is not needed."""
         self._ticking = False
         self._running = True
         self.failure: Exception | None = None
         self._pending = PendingEffects()
         self._sleep_until = NEVER
+        """The end of the thread's current wait, in monotonic microseconds."""
         self._repair_at = NEVER
         self._callback: StatusCallback | None = None
         self._receipt_callbacks: ReceiptCallbacks | None = None
@@ -646,7 +650,7 @@ def _were_ahead(frames: list[DownFrame], highest: int) -> bool:
 
 
 def _boot_of(state: Path | StateStore | None) -> str:
-    """Return a name that changes whenever a write to `state` may have been lost, because it was not synced."""
+    """Return the `boot` for the core: a text that changes whenever unsynced writes to `state` may have been lost."""
     if isinstance(state, Path):
         return clock.boot_id() or UNKNOWN_BOOT
     return UNKNOWN_BOOT if hasattr(state, "sync") else "every write is durable"

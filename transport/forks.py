@@ -15,7 +15,7 @@ _registered: set[CloseOnFork] = set()
 
 
 class CloseOnFork:
-    """The registration of one open descriptor, until `cancel`."""
+    """Keeps one open descriptor from every child that is forked until `cancel`, as O_CLOEXEC does for `exec`."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor

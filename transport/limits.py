@@ -87,6 +87,7 @@ SPOOL_ENTRIES_MAX = 131_072
 
 SPOOL_PARTS_MAX = 65_536
 EXT_ENTRIES_MAX = 16
+"""Extensions of one custody record, each a key with an opaque value."""
 EXT_KEY_BYTES_MAX = 32
 EXT_VALUE_BYTES_MAX = 1 << 20
 
@@ -94,7 +95,9 @@ PLACE_MAX = (1 << 62) - 1
 """Positions and offsets that a successor station subtracts from each other. The difference fits in 64 bits."""
 
 REPLACED_MAX = 16
+"""Replaced incarnations that a snapshot lists for one host."""
 TAKEN_MAX = 16
+"""Ranges in `HostEntry.collected`, for one host of a snapshot."""
 SNAPSHOT_HOSTS_MAX = 4_096
 HOST_STATE_BYTES_MAX = 1 << 21
 """The encoded replicated state of one host in a snapshot."""
@@ -111,6 +114,7 @@ MAIL_RECORDS_MAX = 65_536
 MAIL_ACKS_MAX = 4_096
 
 LAN_KEY_BYTES_MAX = 200
+"""The key of a configuration entry. The limits named LAN apply to the LAN update layer, which replicates those."""
 LAN_VALUE_BYTES_MAX = 16 << 10
 LAN_ENTRIES_MAX = 1_000
 LAN_KEYS_MAX = 65_536

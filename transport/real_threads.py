@@ -8,7 +8,10 @@ from roamcast.middleware.errors import LocalProtocolError
 
 
 def check_real_threads(user: str) -> None:
-    """Raise LocalProtocolError if threads are greenlets. That of `user` would block all others while it polls."""
+    """Raise LocalProtocolError if threads are greenlets, because a thread that polls would then block all others.
+
+    `user` names the part that needs threads, such as "the agent", for the error message.
+    """
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     if gevent is not None and gevent.is_module_patched("threading"):
         library, remedy = "gevent", "call monkey.patch_all(thread=False)"

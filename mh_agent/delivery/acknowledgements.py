@@ -145,7 +145,7 @@ class Acknowledgements:
             self._mark_finished(deque([entry]), entry.delivery)
 
     def overtake_all(self) -> None:
-        """Let `advance` pass every event, because the agent itself has finished later ones."""
+        """Make `advance` park all unfinished events, because the agent has skipped expired ones behind them."""
         if self._tokens:
             self._newest_finished = max(self._newest_finished, self._tokens[-1])
 

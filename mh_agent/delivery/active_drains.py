@@ -1,7 +1,8 @@
-"""Let simultaneous drains take turns, so that none passes an event on while an earlier one is in another's handler.
+"""Track the progress of drains, and let simultaneous ones take turns so that their events keep their order.
 
-Python does not tell an iterator that its loop was left, so a drain that has passed an event on may never ask again. It
-keeps the others waiting until that event is finished, its reader has ended, or it has evidently been left.
+While one drain's loop handles an event, no other drain yields one. Python does not tell an iterator that its loop was
+left, so that drain may never ask for another event. The others therefore wait only until its event is acknowledged, its
+reader has ended, or its loop has evidently been left.
 """
 
 from __future__ import annotations
@@ -43,20 +44,23 @@ class DrainProgress:
     epoch: int | None = None
     """The latest session that a `drain` has seen."""
     has_passed_older: Callable[[], bool] = lambda: True
-    """Tests whether the events delivered before that are acknowledged. With a resume token, `backlog` omits them."""
+    """Tests whether the events from sessions before `epoch` are acknowledged. A session with a resume token does not
+    replay those, so `backlog` does not cover them."""
     is_handled: Callable[[], bool] | None = None
     """In a `catch_up`, tests whether the readers have finished what they held when the backlog was acknowledged."""
     confirmation: BacklogMark | None = None
     """Set in the third stage."""
     is_complete: bool = False
     suspends_after: int | None = None
-    """It suspends the agent at its end if this is still the count of the calls of `resume` and `suspend`."""
+    """The number of the application's calls of `resume` and `suspend` when the drain attached. It suspends the agent at
+    its end only if there has been no further call. None if it does not suspend."""
     reader: Reader | None = None
     caller: Reader | None = None
     """The thread's job or the task that runs its loop. Several of those can share a reader's block."""
     event: Event | None = None
-    """The event that it has passed on, until its next step."""
+    """The event that it has yielded, until its next step."""
     dropped_at: float = math.inf
+    """The time, by `time.monotonic`, at which the application dropped the iterator."""
     _loops: set[int] = field(default_factory=set)
     _loop_left_at: float = -math.inf
 

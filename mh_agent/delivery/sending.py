@@ -154,7 +154,10 @@ class Sender:
         return receipts
 
     def flush_condition(self) -> Callable[[], bool]:
-        """Return a test for whether the messages queued so far have left. It counts, because numbers can change."""
+        """Return a test for whether the messages queued so far have left the outbox.
+
+        The test compares counts, because a new incarnation changes the sequence numbers.
+        """
         with self._driver.lock:
             submitted = self._submitted
         return lambda: len(self._driver.core.session.outbox) <= self._submitted - submitted

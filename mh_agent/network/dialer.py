@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 HEAD_START_S: Final = 1.0
 DIRECT: Final = "direct"
-"""The name of the transport TCP. Each other transport is named by its relay's URL."""
+"""The name of direct TCP. Every other transport is named by its relay's URL."""
 REFUSALS: Final = (HOST_KEY_REFUSED, NOT_NOW)
 """The station's own answers, which do not depend on the transport."""
 
@@ -79,7 +79,7 @@ class Race:
         self.descriptors: Descriptors | None = None
         self.failure: str | None = None
         self.transport: str | None = None
-        """The winner."""
+        """The transport whose handshake succeeded first; None until then."""
         self._untried = list(transports)
         self._start = start
         self._on_won = on_won

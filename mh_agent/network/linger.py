@@ -1,4 +1,8 @@
-"""Decide how long `close` waits for queued messages when the caller gives no timeout."""
+"""Decide how long `close` waits for queued messages when the caller gives no timeout.
+
+As with the socket option SO_LINGER, that wait is called *lingering*. It lasts while the link makes progress, and ends
+early if no station can be reached.
+"""
 
 from __future__ import annotations
 
@@ -11,24 +15,30 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.sockets.monitor import NO_HANDSHAKE
 
 TOTAL: Final = 30 * SECOND
+"""The longest wait."""
 CONTACT: Final = 9 * SECOND
-"""Skipping a dead station, a name lookup and a TCP handshake, at a round trip of 3 s."""
+"""The time until some address must have accepted a connection. It allows for skipping a dead station, a name lookup
+and a TCP handshake, at a round trip of 3 s."""
 ATTACH: Final = 24 * SECOND
-"""Five more round trips, for the handshake and HELLO."""
+"""The time to attach if an address has accepted. It adds five round trips, for the handshake and HELLO."""
 ANSWER: Final = 3 * SECOND
+"""The time for the next confirmation, beyond the time to attach and to transmit the oldest message."""
 SLOWEST_BYTES_PER_SECOND: Final = 1_000
 _ATTACHING: Final = (Phase.ATTACHING, Phase.PAUSED)
 
 
 class Linger:
-    """An observer of the link that distinguishes a slow one from a dead one. Times are in microseconds."""
+    """The deadline of `close`, which follows the progress of the link. Times are monotonic microseconds."""
 
     def __init__(self, core: AgentCore) -> None:
         self._core = core
         self._attaching_since: int | None = None
         self._contacted = False
+        """Whether an address has accepted a connection since the agent began to attach."""
         self._attach_time = 0
+        """The time that the last attaching took, as a measure of the link's delay."""
         self._oldest = 0
+        """The lowest unconfirmed sequence number. It last changed, or the session began, at `_progress_at`."""
         self._progress_at = 0
 
     def connection_changed(self, event: ConnectionEvent) -> None:

@@ -34,7 +34,8 @@ BATCH_EVENTS: Final = 256
 BATCH_AGE: Final = SECOND
 LIVE_MAX: Final = 4_096
 """Limit on remembered live messages, and on those waiting for an earlier acknowledgement. Others are not recorded."""
-_log = logging.getLogger("roamcast.transport.witness")  # released name
+# Release 0.1.0 called the journal a "witness". Applications configure its logger by that name.
+_log = logging.getLogger("roamcast.transport.witness")
 
 
 def _wall() -> int:

@@ -130,13 +130,14 @@ class StateLog:
         The event's body should not stay on disk, and release 0.1.0 cannot read the records of parked events.
         """
         self._has_headers = False
-        """Whether the log may have a message with headers. That release cannot read it, even once it is sent."""
+        """Whether the log may have a message with headers. Release 0.1.0 cannot read it, even once it is sent."""
         self._has_marks = False
         """Whether the log has a `Given` fact. That release cannot read those either."""
         self.boot_is_unsynced = False
         """Whether a session's first marks were written, which must be synced before the application sees an event."""
         self.has_new_marks = False
-        """Whether the last record before any `error` marks messages as given. After one, those wait for `repair`."""
+        """Whether the last record that was attempted marks further messages as given. If its write has failed, they
+        must not reach the application before `repair` has succeeded."""
         self._current = AgentImage()
         """The state with every saved fact applied, including those that the store failed to take."""
         self.error: Exception | None = None
@@ -210,7 +211,7 @@ class StateLog:
                 self.is_low_on_space |= not self._file.reserve()
 
     def has_room(self, size: int) -> bool:
-        """Return whether new messages of `size` bytes leave the reserve alone. Ask this while `is_low_on_space`."""
+        """Return whether `size` bytes of new messages fit beside a full reserve. Ask this while `is_low_on_space`."""
         if self._file is not None and not self._file.reserve(size):
             self._try_compact()
             if not self._file.reserve(size):

@@ -35,7 +35,7 @@ from roamcast.middleware.model.settings import MS, SECOND
 EPOCH_LEAP_MAX = 1 << 32
 """A STALE answer that exceeds the host's epoch by more than this is invalid."""
 HEAD_START = 250 * MS
-"""With twice the duration of the last handshake, the time for a redial before the next station is dialled too."""
+"""A redial gets this time, plus twice the duration of the last handshake, before the next station is dialled too."""
 
 
 class Phase(Enum):
@@ -49,7 +49,7 @@ class Phase(Enum):
 
 
 class Attachment:
-    """The current connection and attempt. The owner sets `phase` to OFF or ENDED."""
+    """The current connection and attempt. The core sets `phase` to OFF or ENDED. Times are monotonic microseconds."""
 
     def __init__(
         self,
@@ -65,6 +65,7 @@ class Attachment:
     ) -> None:
         self.phase = Phase.OFF
         self.epoch = image.epoch
+        """The number of the latest attempt. It never decreases, even across restarts and incarnations."""
         self.last = image.last
         """The slot of the last session's station."""
         self.station = 0
@@ -89,8 +90,10 @@ class Attachment:
         self._stale_answers = 0
         """The STALE answers to the current attempt."""
         self._attempt_by = NEVER
+        """The time at which the current attempt fails, unless the station has sent WAIT."""
         self._timeout_started = 0
         self._resume_at = NEVER
+        """The end of the current pause."""
         self.back_off_until = 0
         """The end of the back-off after another process has replaced this one's session."""
 

@@ -114,11 +114,12 @@ class AgentCore:
         self._key = key
         self._settings = settings
         self._answers_later_runs = bool(boot)
+        """Whether the driver looks up the receipts of earlier runs, so that outcomes must be saved promptly."""
         self._now = 0
         self._end: Ended | None = None
         self._leaving = False
         self._slept_in_epoch = 0
-        """The last attempt during which the process was frozen."""
+        """The epoch of the last attempt during which the process was frozen."""
         self._opened = opened
         self.unsaved = False
         """Set by the driver from a failed Save until it has rewritten the state."""

@@ -121,6 +121,7 @@ class ConnectionEvent:
 
 
 # ---- deliveries ----
+# A delivery's `token` is its serial number in this process. It has nothing to do with the resume token.
 # Parked events are stored in the field order of these classes: only append fields.
 
 

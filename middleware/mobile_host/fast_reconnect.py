@@ -1,7 +1,8 @@
-"""Find a working connection quickly, because a drain has begun and a push allows only a few seconds.
+"""Replace a dead connection within seconds, when the application starts a drain.
 
-Silence cannot tell a dead link from a slow one, so nothing is given up on suspicion. The agent dials a *spare*
-connection beside the silent one. A handshake needs more round trips than an answer, so the spare takes over if it is
+A push notification gives an app about 8 s, and the usual timeouts take 10 s or more. Shorter ones would not do, because
+silence cannot tell a dead link from a slow one. The agent therefore keeps the silent connection, and dials a *spare*
+connection beside it. A handshake needs more round trips than an answer, so the spare takes over only if it is
 established first. Handshakes that are already running continue, and the first one to complete is used.
 """
 
@@ -21,11 +22,11 @@ SILENCE = 4 * SECOND
 SILENCE_AFTER_WAIT = 6 * SECOND
 """A station that cannot answer repeats WAIT every 5 s."""
 SILENCE_AFTER_SPARE = 10 * SECOND
-"""Applies to a spare's session until its first PONG, so that a mistake cannot restart a transfer again and again."""
+"""The time that replaces SILENCE in a session that a spare has opened, until its first PONG."""
 TRANSFER_GAPS = 4
-"""Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart."""
+"""During a transfer, the silence may last longer by this many of the measured gaps between fragments."""
 QUEUEING_MAX = 6 * SECOND
-"""The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link."""
+"""The silence may also last longer by the time that the PING has spent behind other frames, up to this limit."""
 DIAL_INTERVAL = 3 * SECOND
 """The time from a spare, or from any handshake that is still running, to the next spare."""
 
@@ -42,7 +43,7 @@ class FastReconnect:
         """The index of the next spare's station."""
         self._has_spares = False
         self.spare_epoch = -1
-        """The attempt with which a spare last replaced a session."""
+        """The epoch of the last attempt in which a spare replaced a session; -1 if there was none."""
 
     def begin(self) -> None:
         """Start the period, or prolong the one that is running."""

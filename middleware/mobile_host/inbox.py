@@ -99,6 +99,7 @@ class Entry:
         self.slot = slot
         self.n = n
         self.size = size
+        """The bytes that it counts towards the next ACK."""
         self.number = 0
         """For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number."""
         self.fingerprint: Fingerprint | None = None
@@ -106,12 +107,16 @@ class Entry:
         self.presence: PresenceValue | None = None
         """Set for delivered presence."""
         self.last_epoch = 0
-        """The session in which it was last received."""
+        """The epoch of the session in which it was last received."""
         self.position = 0
-        """Its position in that session."""
+        """Its position in the stream of session `last_epoch`. A replay assigns a new one, so positions from different
+        sessions must not be compared."""
         self.token = 0
+        """Its number among this process's deliveries, which `ack` takes; 0 until it is delivered. This is not the
+        resume token."""
         self.acked = False
         self.late = False
+        """Whether its acknowledgement is saved by its id, because the cursor does not cover it."""
         self.retained = retained
         self.unrepeatable = retained
         """Whether it can never be replayed under its id, so that a late acknowledgement is not needed."""
@@ -138,13 +143,12 @@ class _BufferedLive(NamedTuple):
     """A live message that waits for its turn."""
 
     after_entries: int
-    """It is next once this many entries have left the buffer ..."""
+    """Its turn comes once `Inbox._dequeued` has reached this, and `after_notices` notices have been delivered."""
     after_notices: int
-    """... and this many notices have been delivered."""
     deadline: int
-    """By the host's clock."""
+    """Its deadline in monotonic microseconds."""
     station_deadline: int
-    """By the station's clock."""
+    """Its deadline by the station's clock, in microseconds."""
     message: LiveDelivered
 
 
@@ -156,6 +160,7 @@ class Inbox:
         self.position = image.cursor
         """The last position received."""
         self.frozen = False
+        """Set from a HELLO until the next WELCOME. The cursor does not move meanwhile."""
         self.facts: list[Fact] = []
         self.covered_late: list[MessageId] = []
         """Late acknowledgements that the next Acked fact removes."""
@@ -192,9 +197,11 @@ class Inbox:
         self._subscribed: dict[str, MessageId] = {}
         """Topic -> the id of this host's last delivered SUB."""
         self._late: dict[MessageId, Entry] = {}
+        """The late acknowledgements, oldest first. There are at most `late_max`."""
         self._remembered: dict[int, deque[Entry]] = {}
         """Origin -> entries from earlier sessions that have not been replayed yet, ascending."""
         self._token = 0
+        """The token of the last delivery."""
         self._skipped_after = 0
         """The token of the delivery before the last expired message."""
         self._token_at_open = 0
@@ -280,7 +287,8 @@ class Inbox:
     def _outlives_session(self, entry: Entry) -> bool:
         """Return whether an entry at the head of the buffer is a retained message that no replay brings again.
 
-        Its SUB has been delivered. With a token that is not replayed, and a wildcard's transfer only continues.
+        Its SUB has been delivered already. A session with a resume token does not replay that SUB, and the transfer of
+        a wildcard's retained messages continues after the last one received.
         """
         return entry.retained and (self.resume.is_valid or entry.transfer is not None)
 
@@ -415,7 +423,7 @@ class Inbox:
         retained_entry.last_epoch = self.last_epoch
 
     def await_pages(self) -> None:
-        """Expect the retained messages of the wildcard SUB that was added last. They count if it will be delivered."""
+        """Expect the retained messages of the wildcard SUB that was added last. Discard them if it is only replayed."""
         sub = self._queue[-1]
         self.pages.is_awaited = True
         if not sub.passed:

@@ -24,7 +24,9 @@ class Instant(NamedTuple):
     boot: str = ""
     """The boot of the operating system; empty if it is unknown."""
     now: int = 0
+    """The monotonic clock, which is comparable only within one boot."""
     wall: int = 0
+    """The wall clock, since the Unix epoch."""
 
 
 NO_INSTANT: Final = Instant()
@@ -57,7 +59,7 @@ class StationClock:
 
     def __init__(self) -> None:
         self.is_in_doubt = False
-        """Set while the station's clock may have been set back. The next reading settles that."""
+        """Set while the station's clock may have been set back, so that the estimate is ahead. A reading clears it."""
         self._offset: int | None = None
         """The station's clock minus the monotonic one."""
         self._read_at = 0

@@ -47,7 +47,7 @@ class LiveUplink:
             self._waiting_since = now
 
     def ponged(self, now: int, shortest_round_trip: int) -> None:
-        """End the measurement. If it shows a queue, start `barrier`."""
+        """End the measurement. If it shows a queue, start the `barrier`."""
         just_drained = self.barrier.ponged()
         if not just_drained and self.congested(now, shortest_round_trip):
             self.barrier.start(ping_outstanding=False)

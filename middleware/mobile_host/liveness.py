@@ -6,17 +6,17 @@ plus the measured delay of the link.
 
 A *lone exchange*, a few messages after a quiet `active_period`, causes no PING, which would keep a phone's radio awake.
 DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. Only a PONG
-carries the station's clock and the safe marks, so a PING still leaves once per `active_period`. Both rules apply only
-while the timers have their defaults.
+carries the station's clock and says which messages all stations have, so a PING still leaves once per `active_period`.
+Both rules apply only while the timers have their defaults.
 
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
 at the slowest rate: an occasional message must not hide a dead uplink. No timeout runs for `wait_grace` after a WAIT.
 
 A host with a resume token can continue at another station, so it gives up on a silent one sooner, unless the
-application has set the timers. It keeps pinging for `active_period` after traffic, except between reports (`rhythm`),
-and pings early when DATA is unanswered. A station that answers that PING has the whole `answer_timeout` for the DATA,
-because it may be waiting for a second copy.
+application has set the timers. It keeps pinging for `active_period` after traffic, except between periodic messages
+(`periodic_sends`), and pings early when DATA is unanswered. A station that answers that PING has the whole
+`answer_timeout` for the DATA, because it may be waiting for another station to store a second copy.
 
 All times are monotonic microseconds.
 """
@@ -142,20 +142,24 @@ class Liveness:
         """The arrival time of the last frame."""
         self.has_token = False
         self._active = False
+        """Whether pings follow the short interval for traffic, rather than the idle one."""
         self._traffic_at = 0
+        """The time of the last traffic, apart from lone exchanges."""
         self._exchange_at = -NEVER
         """The start of the last lone exchange."""
         self._expects_until = 0
+        """The end of the time that the application has named with `expect_messages`."""
         self._periodic_sends = PeriodicSends(settings.active_period)
         is_asked_for = settings.active_period > 0 and not isinstance(settings.active_period, Default)
         self._may_skip_pings = isinstance(settings.ping_active, Default) and not is_asked_for
+        """Whether the timers have their defaults, so that confirmations and lone exchanges can save pings."""
         self._ping_timeout: int | None = None
         """The timeout of the outstanding PING; None for the usual one."""
         self._ping_sent = 0
         self.asked_at = 0
-        """The time of the first PING after the last PONG. A freeze can add another."""
+        """The time of the oldest unanswered PING, or of the last one. A second is outstanding only after a freeze."""
         self.restarted_at = 0
-        """The end of the last freeze."""
+        """The end of the last freeze, a time in which the process was not running, as while the device slept."""
         self._transferring = False
         """A fragment has passed since the last PONG."""
         self._is_new = False
@@ -163,6 +167,7 @@ class Liveness:
         self._new_session_failed = False
         """A session has timed out before its first PONG, and there has been no PONG since."""
         self._ponged_since_progress = False
+        """Whether a PONG has shown that the station is alive since the DATA timeout was last restarted."""
         self._backoff = 0
         """Added to the timeouts after one has interrupted a transfer, which would otherwise restart for ever."""
         self._uplink_since = NEVER
@@ -257,7 +262,7 @@ class Liveness:
         self.ping_at = min(self.ping_at, now + self._ping_active)
 
     def progress(self, now: int, outstanding: bool) -> None:
-        """Restart the DATA timeout, or stop it if nothing is `outstanding`. Either stands in for a PING."""
+        """Restart the DATA timeout, or stop it if nothing is `outstanding`. That can postpone the next PING."""
         self._data_since = self._uplink_since = now if outstanding else NEVER
         self._ponged_since_progress = False
         needs_pong = self._is_new or self._transferring or self._backoff or self.awaits_pong
@@ -265,7 +270,7 @@ class Liveness:
             self.ping_at = self._postponed(now + self._ping_active)
 
     def _postponed(self, until: int) -> int:
-        """Return the time of the next PING if it may wait `until` then. One still leaves per `active_period`."""
+        """Return the time of the next PING, postponed to `until`, but to at most `active_period` after the last one."""
         latest = self._ping_sent + min(self._settings.active_period, self.idle_ping.interval)
         return max(self.ping_at, min(until, latest))
 
@@ -301,7 +306,12 @@ class Liveness:
         self._leave_since = now
 
     def pinged(self, now: int, active: bool, timeout: int | None = None) -> None:
-        """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
+        """Start the PING timeout.
+
+        Args:
+            active: whether anything is unacknowledged, so that the next PING follows soon.
+            timeout: the time for the answer, in place of `answer_timeout`.
+        """
         if not self.awaits_pong:
             self.asked_at = now
         self._ping_since = self._ping_sent = now
@@ -328,7 +338,11 @@ class Liveness:
         self.idle_ping.answered(now)
 
     def timed_out(self) -> None:
-        """Record that a timeout has ended the session. With a token, one new session that fails blames the station."""
+        """Record that a timeout has ended the session, and lengthen later timeouts if the link seems to be slow.
+
+        A session that fails before its first PONG suggests a slow link. A host with a resume token suspects the station
+        the first time, so that it can still leave the next dead station quickly.
+        """
         blames_link = self._is_new and (self._new_session_failed or not self.has_token)
         self._new_session_failed |= self._is_new
         # On a congested link of 10 kbit/s, TCP's retransmissions can pause for longer than the timeout. Each new

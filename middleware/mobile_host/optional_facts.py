@@ -70,7 +70,7 @@ class LastChange:
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """The application has acknowledged these messages; see repeats.py."""
+    """The application has acknowledged these messages, which may exist at only one station; see repeats.py."""
 
     messages: tuple[tuple[str, int, int, int, int, int], ...]
     """The fingerprint and the id of each."""
@@ -92,7 +92,10 @@ class Present:
 
 @dataclass(frozen=True, slots=True)
 class Marking:
-    """Every run since this fact has saved which messages it gave; see redelivery.py. Release 0.1.0 saves neither."""
+    """Every run since this fact was saved has recorded its deliveries in `Given` facts; see redelivery.py.
+
+    Release 0.1.0 saves neither fact, so a state without both may hide deliveries.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,8 @@
-"""The recognition of *reports*: messages that a host sends at a fixed interval, and that nobody answers.
+"""Recognise a host that only sends at a fixed interval, such as a tracker that publishes its position every 10 s.
 
-The next report will test the link, so the pings before it can wait. Any other message may be a question, and a host
-that has asked or received something must notice a dead station within seconds. Times are monotonic microseconds.
+The next periodic message will test the link, so the pings before it can wait. Any other message may be a request, and a
+host that has asked for or received something must notice a dead station within seconds. Times are monotonic
+microseconds.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ TOLERANCE = 8
 
 
 class PeriodicSends:
-    """The intervals between a host's messages. No message is a report within `pause` after any other traffic."""
+    """The intervals between a host's messages. None counts as periodic within `pause` after any other traffic."""
 
     def __init__(self, pause: int) -> None:
         self.overdue_at = 0
-        """The time at which the next report is overdue; 0 if none is expected."""
+        """The time at which the next periodic message is overdue; 0 if none is expected."""
         self._pause = pause
         self._sent_at = self._interval = self._paused_until = 0
 

@@ -24,7 +24,7 @@ from roamcast.middleware.mobile_host.state import Station
 from roamcast.middleware.model.settings import MS
 
 REDIRECT_LOOP_AGE = 250 * MS
-"""With a resume token, a MOVE that ends a session of this age is not part of a redirect loop."""
+"""With a resume token, a MOVE counts towards a redirect loop only if it ends a session younger than this."""
 
 
 class Roaming:

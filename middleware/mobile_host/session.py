@@ -125,7 +125,7 @@ class Session:
         self.pongs = 0
         """The number of PONGs in this session."""
         self.backlog_end: int | None = None
-        """The `end` of the session's last PONG."""
+        """The position that covers all that the station had for this host at its last PONG; None if it did not say."""
         self.live_sent = 0
         self.live_dropped = 0
         self.options: LinkOptions | None = None
@@ -138,9 +138,11 @@ class Session:
         """Pending while the station has been asked to pause live messages."""
         self._live_uplink = LiveUplink(0)
         self._live_number = 0
+        """The number of the last live message. They count down from -1, so that they differ from sequence numbers."""
         self._has_lifetimes = False
+        """Whether the session's station supports `ttl`."""
         self._live_delta = 0
-        """The last two are as in the session's WELCOME."""
+        """The group's `live-delta` in microseconds, from the session's WELCOME; 0 if the station does not say."""
         self._reported_delta = 0
         self._name = name
         self._settings = settings
@@ -152,6 +154,7 @@ class Session:
         """The acknowledged entries, and their bytes, that make an ACK due in this session."""
         self._saved_cursor = image.cursor
         self._cursor_dirty = False
+        """Whether `flush` must check if the cursor or `seen` has to be saved."""
         self._sent_data = False
         self._ack_with_data_at = 0
         """The time from which an ACK accompanies a message again."""
@@ -509,7 +512,10 @@ class Session:
             self.outcomes.fail(Receipt(number, "expired"))
 
     def _arrival(self) -> int:
-        """Return `Data.arrival` for a frame that is sent now. The estimate of the clock lacks the way down."""
+        """Return the station's time at which a frame that is sent now should arrive; 0 if that is unknown.
+
+        The estimate of that clock lags by the delay of the downlink, so a whole round trip is added.
+        """
         wall = self.inbox.clock.at(self.now) if self._has_lifetimes else 0
         return wall and wall + self.liveness.delay.shortest_round_trip
 

@@ -212,7 +212,8 @@ class Token:
     acked: Vector
     past: Vector
     acked_sub: int = 0
-    """The sequence number of an acknowledged SUB that `acked` does not cover, because its retained message is not."""
+    """The sequence number of a SUB that is acknowledged while its retained message is not; 0 if there is none. `acked`
+    does not cover that SUB yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,7 +251,10 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class Unfinished:
-    """An acknowledged SUB to a wildcard has retained messages that are not. It replaces the previous such fact."""
+    """The application has acknowledged a SUB to a wildcard, but not all of its retained messages.
+
+    This fact replaces the previous one of its type.
+    """
 
     number: int = 0
     """The sequence number of the SUB; 0 if there is none."""

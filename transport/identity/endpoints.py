@@ -20,6 +20,7 @@ REACHED_WANTED: Final = (
     "bind-stations (options of init and join, and keys of station.toml)"
 )
 FORM_WANTED: Final = f"of the form tcp://ADDRESS:PORT, PORT from 1 to {PORT_MAX}"
+"""A constant named `_WANTED` completes the sentence "It must be ..." in an error message."""
 ZERO: Final = re.compile(r"0(?:x0|0)*(?:\.0(?:x0|0)*){0,3}", re.IGNORECASE)
 """Every spelling of 0.0.0.0 that resolvers accept."""
 

@@ -37,9 +37,10 @@ class AcceptQueue:
                 self._identities[descriptor] = identity_of(descriptor)
 
     def adjust(self, *, is_overloaded: bool) -> None:
-        """Limit the queue to the recent intake if a connection has waited since the last call, or else double it.
+        """Adapt the length of the queue to the rate at which the station accepts connections.
 
-        If the station `is_overloaded` with the connections that it has, the queue holds only one.
+        If a connection has been waiting ever since the last call, the limit falls to the number accepted meanwhile.
+        Otherwise it doubles. If the station `is_overloaded` with the connections that it has, the queue holds only one.
         """
         wanted = self.accepted if self.accepted < self._queued else 2 * self._backlog
         before = self._backlog

@@ -92,7 +92,7 @@ class LinkMonitor(Monitor):
         super().close()
 
     def _keep_from_children(self, descriptor: int | None) -> None:
-        """Name the current TCP connection. A forked child would keep it open after this process has ended."""
+        """Keep this TCP connection from forked children, which would hold it open after this process has ended."""
         if self._close_on_fork is not None:
             self._close_on_fork.cancel()
         self._close_on_fork = None if descriptor is None else CloseOnFork(descriptor)

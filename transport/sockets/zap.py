@@ -31,7 +31,7 @@ KEY_BYTES: Final = 32
 ADDRESS_CHARS_MAX: Final = 64
 ANSWERS_MAX: Final = 512
 REPLY_DELAY_S: Final = 0.0005
-"""libzmq's thread needs a microsecond but may be descheduled. Without this delay, 4 of 5 replies came too early."""
+"""The time for libzmq's thread to read the client's routing id. That takes a microsecond, unless it is descheduled."""
 ID_BYTES: Final = 8
 IN_ORDER_S: Final = 10.0
 

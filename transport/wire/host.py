@@ -36,8 +36,8 @@ from roamcast.transport.wire.schema import (
     octets,
     optional,
     record,
-    text,
     sentence,
+    text,
 )
 
 ITEM_ELEMENTS: Final = 7

@@ -23,8 +23,8 @@ from roamcast.transport.wire.schema import (
     Layout,
     LinkSchema,
     array,
-    text,
     sentence,
+    text,
 )
 
 JOIN_BYTES_MAX: Final = 2_048

@@ -82,6 +82,7 @@ def _plain_body(body: SpoolItem) -> tuple[int, bytes]:
 
 
 AUDIENCES_MAX = 64
+"""The PUB/SUB audiences that one PUBLISH or HEARING frame lists."""
 MARK_MAX = (1 << 48) - 1
 """The largest digest of a cluster layout and its members."""
 

@@ -9,7 +9,7 @@ import type { DrainLoop } from "./receiver.js";
 
 export class ActiveDrains {
   private running = 0;
-  /** `planned` while a drain is the application's latest word on the link, and `due` once one has reached its end. */
+  /** `planned` from the start of a drain, `due` once one has ended, and `none` after `cancelSuspension`. */
   private suspension: "none" | "planned" | "due" = "none";
 
   constructor(

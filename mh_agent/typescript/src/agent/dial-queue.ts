@@ -64,7 +64,7 @@ export class DialQueue {
     else this.timer.set(this.since + this.timeout - performance.now(), () => this.unblock());
   }
 
-  /** Those that have waited for long go too, because the core would end them before they had had their time. */
+  /** Give up the first dial, and any that has waited so long that the core would end it before its own timeout. */
   private unblock(): void {
     this.setDialTimeout(GROWTH * this.timeout);
     const stale = this.dials.filter((dial, at) => at === 0 || performance.now() - dial.started > TIMEOUT_MS);

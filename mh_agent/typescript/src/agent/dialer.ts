@@ -1,4 +1,4 @@
-/** What the connections of one agent share: its key, its platform, and what earlier dials have left. */
+/** What the connections of one agent share: its key, its platform, and the state that outlasts a dial. */
 
 import { DecodeError } from "../errors.js";
 import { CurveClient, type KeyPair } from "../wire/curve.js";

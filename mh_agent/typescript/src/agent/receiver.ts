@@ -15,7 +15,7 @@ interface Taken {
 /** Decides whether a read may take an event now, must wait, or is over. */
 export type ReadCondition = () => "take" | "wait" | "end";
 
-/** A loop that ends by itself. Of all such loops, only one at a time has an event. */
+/** The loop of one drain, which ends by itself. Of all such loops, only one at a time has an event. */
 export interface DrainLoop {
   condition: ReadCondition;
   /** `isAtEnd` is false if the loop was left or has failed. */
@@ -44,7 +44,7 @@ export class Receiver {
   private isInTransit = false;
   /** The drain that has an event. */
   private turn: DrainLoop | null = null;
-  /** Whether a reader is waiting for one of those two. */
+  /** Whether a reader is waiting for the events in transit, or for its turn. */
   private isContended = false;
   /** The number of drains under way. */
   private drains = 0;

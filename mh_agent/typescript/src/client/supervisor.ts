@@ -221,7 +221,7 @@ export class Supervisor {
       this.sendOutbox(intent);
     }
     this.report.changed();
-    // A client that was made only to sign out neither enrols nor attaches, unless its host has to say goodbye.
+    // A client that was made only to sign out neither enrols nor attaches, unless it has to send or leave first.
     if (!identity?.credential) throwIfAborted(signal);
     await setup.options.checkLogin?.();
     if (!isSignedIn) await account.update({ isSignedIn: true });

@@ -18,7 +18,7 @@ import { ATTACH_TIMEOUT, MS, NEVER, SECOND } from "./settings.js";
 
 export type Phase = "off" | "attaching" | "paused" | "open" | "ended";
 
-/** With twice the duration of the last handshake, the time for a redial before the next station is dialled too. */
+/** A redial gets this time, plus twice the duration of the last handshake, before the next station is dialled too. */
 const HEAD_START = 250 * MS;
 /** The pause after another process has attached with this identity is between this and twice as much. */
 const HOLD = 15 * SECOND;

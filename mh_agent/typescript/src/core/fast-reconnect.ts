@@ -1,8 +1,8 @@
 /**
  * Find a working connection quickly, because a drain has begun and a push allows only a few seconds.
  *
- * Silence cannot tell a dead link from a slow one, so nothing is given up on suspicion. The agent dials a *spare*
- * connection beside the silent one. A handshake needs more round trips than an answer, so the spare takes over if it is
+ * Silence cannot tell a dead link from a slow one, so the agent keeps the silent connection, and dials a *spare*
+ * connection beside it. A handshake needs more round trips than an answer, so the spare takes over if it is
  * established first. Handshakes that are already running continue, and the first one to complete is used.
  */
 
@@ -20,18 +20,18 @@ const PING_DELAY = 250 * MS;
 const SILENCE = 4 * SECOND;
 /** A station that cannot answer repeats WAIT every 5 s. */
 const SILENCE_AFTER_WAIT = 6 * SECOND;
-/** Applies to a spare's session until its first PONG, so that a mistake cannot restart a transfer again and again. */
+/** The time that replaces SILENCE in a session that a spare has opened, until its first PONG. */
 const SILENCE_AFTER_SPARE = 10 * SECOND;
-/** Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart. */
+/** During a transfer, the silence may last longer by this many of the measured gaps between fragments. */
 const TRANSFER_GAPS = 4;
-/** The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link. */
+/** The silence may also last longer by the time that the PING has spent behind other frames, up to this limit. */
 const QUEUEING_MAX = 6 * SECOND;
 /** The time from a spare, or from any handshake that is still running, to the next spare. */
 const DIAL_INTERVAL = 3 * SECOND;
 
 /** The timers that all drains of an agent share. */
 export class FastReconnect {
-  /** The attempt with which a spare last replaced a session. */
+  /** The epoch of the last attempt in which a spare replaced a session; -1 if there was none. */
   spareEpoch = -1;
   private since = -NEVER;
   private until = -NEVER;

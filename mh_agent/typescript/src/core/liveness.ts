@@ -35,7 +35,7 @@ class Backoff {
     this.isTransferring = this.isNew = this.hasNewFailed = false;
   }
 
-  /** With a token, one new session that fails blames the station rather than the link. */
+  /** A session that fails before its first PONG suggests a slow link. With a token, only the second one does. */
   timedOut(hasToken: boolean): void {
     const blamesLink = this.isNew && (this.hasNewFailed || !hasToken);
     this.hasNewFailed ||= this.isNew;
@@ -51,7 +51,7 @@ export class Liveness {
   waitUntil = 0;
   /** The arrival of the last frame. */
   receivedAt = 0;
-  /** The first PING after the last PONG. A freeze can add another. */
+  /** The time of the oldest unanswered PING, or of the last one. A second is outstanding only after a freeze. */
   askedAt = 0;
   /** The end of the last freeze. */
   restartedAt = 0;
@@ -97,7 +97,7 @@ export class Liveness {
     this.waitUntil = 0;
   }
 
-  /** Restart the DATA timeout, or stop it if nothing is outstanding. Either stands in for a PING. */
+  /** Restart the DATA timeout, or stop it if nothing is outstanding. That can postpone the next PING. */
   progress(isOutstanding: boolean): void {
     this.since.data = this.uplinkSince = isOutstanding ? this.context.now : NEVER;
     this.hasPongSinceProgress = false;

@@ -33,7 +33,7 @@ export class PingSchedule {
     return this.dueAt;
   }
 
-  /** The time of the next PING while no message is unconfirmed. The next report may come first. */
+  /** The time of the next PING while no message is unconfirmed. A periodic message may replace it. */
   whenConfirmed(lastPingAt: number): number {
     return this.postponed(this.periodicSends.overdueAt, lastPingAt);
   }
@@ -91,7 +91,7 @@ export class PingSchedule {
     this.dueAt = this.context.now + Math.min(this.isActive ? this.activeInterval : NEVER, this.idle.interval);
   }
 
-  /** One PING still leaves per active period, for the clock and marks in its PONG. */
+  /** One PING still leaves per active period, because only a PONG has the station's clock and `safe`. */
   private postponed(until: number, lastPingAt: number): number {
     const latest = lastPingAt + Math.min(ACTIVE_PERIOD, this.idle.interval);
     return Math.max(this.dueAt, Math.min(until, latest));

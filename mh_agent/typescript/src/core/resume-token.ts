@@ -19,7 +19,7 @@ interface Mark {
 
 export class TokenTracker {
   isValid: boolean;
-  /** The number of an acknowledged SUB that `acked` does not cover, because its retained message is not. */
+  /** The number of a SUB that is acknowledged while its retained message is not. `acked` does not cover it yet. */
   ackedSub: number;
   private acked: Vector;
   private given: Vector;

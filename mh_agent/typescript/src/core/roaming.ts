@@ -14,7 +14,7 @@ const BACKOFF = 500 * MS;
 const BACKOFF_MAX = 8 * SECOND;
 /** A session of this age counts as stable. */
 const SETTLED = 5 * SECOND;
-/** With a resume token, a MOVE that ends a session of this age is not part of a redirect loop. */
+/** With a resume token, a MOVE counts towards a redirect loop only if it ends a session younger than this. */
 const REDIRECT_LOOP_AGE = 250 * MS;
 
 export function isSameStation(a: Station, b: Station): boolean {

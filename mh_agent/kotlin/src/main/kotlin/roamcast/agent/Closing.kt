@@ -12,7 +12,7 @@ import kotlin.time.Duration.Companion.seconds
 
 private val USUAL_TIMEOUT = 5.seconds
 
-/** Closes an agent. Each request has a coroutine that no caller can cancel, and the least patient one prevails. */
+/** Closes an agent. Each request has a coroutine that no caller can cancel, and the shortest timeout applies. */
 internal class Closing(private val driver: Driver, private val receiver: Receiver, private val link: LinkDemand) {
     @Volatile
     private var isRequested = false

@@ -18,7 +18,7 @@ internal class Taken(val delivery: Delivery, isRedelivered: Boolean) {
     var expiresAt = NEVER
 }
 
-/** The deliveries between the core and their acknowledgement. Only the core's thread uses this. */
+/** The deliveries that have left the core and are not acknowledged. Only the core's thread uses this. */
 internal class Deliveries(private val core: Core, private val clock: DeviceClock) {
     private val inbox = core.host.inbox
 

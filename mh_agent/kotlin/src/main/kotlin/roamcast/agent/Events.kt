@@ -161,7 +161,7 @@ public class StateLost internal constructor(override val ackHandle: AckHandle) :
 /** Returns the topic that reports the presence of [host], or with `"*"` that of all hosts. */
 public fun presenceTopic(host: String): String = "\$presence/$host"
 
-/** Ties an event to its delivery. */
+/** What an event needs from its delivery: its flag `redelivered`, and the call that acknowledges it. */
 internal class AckHandle(val isRedelivered: Boolean, val acknowledge: suspend () -> Unit)
 
 internal fun eventOf(delivery: Delivery, ackHandle: AckHandle): Event = when (delivery) {

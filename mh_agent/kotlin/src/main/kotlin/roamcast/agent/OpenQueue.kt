@@ -29,7 +29,7 @@ internal class OpenQueue private constructor(private val directory: File) {
     suspend fun open(start: suspend () -> Agent): Agent = mutex.withLock {
         current.get()?.let { previous ->
             withTimeoutOrNull(GRACE) { previous.awaitRelease() }
-            // Only waiting could deadlock, because its user may be queued behind this call with an erasure.
+            // The agent's user may be queued behind this call with an erasure, so just waiting could deadlock.
             if (previous.isUnderWay) previous.close(null)
         }
         start().apply {

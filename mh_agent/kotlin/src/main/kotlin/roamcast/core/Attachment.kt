@@ -7,7 +7,7 @@ import roamcast.wire.VERSION
 
 internal enum class Phase { OFF, ATTACHING, PAUSED, OPEN, ENDED }
 
-/** With twice the duration of the last handshake, the time for a redial before the next station is dialled too. */
+/** A redial gets this time, plus twice the duration of the last handshake, before the next station is dialled too. */
 private const val HEAD_START = 250 * MS
 
 /** The pause after another process has attached with this identity is between this and twice as much. */

@@ -55,7 +55,7 @@ private class Backoff {
         hasNewFailed = false
     }
 
-    /** With a token, one new session that fails blames the station rather than the link. */
+    /** A session that fails before its first PONG suggests a slow link. With a token, only the second one does. */
     fun timedOut(hasToken: Boolean) {
         val blamesLink = isNew && (hasNewFailed || !hasToken)
         if (isNew) hasNewFailed = true
@@ -84,7 +84,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
     /** The arrival of the last frame. */
     var receivedAt = 0L
 
-    /** The first PING after the last PONG. A freeze can add another. */
+    /** The time of the oldest unanswered PING, or of the last one. A second is outstanding only after a freeze. */
     var askedAt = 0L
         private set
 
@@ -131,7 +131,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
         waitUntil = 0
     }
 
-    /** Restarts the DATA timeout, or stops it if nothing is outstanding. Either stands in for a PING. */
+    /** Restarts the DATA timeout, or stops it if nothing is outstanding. That can postpone the next PING. */
     fun progress(isOutstanding: Boolean) {
         for (timeout in arrayOf(data, uplink)) if (isOutstanding) timeout.start() else timeout.stop()
         hasPongSinceProgress = false

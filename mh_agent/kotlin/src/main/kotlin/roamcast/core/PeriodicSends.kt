@@ -6,14 +6,14 @@ import kotlin.math.abs
 private const val TOLERANCE = 8
 
 /**
- * The recognition of reports: messages that a host sends at a fixed interval, and that nobody answers.
+ * Recognises a host that only sends at a fixed interval, such as a tracker that publishes its position every 10 s.
  *
- * The next report will test the link, so the pings before it can wait. Any other message may be a question, and a host
- * that has asked or received something must notice a dead station within seconds. No message is therefore a report
- * within [pause] after any other traffic.
+ * The next periodic message will test the link, so the pings before it can wait. Any other message may be a request,
+ * and a host that has asked for or received something must notice a dead station within seconds.
+ * No message therefore counts as periodic within [pause] after any other traffic.
  */
 internal class PeriodicSends(private val pause: Long) {
-    /** The time at which the next report is overdue; 0 if none is expected. */
+    /** The time at which the next periodic message is overdue; 0 if none is expected. */
     var overdueAt = 0L
         private set
     private var sentAt = 0L

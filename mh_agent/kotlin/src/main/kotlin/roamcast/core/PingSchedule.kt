@@ -19,7 +19,7 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
     private var exchangeAt = -NEVER
     private var expectsUntil = 0L
 
-    /** Returns the time of the next PING while no message is unconfirmed. The next report may come first. */
+    /** Returns the time of the next PING while no message is unconfirmed. A periodic message may replace it. */
     fun whenConfirmed(lastPingAt: Double) = postponed(periodicSends.overdueAt, lastPingAt)
 
     fun open() {
@@ -75,7 +75,7 @@ internal class PingSchedule(private val context: Context, private val hasToken: 
         at = if (isActive) minOf(nextActive, nextIdle) else nextIdle
     }
 
-    /** One PING still leaves per active period, for its PONG's clock and marks. */
+    /** One PING still leaves per active period, because only a PONG has the station's clock and `safe`. */
     private fun postponed(until: Long, lastPingAt: Double): Long {
         val latest = roundUp(lastPingAt + minOf(ACTIVE_PERIOD.toDouble(), idle.interval))
         return maxOf(at, minOf(until, latest))

@@ -17,7 +17,7 @@ internal class TokenTracker(state: State) {
 
     var isValid = false
 
-    /** The number of an acknowledged SUB that [acked] does not cover, because its retained message is not. */
+    /** The number of a SUB that is acknowledged while its retained message is not. [acked] does not cover it yet. */
     var ackedSub = 0L
     private var acked: Vector = emptyList()
     private var given: Vector = emptyList()

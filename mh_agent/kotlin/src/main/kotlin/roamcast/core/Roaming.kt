@@ -10,7 +10,7 @@ private const val DOUBLINGS_MAX = 4
 /** A session of this age counts as stable. */
 private const val SETTLED = 5 * SECOND
 
-/** With a resume token, a MOVE that ends a session of this age is not part of a redirect loop. */
+/** With a resume token, a MOVE counts towards a redirect loop only if it ends a session younger than this. */
 private const val REDIRECT_LOOP_AGE = 250 * MS
 
 /**

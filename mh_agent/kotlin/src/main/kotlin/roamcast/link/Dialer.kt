@@ -6,7 +6,7 @@ import roamcast.wire.KeyPair
 import roamcast.wire.decodeKey
 import java.util.concurrent.Executor
 
-/** What the connections of one agent share: its key, its thread, and what earlier dials have left. */
+/** What the connections of one agent share: its key, its thread, and the CURVE clients of unanswered dials. */
 internal class Dialer(private val keys: KeyPair, val coreThread: Executor, val queuedBytesMax: Long) {
     /** By the station's key, a client whose socket never opened. */
     private val unusedClients = HashMap<String, CurveClient>()
