@@ -95,7 +95,7 @@ class CheckedGroup(Group):
         super().hand(source, target, frame)
 
 
-class Liar:
+class FaultyHost:
     """A host that follows the protocol closely enough to get sessions, and distorts some of its frames."""
 
     name = "eve"
@@ -206,7 +206,7 @@ def run(seed: int, home: Path, steps: int = 300) -> int:
         net = CheckedGroup(stores, failover=rng.random() < 0.7, takeovers_max=50, **EXPIRY, **quotas)
         ann, bob = net.attach(ann=1, bob=min(2, len(stores)))
         bob.subscribe()
-        eve = net.hosts["eve"] = Liar(net, rng, net.enrol("eve").number)
+        eve = net.hosts["eve"] = FaultyHost(net, rng, net.enrol("eve").number)
         if 3 in stores and rng.random() < 0.6:
             _lose_third(net)
         sent = []

@@ -1,4 +1,4 @@
-"""The race between carriers, with scripted connections and a virtual clock, and the options that choose them."""
+"""The race between transports, with scripted connections and a virtual clock, and the options that choose them."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def rig(credential, monkeypatch):
     return rig
 
 
-def test_each_carrier_has_a_head_start_unless_it_fails(rig):
+def test_each_transport_has_a_head_start_unless_it_fails(rig):
     race = rig.connect()
     assert list(rig.started) == [DIRECT] and race.register(None) == 1
     rig.started[DIRECT].failure = "unreachable"
@@ -89,9 +89,9 @@ def test_the_winner_closes_the_others_and_goes_first_until_the_network_changes(r
 )
 def test_a_race_fails_with_all_reasons_or_the_stations_own(rig, failures, reported):
     race = rig.connect()
-    for carrier, failure in zip((DIRECT, ONE, TWO), failures, strict=True):
+    for transport, failure in zip((DIRECT, ONE, TWO), failures, strict=True):
         assert race.failure is None
-        rig.started[carrier].failure = failure
+        rig.started[transport].failure = failure
         race.advance()
     assert race.failure == reported
 

@@ -54,23 +54,23 @@ def test_a_sender_pings_only_in_its_pauses_and_every_30_seconds(token, every, pi
     assert count_pings(settled(token), every) == pings
 
 
-def reporting():
-    """Return a rig that has sent every 10 s for five minutes, and whose last report has just been confirmed."""
+def periodic_sender():
+    """Return a rig that has sent every 10 s for five minutes, and whose last message has just been confirmed."""
     rig = settled(True)
     count_pings(rig, 10)
     rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
     return rig
 
 
-def test_the_pings_return_when_a_report_is_overdue():
-    rig = reporting()
+def test_the_pings_return_when_a_periodic_message_is_overdue():
+    rig = periodic_sender()
     assert 3 * SECOND < answer_ping(rig) <= 11_250 * MS
     assert answer_ping(rig) <= 3 * SECOND
 
 
 @pytest.mark.parametrize("event", ["a question", "a message", "a live message", "an expectation"])
-def test_a_reporting_host_pings_as_any_other_after(event):
-    rig = reporting()
+def test_a_periodic_sender_pings_as_any_other_after(event):
+    rig = periodic_sender()
     rig.tick(after=SECOND)
     if event == "a question":
         rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
@@ -84,14 +84,14 @@ def test_a_reporting_host_pings_as_any_other_after(event):
     assert [answer_ping(rig) for _ in range(5)] == [3 * SECOND] * 5
 
 
-def test_reports_replace_no_pings_for_30_seconds_after_a_question():
-    rig = reporting()
+def test_periodic_messages_replace_no_pings_for_30_seconds_after_a_request():
+    rig = periodic_sender()
     rig.tick(after=SECOND)
     rig.receive(Uack(rig.epoch, rig.submit(), 1, 1))
     assert count_pings(rig, 10, seconds=30) == 9
 
 
-def test_an_unconfirmed_report_times_out_as_any_message():
+def test_an_unconfirmed_periodic_message_times_out_as_any_message():
     rig = settled(True)
     count_pings(rig, 10)
     rig.submit()
@@ -99,7 +99,7 @@ def test_an_unconfirmed_report_times_out_as_any_message():
 
 
 @pytest.mark.parametrize("settings", [{"ping_active": 3 * SECOND}, {"active_period": 30 * SECOND}])
-def test_explicit_timers_keep_their_pings_between_reports(settings):
+def test_explicit_timers_keep_their_pings_between_periodic_messages(settings):
     assert count_pings(settled(True, **settings), 10) == 100
 
 

@@ -1,4 +1,4 @@
-"""A drain dials a spare connection beside a silent one, and gives nothing up on suspicion."""
+"""A drain dials a spare connection beside a silent one, and keeps the silent one until the spare wins."""
 
 import pytest
 
