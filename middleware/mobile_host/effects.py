@@ -42,7 +42,7 @@ class Connect:
     station: str = field(default="", compare=False)
     """The station's id, by which a relay finds it."""
     is_spare: bool = field(default=False, compare=False)
-    """Whether to open the connection without making it the current one. Only `AgentCore.hurry` causes this."""
+    """Whether to open the connection without making it the current one; see fast_reconnect.py."""
 
 
 @dataclass(slots=True)
