@@ -11,11 +11,11 @@ import os
 
 from roamcast.transport.descriptors import identity_of
 
-_registered: set[Uninherited] = set()
+_registered: set[CloseOnFork] = set()
 
 
-class Uninherited:
-    """The registration of one open descriptor, until `cancel`."""
+class CloseOnFork:
+    """Keeps one open descriptor from every child that is forked until `cancel`, as O_CLOEXEC does for `exec`."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor

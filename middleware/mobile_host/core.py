@@ -37,7 +37,7 @@ from roamcast.middleware.mobile_host.attachment import Attachment, Phase
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import AgentEffect, ConnectionEvent, Delivery, Ended, Receipt
 from roamcast.middleware.mobile_host.errors import AgentEnded
-from roamcast.middleware.mobile_host.hurry import Hurry
+from roamcast.middleware.mobile_host.fast_reconnect import FastReconnect
 from roamcast.middleware.mobile_host.identity import Identity
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.liveness import NEVER
@@ -114,11 +114,12 @@ class AgentCore:
         self._key = key
         self._settings = settings
         self._answers_later_runs = bool(boot)
+        """Whether the driver looks up the receipts of earlier runs, so that outcomes must be saved promptly."""
         self._now = 0
         self._end: Ended | None = None
         self._leaving = False
         self._slept_in_epoch = 0
-        """The last attempt during which the process was frozen."""
+        """The epoch of the last attempt during which the process was frozen."""
         self._opened = opened
         self.unsaved = False
         """Set by the driver from a failed Save until it has rewritten the state."""
@@ -134,7 +135,7 @@ class AgentCore:
         self._attachment = Attachment(
             name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
         )
-        self._hurry = Hurry(self._attachment, self._session)
+        self._fast_reconnect = FastReconnect(self._attachment, self._session)
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
             self._identity.new_incarnation(lost=False)
@@ -167,17 +168,17 @@ class AgentCore:
                 self._connection_over(reason)
         else:
             self._attachment.run_timers()
-        self._hurry.run_timers()
+        self._fast_reconnect.run_timers()
 
     def next_deadline(self) -> int | None:
         """Return when to call `expire` next, in monotonic microseconds; None if no timer is running."""
         if self._attachment.phase is _OPEN:
-            usual, hurried = self._session.liveness.next_deadline(), self._hurry.next_deadline()
-            return usual if usual < hurried else hurried
+            usual, fast_reconnect = self._session.liveness.next_deadline(), self._fast_reconnect.next_deadline()
+            return usual if usual < fast_reconnect else fast_reconnect
         deadline, expiry = self._attachment.next_deadline(), self._session.outbox.next_expiry
         if deadline is None:
             return None
-        return min(deadline, NEVER if expiry is None else expiry, self._hurry.next_deadline())
+        return min(deadline, NEVER if expiry is None else expiry, self._fast_reconnect.next_deadline())
 
     def next_wakeup(self) -> int | None:
         """Return `next_deadline`, or an earlier time at which `status` changes without any input."""
@@ -222,7 +223,7 @@ class AgentCore:
     def hurry(self) -> None:
         """Test the link, and replace it within seconds if it is dead, because a drain has begun. See `hurry.py`."""
         if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
-            self._hurry.begin()
+            self._fast_reconnect.begin()
 
     def move(self, station: int | str) -> None:
         """Attach at the station with this slot or id, trying it first. Raises LocalProtocolError if it is unknown."""
@@ -355,8 +356,11 @@ class AgentCore:
 
     def take(self) -> Delivery | None:
         """Deliver the next event, or return None if there is none. After the end, every call returns Ended."""
+        # Suppose that UNSUBSCRIBED raises the token's `past`, and that Save fails. The notice stays queued when the
+        # session ends. If the application got it now and then crashed, the next run could resume at a station that has
+        # not yet delivered what preceded the notice.
         if self.unsaved and self._session.inbox.resume.is_valid:
-            return self._end  # the saved token may not cover a notice that outlived the session
+            return self._end
         return self._session.inbox.take(self._now) or self._end
 
     def ack(self, token: int) -> None:
@@ -437,7 +441,7 @@ class AgentCore:
             self._close("no answer" if is_dead else "moved")
             self._attachment.attempt(better)
             if is_dead:
-                self._hurry.spare_epoch = self._attachment.epoch
+                self._fast_reconnect.spare_epoch = self._attachment.epoch
 
     def link_lost(self, reason: str) -> None:
         """Handle the loss of the current connection, or the failure to establish it."""
@@ -493,6 +497,9 @@ class AgentCore:
                 self._receive_in_session(frame)
 
     def _receive_in_session(self, frame: SessionFrame) -> None:
+        # Suppose that a WELCOME is lost, and its session's first MSG arrives. That frame's positions would move the
+        # cursor of the previous session, and the next HELLO would report a position that the host has never reached
+        # there.
         if self._attachment.phase is not _OPEN:
             return
         reason = self._session.receive(frame)
@@ -513,8 +520,13 @@ class AgentCore:
         elif joined and not (self._settings.may_take_over or self._identity.renewed):
             self._finish("taken", TAKEN)
         elif self._slept_in_epoch == attachment.epoch and frame.lifetimes:
-            attachment.failed("frozen while attaching")  # by this old reading of the clock, nothing would have expired
+            # A WELCOME arrives, and the device sleeps for an hour before the agent reads it. The reading of the
+            # station's clock in it is then an hour old, and a message with a lifetime of a minute would still be
+            # delivered.
+            attachment.failed("frozen while attaching")
         elif self._session.outbox.is_rolled_back(frame.last_number):
+            # The state is a backup from before message 7 was sent. If the host continued, its next message would be a
+            # second number 7, which the station would confirm and discard as a duplicate.
             self._lose_state("the agent's state was rolled back", frame.last_number)
         else:
             attachment.welcomed(frame.stations)
@@ -548,13 +560,15 @@ class AgentCore:
         if self._session.is_open:
             self._session.close()
             self.redelivery.session_closed()
-            if self._answers_later_runs:  # or a stored message would be pending again, until the next session
+            # A UACK is saved only with the next fact. If the agent closed without one, the next run would report the
+            # stored message as pending until it had attached.
+            if self._answers_later_runs:
                 self._effects.save_lazy_facts()
             self._effects.report("session-ended", station=self._attachment.station, reason=reason)
 
     def _stop(self, phase: Phase, reason: str, polite: bool = False) -> None:
         self._close(reason)
-        self._hurry.stop()
+        self._fast_reconnect.stop()
         self._attachment.phase = phase
         self._attachment.abandon_handshakes()
         self._attachment.disconnect(polite)
@@ -591,7 +605,9 @@ class AgentCore:
     def _refused(self, code: str, text: str) -> None:
         if code == "gone" and self._leaving:
             self._exclude("left", "the host has left")
-        elif code == "gone" or (code == "revoked" and self._session.is_open):  # before WELCOME, it may be too new
+        # "revoked" is saved as permanent only in a session. Before WELCOME it may come from a station that has not
+        # learnt of the host yet, and a later run must then be free to try again.
+        elif code == "gone" or (code == "revoked" and self._session.is_open):
             self._exclude(code, text)
         elif code in FINAL_CODES:
             self._finish(code, text)

@@ -42,7 +42,7 @@ class Connect:
     station: str = field(default="", compare=False)
     """The station's id, by which a relay finds it."""
     is_spare: bool = field(default=False, compare=False)
-    """Whether to open the connection without making it the current one. Only `AgentCore.hurry` causes this."""
+    """Whether to open the connection without making it the current one; see fast_reconnect.py."""
 
 
 @dataclass(slots=True)
@@ -121,6 +121,7 @@ class ConnectionEvent:
 
 
 # ---- deliveries ----
+# A delivery's `token` is its serial number in this process. It has nothing to do with the resume token.
 # Parked events are stored in the field order of these classes: only append fields.
 
 

@@ -84,7 +84,7 @@ class Entry:
         "late",
         "n",
         "number",
-        "pos",
+        "position",
         "presence",
         "retained",
         "retained_entry",
@@ -99,6 +99,7 @@ class Entry:
         self.slot = slot
         self.n = n
         self.size = size
+        """The bytes that it counts towards the next ACK."""
         self.number = 0
         """For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number."""
         self.fingerprint: Fingerprint | None = None
@@ -106,12 +107,16 @@ class Entry:
         self.presence: PresenceValue | None = None
         """Set for delivered presence."""
         self.last_epoch = 0
-        """The session in which it was last received."""
-        self.pos = 0
-        """Its position in that session."""
+        """The epoch of the session in which it was last received."""
+        self.position = 0
+        """Its position in the stream of session `last_epoch`. A replay assigns a new one, so positions from different
+        sessions must not be compared."""
         self.token = 0
+        """Its number among this process's deliveries, which `ack` takes; 0 until it is delivered. This is not the
+        resume token."""
         self.acked = False
         self.late = False
+        """Whether its acknowledgement is saved by its id, because the cursor does not cover it."""
         self.retained = retained
         self.unrepeatable = retained
         """Whether it can never be replayed under its id, so that a late acknowledgement is not needed."""
@@ -138,13 +143,12 @@ class _BufferedLive(NamedTuple):
     """A live message that waits for its turn."""
 
     after_entries: int
-    """It is next once this many entries have left the buffer ..."""
+    """Its turn comes once `Inbox._dequeued` has reached this, and `after_notices` notices have been delivered."""
     after_notices: int
-    """... and this many notices have been delivered."""
     deadline: int
-    """By the host's clock."""
+    """Its deadline in monotonic microseconds."""
     station_deadline: int
-    """By the station's clock."""
+    """Its deadline by the station's clock, in microseconds."""
     message: LiveDelivered
 
 
@@ -156,6 +160,7 @@ class Inbox:
         self.position = image.cursor
         """The last position received."""
         self.frozen = False
+        """Set from a HELLO until the next WELCOME. The cursor does not move meanwhile."""
         self.facts: list[Fact] = []
         self.covered_late: list[MessageId] = []
         """Late acknowledgements that the next Acked fact removes."""
@@ -192,9 +197,11 @@ class Inbox:
         self._subscribed: dict[str, MessageId] = {}
         """Topic -> the id of this host's last delivered SUB."""
         self._late: dict[MessageId, Entry] = {}
+        """The late acknowledgements, oldest first. There are at most `late_max`."""
         self._remembered: dict[int, deque[Entry]] = {}
         """Origin -> entries from earlier sessions that have not been replayed yet, ascending."""
         self._token = 0
+        """The token of the last delivery."""
         self._skipped_after = 0
         """The token of the delivery before the last expired message."""
         self._token_at_open = 0
@@ -219,7 +226,7 @@ class Inbox:
     @property
     def cursor(self) -> int:
         """The position up to which the application has acknowledged everything."""
-        return self._queue[0].pos - 1 if self._queue else self.position
+        return self._queue[0].position - 1 if self._queue else self.position
 
     @property
     def delivered_position(self) -> int:
@@ -229,7 +236,7 @@ class Inbox:
         first = self._buffer[0][0]
         if first.last_epoch != self.last_epoch:
             return self.cursor
-        return first.pos if first.retained else first.pos - 1
+        return first.position if first.retained else first.position - 1
 
     @property
     def buffered(self) -> int:
@@ -266,6 +273,8 @@ class Inbox:
         """Drop everything undelivered at the end of a session. The next session replays the durable messages."""
         self._live.clear()
         self._live_bytes = 0
+        # The next session replays every message that was not delivered. One that also stayed in the buffer would be
+        # delivered twice.
         kept = sum(1 for _ in takewhile(self._outlives_session, (entry for entry, _, _ in self._buffer)))
         while len(self._buffer) > kept:
             entry = self._buffer.pop()[0]
@@ -278,7 +287,8 @@ class Inbox:
     def _outlives_session(self, entry: Entry) -> bool:
         """Return whether an entry at the head of the buffer is a retained message that no replay brings again.
 
-        Its SUB has been delivered. With a token that is not replayed, and a wildcard's transfer only continues.
+        Its SUB has been delivered already. A session with a resume token does not replay that SUB, and the transfer of
+        a wildcard's retained messages continues after the last one received.
         """
         return entry.retained and (self.resume.is_valid or entry.transfer is not None)
 
@@ -294,6 +304,8 @@ class Inbox:
         self.unreported = self.unreported_bytes = 0
         if gap:
             self.notify(Discontinuity(0))
+            # The newest presence of a host may have been lost with a station. If the agent kept that value, it would
+            # skip the report that the host's previous session has ended, and the host would seem to stay online.
             self._forget_presence()
         self._token_at_open = self._token
         self.resume.open(grant, at)
@@ -302,6 +314,8 @@ class Inbox:
             self._find_orphans(grant)
         keep = list(self._late.values())
         if not self.resume.is_valid:
+            # The application has read message (2, 1), and the link breaks before it acknowledges. The new session
+            # replays the message under another position, and only its id shows that it must not be delivered again.
             keep += [entry for entry in self._delivered if isinstance(entry, Entry) and not entry.unrepeatable]
         by_origin: dict[int, list[Entry]] = {}
         for entry in keep:
@@ -346,13 +360,18 @@ class Inbox:
     def end_subscriptions(self, ended: tuple[tuple[int, int, str], ...], welcome: bool) -> None:
         """Process a station's list of ended subscriptions, from its WELCOME or from UNSUBSCRIBED."""
         notices, fact = self._ended.receive(ended, self.last_epoch, welcome)
+        # A station ends the subscription (1, 3). The host subscribes again and is given the new SUB (1, 5), before the
+        # report of that end arrives. A notice at that point would tell the application that its current subscription
+        # has ended.
         superseded = {notice.sub for notice in notices if self._is_former(notice)}
         for notice in notices:
             if notice.sub not in superseded:
                 self.notify(notice)
+        # The session's first ACK tells the station that it can stop repeating these ends. If the process crashed after
+        # that ACK without having saved them, the application would never learn of them.
         if fact is not None:
             self.facts.append(fact)
-        if superseded:  # a notice would seem to end the newer subscription
+        if superseded:
             self.facts.append(self._ended.acknowledge(superseded))
 
     def _is_former(self, notice: SubscriptionEnded) -> bool:
@@ -362,8 +381,8 @@ class Inbox:
 
     # ---- stream ----
 
-    def put(self, pos: int, item: Item, own: bool) -> None:
-        """Add the entry at `pos`. After the whole frame, the session sets `position` and calls `advance`."""
+    def put(self, position: int, item: Item, own: bool) -> None:
+        """Add the entry at `position`. After the whole frame, the session sets `position` and calls `advance`."""
         remembered = self._remembered.get(item.slot)
         entry = self._recall(remembered, item.n) if remembered else None
         if entry is None:
@@ -382,11 +401,11 @@ class Inbox:
             else:
                 self._buffer.append((entry, item, own))
                 entry.number = item.number if item.kind is Kind.SUB else 0
-        entry.pos = pos
+        entry.position = position
         entry.last_epoch = self.last_epoch
         self._queue.append(entry)
         if self.resume.is_granted:
-            self.resume.received(pos, entry)
+            self.resume.received(position, entry)
 
     def put_retained(self, item: Item, own: bool) -> None:
         """Add the retained message of the SUB that was added last."""
@@ -400,15 +419,15 @@ class Inbox:
             retained_entry = sub.retained_entry = Entry(item.slot, item.n, 0, retained=True)
             self._buffer.append((retained_entry, item, own))
         sub.size = len(item.body)
-        retained_entry.pos = sub.pos
+        retained_entry.position = sub.position
         retained_entry.last_epoch = self.last_epoch
 
     def await_pages(self) -> None:
-        """Expect the retained messages of the wildcard SUB that was added last. They count if it will be delivered."""
+        """Expect the retained messages of the wildcard SUB that was added last. Discard them if it is only replayed."""
         sub = self._queue[-1]
         self.pages.is_awaited = True
         if not sub.passed:
-            sub.transfer = self.pages.begin(sub.number, (sub.last_epoch, sub.pos))
+            sub.transfer = self.pages.begin(sub.number, (sub.last_epoch, sub.position))
 
     def put_page(self, entries: Iterable[tuple[int, Item, bool]], is_last: bool) -> None:
         """Add a page of a wildcard's retained messages, each with its owner and whether this host sent it."""
@@ -416,7 +435,7 @@ class Inbox:
             for owner, item, own in entries:
                 entry = Entry(item.slot, item.n, len(item.body), retained=True)
                 entry.transfer, entry.number = transfer, owner
-                entry.last_epoch, entry.pos = transfer.place
+                entry.last_epoch, entry.position = transfer.place
                 self.pages.add(transfer, owner, entry.size)
                 self._buffer.append((entry, item, own))
         self.pages.end_page(is_last)
@@ -428,6 +447,8 @@ class Inbox:
         Returns:
             The time for which it was held up on its way, in microseconds.
         """
+        # A message with 1 s left waits for 2 s in the socket's buffer while the device sleeps. If its deadline counted
+        # from the moment at which it is read, it would be delivered late.
         age = self._age.observe(now, at)
         self._live_bytes += len(live.body)
         while self._live and (
@@ -466,6 +487,8 @@ class Inbox:
                 return None
             entry, item, own = self._buffer[0]
             is_over = item.expires and (item.is_placeholder or has_expired(item.expires, self.clock.at(now)))
+            # The station has sent this message although the estimate says that it has expired. If the station's clock
+            # was set back by an hour, skipping it would lose a fresh message, so it waits for the next PONG.
             if is_over and self.clock.is_in_doubt and not item.is_placeholder:
                 return None
             self._buffer.popleft()
@@ -500,12 +523,14 @@ class Inbox:
                 item.topic,
                 item.hlc,
                 entry.retained,
-                (entry.last_epoch, entry.pos),
+                (entry.last_epoch, entry.position),
                 item.time,
                 item.expires,
             )
 
     def _skip(self, entry: Entry, item: Item) -> None:
+        # The entry counts as delivered. Suppose that the host skips message 2, delivers 3, and moves to a station whose
+        # clock is a minute behind. That station replays 2 as unexpired, and the application would get it after 3.
         entry.token = self._skipped_after = self._token
         entry.fingerprint = None
         if item.is_placeholder and not entry.retained:  # the station's window counts the omitted body: ACK at once
@@ -553,6 +578,9 @@ class Inbox:
                 if not entry.settled:
                     self.resume.sub_acknowledged(entry.number)
             elif (self.frozen or entry.last_epoch != self.last_epoch) and not entry.unrepeatable:
+                # The application acknowledges a message after HELLO has reported the cursor, so the next session will
+                # replay it. Unless the acknowledgement is saved by id, a crash before that replay makes the application
+                # get the message again.
                 self._ack_late(entry)
             else:
                 in_session.append(entry)
@@ -565,9 +593,9 @@ class Inbox:
         self.advance()
         # A replay in another order, or an unacknowledged retained message, can keep the cursor from covering an entry.
         if self._queue:
-            first_uncovered = self._queue[0].pos
+            first_uncovered = self._queue[0].position
             for entry in in_session:
-                if entry.pos >= first_uncovered and not entry.unrepeatable:
+                if entry.position >= first_uncovered and not entry.unrepeatable:
                     self._ack_late(entry)
 
     def _ack_notices(self, notices: list[Notice]) -> None:
@@ -585,6 +613,8 @@ class Inbox:
     def advance(self) -> None:
         """Move the cursor past the acknowledged entries at the head of the queue, unless it is frozen."""
         queue, seen = self._queue, self.seen
+        # A SUB is settled only together with its retained message. If the cursor passed an acknowledged SUB and the
+        # process then crashed, no replay would bring the retained message that the application had not finished.
         while queue and queue[0].settled and not self.frozen:
             entry = queue.popleft()
             self.unreported += 1
@@ -605,6 +635,8 @@ class Inbox:
             for entry in [entry for entry in self._late.values() if not resume.may_follow(entry.slot, entry.n)]:
                 self._forget(entry)
             earlier = next((entry for entry in self._delivered if isinstance(entry, Entry)), None)
+            # A valid token turns off the recognition of replays by id. If the application still held a message from a
+            # session without a token, this session's replay of it would be delivered a second time.
             if not self._late and (earlier is None or earlier.token > self._token_at_open):
                 self._remembered = {}
                 resume.validate()

@@ -6,30 +6,30 @@ plus the measured delay of the link.
 
 A *lone exchange*, a few messages after a quiet `active_period`, causes no PING, which would keep a phone's radio awake.
 DATA and its confirmation test the link as a PING and its PONG do, so each restarts the ping interval. Only a PONG
-carries the station's clock and the safe marks, so a PING still leaves once per `active_period`. Both rules apply only
-while the timers have their defaults.
+carries the station's clock and says which messages all stations have, so a PING still leaves once per `active_period`.
+Both rules apply only while the timers have their defaults.
 
 An answer can be queued behind minutes of data in either direction, so time in which the link makes progress does not
 count. A fragment that arrives or is confirmed restarts the timers. A small frame extends them only by its line time
 at the slowest rate: an occasional message must not hide a dead uplink. No timeout runs for `wait_grace` after a WAIT.
 
 A host with a resume token can continue at another station, so it gives up on a silent one sooner, unless the
-application has set the timers. It keeps pinging for `active_period` after traffic, except between reports (`rhythm`),
-and pings early when DATA is unanswered. A station that answers that PING has the whole `answer_timeout` for the DATA,
-because it may be waiting for a second copy.
+application has set the timers. It keeps pinging for `active_period` after traffic, except between periodic messages
+(`periodic_sends`), and pings early when DATA is unanswered. A station that answers that PING has the whole
+`answer_timeout` for the DATA, because it may be waiting for another station to store a second copy.
 
 All times are monotonic microseconds.
 """
 
 from __future__ import annotations
 
-from roamcast.middleware.mobile_host.rhythm import Rhythm
+from roamcast.middleware.mobile_host.periodic_sends import PeriodicSends
 from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.model.settings import SECOND
 
 NEVER = 1 << 62
-EXCHANGE = 3 * SECOND
+LONE_EXCHANGE = 3 * SECOND
 """The time after the first message of a lone exchange in which others, such as a reply, still belong to it."""
 FAILOVER_PING = 3 * SECOND
 FAILOVER_TIMEOUT = 3 * SECOND
@@ -142,20 +142,24 @@ class Liveness:
         """The arrival time of the last frame."""
         self.has_token = False
         self._active = False
+        """Whether pings follow the short interval for traffic, rather than the idle one."""
         self._traffic_at = 0
+        """The time of the last traffic, apart from lone exchanges."""
         self._exchange_at = -NEVER
         """The start of the last lone exchange."""
         self._expects_until = 0
-        self._rhythm = Rhythm(settings.active_period)
+        """The end of the time that the application has named with `expect_messages`."""
+        self._periodic_sends = PeriodicSends(settings.active_period)
         is_asked_for = settings.active_period > 0 and not isinstance(settings.active_period, Default)
-        self._may_rest = isinstance(settings.ping_active, Default) and not is_asked_for
+        self._may_skip_pings = isinstance(settings.ping_active, Default) and not is_asked_for
+        """Whether the timers have their defaults, so that confirmations and lone exchanges can save pings."""
         self._ping_timeout: int | None = None
         """The timeout of the outstanding PING; None for the usual one."""
         self._ping_sent = 0
         self.asked_at = 0
-        """The time of the first PING after the last PONG. A freeze can add another."""
+        """The time of the oldest unanswered PING, or of the last one. A second is outstanding only after a freeze."""
         self.restarted_at = 0
-        """The end of the last freeze."""
+        """The end of the last freeze, a time in which the process was not running, as while the device slept."""
         self._transferring = False
         """A fragment has passed since the last PONG."""
         self._is_new = False
@@ -163,6 +167,7 @@ class Liveness:
         self._new_session_failed = False
         """A session has timed out before its first PONG, and there has been no PONG since."""
         self._ponged_since_progress = False
+        """Whether a PONG has shown that the station is alive since the DATA timeout was last restarted."""
         self._backoff = 0
         """Added to the timeouts after one has interrupted a transfer, which would otherwise restart for ever."""
         self._uplink_since = NEVER
@@ -212,7 +217,7 @@ class Liveness:
 
     def record_traffic(self, now: int) -> None:
         """Record traffic, which a PING follows soon."""
-        self._rhythm.interrupt(now)
+        self._periodic_sends.interrupt(now)
         self._prolong(now)
 
     def _prolong(self, now: int) -> None:
@@ -223,49 +228,49 @@ class Liveness:
 
     def record_received(self, now: int) -> None:
         """Record a durable message for this host."""
-        self._rhythm.interrupt(now)
+        self._periodic_sends.interrupt(now)
         self._record_message(now)
 
     def record_sent(self, now: int) -> None:
         """Record a durable message of this host."""
-        if self._may_rest and self.has_token:
-            self._rhythm.sent(now)
+        if self._may_skip_pings and self.has_token:
+            self._periodic_sends.sent(now)
         self._record_message(now)
 
     def _record_message(self, now: int) -> None:
         """Count a message as traffic, unless it belongs to a lone exchange."""
-        if self._is_resting(now):
+        if self._is_quiet(now):
             if now >= self._exchange_at + self._settings.active_period:
                 self._exchange_at = now
-            if now <= self._exchange_at + EXCHANGE:
+            if now <= self._exchange_at + LONE_EXCHANGE:
                 return
         self._prolong(now)
 
     def record_answer(self, now: int) -> None:
         """Record an acknowledgement in either direction. It prolongs traffic, but starts none."""
-        if not self._is_resting(now):
+        if not self._is_quiet(now):
             self._prolong(now)
 
-    def _is_resting(self, now: int) -> bool:
-        return self._may_rest and now >= self._traffic_at + self._settings.active_period
+    def _is_quiet(self, now: int) -> bool:
+        return self._may_skip_pings and now >= self._traffic_at + self._settings.active_period
 
     def expect_messages(self, now: int, duration: int) -> None:
         """Ping as under steady traffic for `duration`, also in later sessions."""
         self._expects_until = max(self._expects_until, now + duration)
-        self._rhythm.interrupt(self._expects_until)
+        self._periodic_sends.interrupt(self._expects_until)
         self._active = True
         self.ping_at = min(self.ping_at, now + self._ping_active)
 
     def progress(self, now: int, outstanding: bool) -> None:
-        """Restart the DATA timeout, or stop it if nothing is `outstanding`. Either stands in for a PING."""
+        """Restart the DATA timeout, or stop it if nothing is `outstanding`. That can postpone the next PING."""
         self._data_since = self._uplink_since = now if outstanding else NEVER
         self._ponged_since_progress = False
         needs_pong = self._is_new or self._transferring or self._backoff or self.awaits_pong
-        if self._may_rest and not needs_pong and now >= self._expects_until:
+        if self._may_skip_pings and not needs_pong and now >= self._expects_until:
             self.ping_at = self._postponed(now + self._ping_active)
 
     def _postponed(self, until: int) -> int:
-        """Return the time of the next PING if it may wait `until` then. One still leaves per `active_period`."""
+        """Return the time of the next PING, postponed to `until`, but to at most `active_period` after the last one."""
         latest = self._ping_sent + min(self._settings.active_period, self.idle_ping.interval)
         return max(self.ping_at, min(until, latest))
 
@@ -287,6 +292,8 @@ class Liveness:
 
     def received(self, now: int, size: int) -> None:
         """Extend all timeouts by the time for which `size` bytes may have occupied the downlink."""
+        # This does not restart the timeouts. If the uplink is dead and a small message arrives every few seconds, the
+        # session would otherwise never end, and the outbox would never leave.
         self._extend(now, size * SECOND // self._settings.slowest_bytes_per_s)
 
     def data_answered(self, now: int) -> None:
@@ -299,7 +306,12 @@ class Liveness:
         self._leave_since = now
 
     def pinged(self, now: int, active: bool, timeout: int | None = None) -> None:
-        """Start the PING timeout. `active`: something is unacknowledged. `timeout` replaces `answer_timeout`."""
+        """Start the PING timeout.
+
+        Args:
+            active: whether anything is unacknowledged, so that the next PING follows soon.
+            timeout: the time for the answer, in place of `answer_timeout`.
+        """
         if not self.awaits_pong:
             self.asked_at = now
         self._ping_since = self._ping_sent = now
@@ -326,9 +338,15 @@ class Liveness:
         self.idle_ping.answered(now)
 
     def timed_out(self) -> None:
-        """Record that a timeout has ended the session. With a token, one new session that fails blames the station."""
+        """Record that a timeout has ended the session, and lengthen later timeouts if the link seems to be slow.
+
+        A session that fails before its first PONG suggests a slow link. A host with a resume token suspects the station
+        the first time, so that it can still leave the next dead station quickly.
+        """
         blames_link = self._is_new and (self._new_session_failed or not self.has_token)
         self._new_session_failed |= self._is_new
+        # On a congested link of 10 kbit/s, TCP's retransmissions can pause for longer than the timeout. Each new
+        # session would restart the large message and time out again, so the next one waits longer.
         if self._transferring or blames_link:
             longer = max(2 * self._backoff, 3 * self._settings.answer_timeout)
             self._backoff = min(longer, self._settings.timeout_backoff_max)
@@ -418,7 +436,7 @@ class Liveness:
         if self.awaits_pong:
             return NEVER
         if self._data_since == NEVER:
-            return self._postponed(self._rhythm.next_by) if self._rhythm.next_by else self.ping_at
+            return self._postponed(self._periodic_sends.overdue_at) if self._periodic_sends.overdue_at else self.ping_at
         return min(self.ping_at, self._data_since + self._silence_timeout // 3) if self._is_probing else self.ping_at
 
     @property

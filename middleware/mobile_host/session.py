@@ -125,22 +125,24 @@ class Session:
         self.pongs = 0
         """The number of PONGs in this session."""
         self.backlog_end: int | None = None
-        """The `end` of the session's last PONG."""
+        """The position that covers all that the station had for this host at its last PONG; None if it did not say."""
         self.live_sent = 0
         self.live_dropped = 0
         self.options: LinkOptions | None = None
         """The options of the current connection; None if its station speaks host link 1.1."""
         self.proof = image.proof
         """The newest proof from a station."""
-        self._rejected: dict[int, Receipt] = {}
+        self._refusals: dict[int, Receipt] = {}
         """Refusals by sequence number, until the UACK that makes them final."""
         self._live_pause = PingBarrier()
         """Pending while the station has been asked to pause live messages."""
         self._live_uplink = LiveUplink(0)
         self._live_number = 0
+        """The number of the last live message. They count down from -1, so that they differ from sequence numbers."""
         self._has_lifetimes = False
+        """Whether the session's station supports `ttl`."""
         self._live_delta = 0
-        """The last two are as in the session's WELCOME."""
+        """The group's `live-delta` in microseconds, from the session's WELCOME; 0 if the station does not say."""
         self._reported_delta = 0
         self._name = name
         self._settings = settings
@@ -152,6 +154,7 @@ class Session:
         """The acknowledged entries, and their bytes, that make an ACK due in this session."""
         self._saved_cursor = image.cursor
         self._cursor_dirty = False
+        """Whether `flush` must check if the cursor or `seen` has to be saved."""
         self._sent_data = False
         self._ack_with_data_at = 0
         """The time from which an ACK accompanies a message again."""
@@ -183,7 +186,7 @@ class Session:
         self.idle_pongs = self.pongs = 0
         self.backlog_end = None
         self._epoch = frame.epoch
-        self._rejected.clear()
+        self._refusals.clear()
         self._live_uplink = LiveUplink(self.now)
         self._live_pause = PingBarrier()
         self._window = frame.window_entries
@@ -199,8 +202,8 @@ class Session:
             self.inbox.notify(StateLost(0))
         self.outbox.message_bytes_max = frame.message_bytes_max
         absent = frozenset(frame.absent)
-        self._lose(frame.absent, frame.absent_from)
-        self._keep(frame.proof)
+        self._report_lost(frame.absent, frame.absent_from)
+        self._keep_proof(frame.proof)
         self._stored(frame.last_number, None, absent)
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
         self.inbox.clock.open(self.now, frame.reading if frame.lifetimes else 0)
@@ -210,7 +213,7 @@ class Session:
             self._timestamps = Timestamps(self.incarnation, latest, frame.reading, self.now)
             self._stamp(self.outbox.entries)
         self.inbox.end_subscriptions(frame.ended, welcome=True)
-        self._passed(frame.passed)
+        self._raise_seen(frame.passed)
         self.liveness.open(self.now)
         self.liveness.record_traffic(self.now)
         self.liveness.progress(self.now, bool(self.outbox))
@@ -285,14 +288,16 @@ class Session:
                 self._live_uplink.ponged(self.now, self.liveness.delay.shortest_round_trip)
                 if self._live_pause.ponged():
                     self._effects.send(LiveFlow(paused=False))
-                if self._live_uplink.drain.pending or self._live_pause.pending:
+                if self._live_uplink.barrier.pending or self._live_pause.pending:
                     self.ping()
                 self.outbox.replicated(safe)
-                self._keep(frame.proof)
+                self._keep_proof(frame.proof)
                 self.liveness.limit_idle_ping(frame.ping_max * SECOND, self.now)
                 if frame.stable and self.inbox.repeats.forget(stable := Stable(frame.stable)):
                     self._effects.save_lazily(stable)
-                self._passed(passed)
+                self._raise_seen(passed)
+                # If the last MSG of a burst is lost, no later frame has a `prev` that shows the gap. Its messages would
+                # wait until the station had something else to send.
                 if sent > self.inbox.position or pages > self.inbox.pages.received:
                     return "frame lost"
                 self.inbox.pages.repeat_report()
@@ -307,12 +312,12 @@ class Session:
             case Rejected(epoch, number):
                 entry = self.outbox.entries.get(number)
                 if epoch == self._epoch and entry is not None and not entry.is_placeholder:
-                    self._rejected[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
+                    self._refusals[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
             case Wait():
                 self.liveness.wait(frame, self.now)
             case Fates(epoch, absent):
                 if epoch == self._epoch:
-                    self._lose(absent)
+                    self._report_lost(absent)
             case LiveRefused(code, text, tag):
                 self._effects.report("live-refused", code=code, text=text)
                 self._effects.emit(self.drop_live(-tag, code))
@@ -326,6 +331,8 @@ class Session:
     def receive_messages(self, frame: Msg) -> str | None:
         """Buffer the entries of a MSG frame. Return why the session is over, or None."""
         inbox = self.inbox
+        # If the frame with position 1 was lost and this one with position 2 were accepted, the cursor would pass
+        # position 1, and no later session would replay that message.
         if frame.prev != inbox.position or inbox.pages.is_awaited:
             return "frame lost"
         inbox.resume.begin_frame(frame.skipped)
@@ -333,22 +340,22 @@ class Session:
             self._timestamps.follow(frame.clock)
         before = frame.prev
         sub = None  # the previous entry, if it is a SUB: its retained message may follow at the same position
-        for pos, item in frame.entries:
+        for position, item in frame.entries:
             own = item.sender == self._name and self._is_own(item)
-            if pos == before and sub is not None:
+            if position == before and sub is not None:
                 if item.kind not in VALUE_KINDS or item.topic != sub.topic:
                     return "bad frame"
                 if self._is_own(sub):
                     inbox.put_retained(item, own)
                 sub = None
                 continue
-            if not before < pos <= frame.last or (own and item.number > self.outbox.highest):
+            if not before < position <= frame.last or (own and item.number > self.outbox.highest):
                 return "bad frame"
-            before = pos
+            before = position
             sub = item if item.kind is _SUB else None
             if own:
                 self._own_message_received(item)
-            inbox.put(pos, item, own)
+            inbox.put(position, item, own)
         if frame.last < before:
             return "bad frame"
         if sub is not None and sub.topic.endswith(WILDCARD):
@@ -394,6 +401,8 @@ class Session:
 
     def _receive_live(self, frame: LiveMsg) -> str | None:
         """Buffer a live message behind all earlier ones. Return why the session is over, or None."""
+        # If the MSG before this frame was lost, the live message would be delivered now, and the durable message that
+        # precedes it only in the next session.
         if frame.last != self.inbox.position:
             return "frame lost"
         self.inbox.resume.extend_past(frame.past)
@@ -421,6 +430,8 @@ class Session:
 
     def _own_message_received(self, item: Item) -> None:
         """Handle the host's own message in its stream: it and all earlier ones are stored, even without a UACK."""
+        # If the UACK is lost, the application has received a message that is still in its outbox. The agent would send
+        # it again, or report it as `unknown` after a loss of state.
         self._accepted(item.number, (item.slot, item.n))
         if item.kind in (Kind.REFUSED, Kind.NOSUB):
             self.outcomes.fail(_refusal(item.number, (item.slot, item.n), item.body.decode(errors="replace")))
@@ -432,7 +443,7 @@ class Session:
             return "bad frame"
         self.liveness.record_answer(self.now)
         self.liveness.data_answered(self.now)
-        self._keep(frame.proof)
+        self._keep_proof(frame.proof)
         self._accepted(frame.last_number, (frame.slot, frame.n) if frame.n else None)
         if self.liveness.waiting is not None:  # the station accepts messages again, and ignored those sent meanwhile
             self.liveness.stop_waiting()
@@ -440,7 +451,7 @@ class Session:
             self._send_data(self.outbox.entries)
         return None
 
-    def _keep(self, proof: bytes) -> None:
+    def _keep_proof(self, proof: bytes) -> None:
         """Store a station's proof with the next fact, which may be one that it supports."""
         if proof:
             self.proof = proof
@@ -457,7 +468,7 @@ class Session:
         before = len(self.outbox.entries)
         removed = self.outbox.stored(last_number, absent)
         for number in removed:
-            if (refusal := self._rejected.pop(number, None)) is not None:
+            if (refusal := self._refusals.pop(number, None)) is not None:
                 self.outcomes.fail(refusal)
             elif number in absent:
                 self.outcomes.fail(Receipt(number, "unknown"))
@@ -465,12 +476,12 @@ class Session:
                 self._effects.emit(Receipt(number, "stored", last_id if number == last_number else None))
         return len(self.outbox.entries) < before
 
-    def _lose(self, absent: Sequence[int], absent_from: int = 0) -> None:
+    def _report_lost(self, absent: Sequence[int], absent_from: int = 0) -> None:
         """Emit `lost` receipts for the stored messages in `absent`, which no remaining station has."""
         for first, last in _runs(absent, absent_from):
             self.outcomes.lose(first, last)
 
-    def _passed(self, passed: tuple[tuple[int, int], ...]) -> None:
+    def _raise_seen(self, passed: tuple[tuple[int, int], ...]) -> None:
         """Record, for a later SEEN, up to which number of each slot nothing is pending for this host."""
         self.inbox.raise_seen(passed)
         self._cursor_dirty = True
@@ -501,7 +512,10 @@ class Session:
             self.outcomes.fail(Receipt(number, "expired"))
 
     def _arrival(self) -> int:
-        """Return `Data.arrival` for a frame that is sent now. The estimate of the clock lacks the way down."""
+        """Return the station's time at which a frame that is sent now should arrive; 0 if that is unknown.
+
+        The estimate of that clock lags by the delay of the downlink, so a whole round trip is added.
+        """
         wall = self.inbox.clock.at(self.now) if self._has_lifetimes else 0
         return wall and wall + self.liveness.delay.shortest_round_trip
 
@@ -516,6 +530,9 @@ class Session:
                 entry.timestamp = self._timestamps.next(self.now)
                 stamped.append((number, entry.timestamp))
         if stamped:
+            # A retained message is sent, its UACK is lost, and the process crashes. The next run resends it at another
+            # station. If that copy had a new timestamp, subscribers of the two stations would see different stamps, and
+            # it could replace a newer retained message.
             self._effects.save(Stamped(tuple(stamped)))
 
     def send_live(self, payload: bytes, to: str | None, kind: Kind, deadline: float, room: bool, since: int) -> Receipt:
@@ -649,6 +666,8 @@ class Session:
             seen = tuple(inbox.seen_changes.items())
             if cursor != self._saved_cursor or seen or inbox.covered_late:
                 self._saved_cursor = cursor
+                # `seen` is saved with the cursor. If a crash could undo it, the host would answer a second ASK with
+                # less than it has reported in its first SEEN.
                 self._effects.save(Acked(inbox.last_epoch, cursor, tuple(inbox.covered_late), seen))
                 inbox.covered_late = []
                 inbox.seen_changes = {}
@@ -670,12 +689,14 @@ class Session:
         for number in numbers:
             entry = self.outbox.entries[number]
             lifetime = self.outbox.lifetimes.get(number)
+            # The frame carries the rest of the lifetime. With the whole `ttl`, each resend would start the lifetime
+            # again.
             times = () if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
             if times and not self._has_lifetimes:
-                self._rejected[number] = Receipt(number, "refused", reason=NO_LIFETIMES)
+                self._refusals[number] = Receipt(number, "refused", reason=NO_LIFETIMES)
                 send(Data(epoch, number, entry.cursor, NO_LIFETIMES_HOST, b""))
             elif self._cannot_carry(entry.body):
-                self._rejected[number] = Receipt(number, "refused", reason=NO_HEADERS)
+                self._refusals[number] = Receipt(number, "refused", reason=NO_HEADERS)
                 send(Data(epoch, number, entry.cursor, NO_HEADERS_HOST, b""))
             elif entry.kind:
                 kind = Kind(entry.kind)

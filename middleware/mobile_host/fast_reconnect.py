@@ -1,7 +1,8 @@
-"""Find a working connection quickly, because a drain has begun and a push allows only a few seconds.
+"""Replace a dead connection within seconds, when the application starts a drain.
 
-Silence cannot tell a dead link from a slow one, so nothing is given up on suspicion. The agent dials a *spare*
-connection beside the silent one. A handshake needs more round trips than an answer, so the spare takes over if it is
+A push notification gives an app about 8 s, and the usual timeouts take 10 s or more. Shorter ones would not do, because
+silence cannot tell a dead link from a slow one. The agent therefore keeps the silent connection, and dials a *spare*
+connection beside it. A handshake needs more round trips than an answer, so the spare takes over only if it is
 established first. Handshakes that are already running continue, and the first one to complete is used.
 """
 
@@ -21,16 +22,16 @@ SILENCE = 4 * SECOND
 SILENCE_AFTER_WAIT = 6 * SECOND
 """A station that cannot answer repeats WAIT every 5 s."""
 SILENCE_AFTER_SPARE = 10 * SECOND
-"""Applies to a spare's session until its first PONG, so that a mistake cannot restart a transfer again and again."""
+"""The time that replaces SILENCE in a session that a spare has opened, until its first PONG."""
 TRANSFER_GAPS = 4
-"""Gaps between fragments that are added during a transfer, which a radio stall delays and a spare would restart."""
+"""During a transfer, the silence may last longer by this many of the measured gaps between fragments."""
 QUEUEING_MAX = 6 * SECOND
-"""The most that is added for the time which the PING has spent behind other frames, and which shows a narrow link."""
+"""The silence may also last longer by the time that the PING has spent behind other frames, up to this limit."""
 DIAL_INTERVAL = 3 * SECOND
 """The time from a spare, or from any handshake that is still running, to the next spare."""
 
 
-class Hurry:
+class FastReconnect:
     """The timers that all drains of an agent share. Times are monotonic microseconds."""
 
     def __init__(self, attachment: Attachment, session: Session) -> None:
@@ -42,7 +43,7 @@ class Hurry:
         """The index of the next spare's station."""
         self._has_spares = False
         self.spare_epoch = -1
-        """The attempt with which a spare last replaced a session."""
+        """The epoch of the last attempt in which a spare replaced a session; -1 if there was none."""
 
     def begin(self) -> None:
         """Start the period, or prolong the one that is running."""
@@ -76,6 +77,8 @@ class Hurry:
         if session.now >= self._ping_at:
             is_silent = session.liveness.received_at <= self._ping_at - PING_DELAY
             self._ping_at = NEVER
+            # A drain sends its own PING only once its outbox is empty. If one message is confirmed and the link then
+            # dies, nothing else would test the link.
             if session.is_open and (is_silent or len(session.outbox)) and not session.liveness.awaits_pong:
                 session.ping()
         if session.now >= self._dial_at:
@@ -105,11 +108,18 @@ class Hurry:
     def _silence(self) -> int:
         """The time after the last frame from which the current connection is in doubt."""
         liveness, heard_at, is_open = self._session.liveness, self._attachment.heard_at, self._session.is_open
+        # On a narrow link, a radio stall can delay a fragment by more than SILENCE. A spare would then overtake a
+        # transfer that was working, and the transfer would start again.
         transfer = TRANSFER_GAPS * liveness.delay.gap if is_open and liveness.is_transferring else 0
         if is_open and liveness.is_new and self._attachment.epoch == self.spare_epoch:
+            # Through a relay on a narrow link, a session's first fragment can take longer than SILENCE. If the
+            # application drains in a loop, each spare would replace the previous one, and the download would never
+            # finish.
             return SILENCE_AFTER_SPARE + transfer
         if heard_at < liveness.wait_until:
             return SILENCE_AFTER_WAIT + transfer
+        # Frames that arrived after the PING show that it is queued on a narrow link. A freeze of the process shows
+        # nothing of the kind, and counting it would delay the spare just when a push has woken the device.
         queueing = min(heard_at - max(liveness.asked_at, liveness.restarted_at), QUEUEING_MAX) if is_open else 0
         return SILENCE + max(transfer, queueing)
 
