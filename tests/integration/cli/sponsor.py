@@ -17,7 +17,7 @@ from roamcast.transport.sockets.station import bind_stations
 from roamcast.transport.sockets.zap import TRY_LATER, ZapResponder
 from roamcast.transport.wire.invitation import Token
 from roamcast.transport.wire.join import decode_join, encode_join_answer
-from tests.unit.mss_station.joining.records import Records
+from tests.support.station_records import Records
 
 NOW = 1_764_300_000 * SECOND
 

@@ -25,6 +25,7 @@ from roamcast.mss_station.services.invitations import (
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.invitation import Token
+from tests.support.station_records import Records
 
 NOW = 1_764_300_000 * SECOND
 KEY, OTHER = generate().public, generate().public
@@ -32,6 +33,11 @@ SPONSOR = StationInfo("hill", 1, "fleet", 9, "tcp://10.0.0.1:7001", "tcp://10.0.
 JOIN = Join(LINK_VERSION, "dale", 77, "tcp://10.0.0.4:7001", "tcp://10.0.0.4:7002", KEY, KEY, "bb" * 32)
 HILL = StationRecord("hill", 1, 9, SPONSOR.hosts, SPONSOR.stations, (SPONSOR.key,), (SPONSOR.signing_key,))
 DALE = StationRecord("dale", 4, 77, JOIN.hosts, JOIN.stations, (KEY,), (JOIN.signing_key,))
+
+
+@pytest.fixture
+def group() -> Records:
+    return Records()
 
 
 class Sponsor:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.mss_station.joining.records import Records
+from tests.support.station_records import Records
 
 
 @pytest.fixture
