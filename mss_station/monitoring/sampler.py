@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -20,7 +20,6 @@ from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.monitoring.health import Health, assess
 from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
-from roamcast.mss_station.monitoring.stalls import Stalls
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.catching_up import CatchingUp
@@ -34,6 +33,30 @@ MESSAGE_KINDS: Final = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
 """The log entries that carry a host's message."""
 
 T = TypeVar("T")
+
+
+STALLED_AFTER: Final = 30 * SECOND
+
+
+class Stalls:
+    """The time since which each stream that is behind has not advanced. Times are monotonic microseconds."""
+
+    def __init__(self) -> None:
+        self._behind: dict[int, tuple[int, int]] = {}
+        """(highest stored number, time of its first observation) by slot."""
+
+    def observe(self, streams: Iterable[Mapping[str, int]], now: int) -> None:
+        """Record the `streams` of the core's status."""
+        before, self._behind = self._behind, {}
+        for stream in streams:
+            slot, stored = stream["origin"], stream["stored"]
+            if stream["known"] > stored:
+                is_unchanged = slot in before and before[slot][0] == stored
+                self._behind[slot] = before[slot] if is_unchanged else (stored, now)
+
+    def slots(self, now: int) -> tuple[int, ...]:
+        """Return the slots of the stalled streams."""
+        return tuple(slot for slot, (_, since) in self._behind.items() if now - since >= STALLED_AFTER)
 
 
 class Sampler:

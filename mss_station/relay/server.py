@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import ipaddress
 import logging
 import socket
 import ssl
@@ -13,15 +14,16 @@ from contextlib import AsyncExitStack
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
+from urllib.parse import urlsplit
 
 from websockets.asyncio.server import ServerConnection, serve
+from websockets.datastructures import Headers
 from websockets.exceptions import ConnectionClosed
 from websockets.http11 import Request, Response
 from websockets.typing import Subprotocol
 
 from roamcast.mss_station.relay.client import REQUEST_BYTES_MAX, Client
 from roamcast.mss_station.relay.forwarding import Traffic, Unreachable, forward
-from roamcast.mss_station.relay.origins import is_allowed
 from roamcast.mss_station.serving.process_limits import allow_header_lines
 from roamcast.mss_station.serving.waiting import WAITING_MAX, Clients, TlsListener
 from roamcast.transport.plain_text import printable
@@ -176,3 +178,31 @@ class RelayServer:
         if key not in self._logged_at or now >= self._logged_at[key] + LOG_INTERVAL_S:
             self._logged_at[key] = now
             _log.warning("%s: %s", event, printable(text))
+
+
+def is_allowed(headers: Headers, listed: Sequence[str]) -> bool:
+    """Return whether a request passes the origins `listed`, which are in lower case. An empty list allows all.
+
+    A browser sends its page's origin, React Native sends that of the URL that it connects to, and other clients
+    send none.
+    """
+    hosts = [host.lower() for host in headers.get_all("Host")]
+    origins = [origin.lower() for origin in headers.get_all("Origin")]
+    return not listed or all(each in listed or (len(hosts) == 1 and _is_own(each, hosts[0])) for each in origins)
+
+
+def _is_own(origin: str, host: str) -> bool:
+    """Return whether `origin` is that of the requested URL, and no foreign page can have it.
+
+    Another site can point its own name at the relay (DNS rebinding), and then its origin matches `Host` too. That
+    fails for an HTTPS page, which needs the relay to show a certificate for that name, and for an origin without DNS.
+    """
+    scheme, _, authority = origin.partition("://")
+    default_port = {"http": ":80", "https": ":443"}.get(scheme)
+    if default_port is None or authority.removesuffix(default_port) != host.removesuffix(default_port):
+        return False
+    try:
+        name = urlsplit(origin).hostname or ""
+        return scheme == "https" or name == "localhost" or bool(ipaddress.ip_address(name))
+    except ValueError:
+        return False

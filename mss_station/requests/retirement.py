@@ -5,10 +5,10 @@ The command only changes the station's record. The protocol that follows is desc
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.model.settings import AUTO_COPIES
@@ -17,12 +17,25 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, HostRecord, StationRecord
 from roamcast.mss_station.config.updates import Put
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.requests.stranded import Contact, stranded
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import read_past
 from roamcast.mss_station.system.control import Json
 
 EXAMPLES_MAX: Final = 5
+
+
+ENOUGH: Final = 2
+"""With this many known stations, a host outlasts the failure of one."""
+
+
+class Contact(NamedTuple):
+    """The evidence of how recent a host's list of stations is."""
+
+    name: str
+    at: int
+    """The UTC microseconds of the last known contact, or of the credential."""
+    slot: int
+    """The highest slot of a station that has served or enrolled the host. Lower slots were given out earlier."""
 
 
 class Retirement:
@@ -146,3 +159,31 @@ class Retirement:
     def _write(self, record: StationRecord) -> None:
         key = schema.station_key(record.id)
         self._put(key, schema.station_value(record, self._engine.replicator.entries[key].value))
+
+
+def stranded(
+    hosts: Iterable[Contact], members: Iterable[StationRecord], first_seen: Mapping[str, int], leaving: str
+) -> Iterator[str]:
+    """Yield the hosts that seem to know fewer than two of the remaining stations, or not the only one.
+
+    A host has the station list of its credential or of its last session. No station records that list, so it is
+    inferred from the time of the host's last contact and the times at which the stations joined. Changed addresses
+    are not noticed.
+
+    Args:
+        hosts: The hosts that may return.
+        members: The current and former stations.
+        first_seen: By station id, the UTC microseconds of the oldest known version of its record.
+        leaving: The id of the station that is being removed.
+    """
+    records = list(members)
+    remaining = []
+    for record in records:
+        if record.state == ACTIVE and record.id != leaving:
+            # To a host, a station that has taken another's address and key is that station.
+            slot = min(r.slot for r in records if (r.hosts, r.key_for_hosts) == (record.hosts, record.key_for_hosts))
+            remaining.append((slot, min(first_seen[r.id] for r in records if r.slot >= slot)))
+    if not remaining:
+        return
+    slot, joined = sorted(remaining)[:ENOUGH][-1]
+    yield from (host.name for host in hosts if host.slot < slot and host.at < joined)

@@ -16,8 +16,13 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
+from roamcast.middleware.model.view import View
+from roamcast.middleware.model.writes import DurableState
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.profiles import Profile
-from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
+from roamcast.mss_station.config.stored import read_part
+from roamcast.mss_station.errors import DirectoryInUse, StationRetired, StoreError, StoreUnusable, UsageError
 from roamcast.mss_station.setup import init, join_files
 from roamcast.mss_station.setup.directory_state import (
     FOUNDED_FOLDER,
@@ -30,8 +35,11 @@ from roamcast.mss_station.setup.founding import DRAFT_FOLDER, finish_founding, f
 from roamcast.mss_station.setup.join import JoinError, KeyRefused, NewStation, join
 from roamcast.mss_station.setup.peer_apis import NoAnswer, PeerApis
 from roamcast.mss_station.setup.restore import STAGING
-from roamcast.mss_station.setup.startup_membership import has_ended
 from roamcast.mss_station.setup.startup_rules import Decision, Found, JoinAs, Wait, decide
+from roamcast.mss_station.store import STORE_NAME
+from roamcast.mss_station.store.failures import translate_errors
+from roamcast.mss_station.store.group import load_group
+from roamcast.mss_station.store.opening import reading
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import (
@@ -39,6 +47,7 @@ from roamcast.mss_station.system.files import (
     SIGNING_FILE,
     STATION_FILE,
     StationConfig,
+    StationInfo,
     read_station,
     replace_file,
 )
@@ -285,3 +294,23 @@ class Startup:
             text = text if count else f"{line}\n{text}"
         replace_file(file, text, stat.S_IMODE(file.stat().st_mode))
         _log.info("addresses_changed: %s", ", ".join(f"{key} {value}" for key, value in wanted.items()))
+
+
+def has_ended(directory: Path, own: StationInfo) -> bool:
+    """Return whether the station would refuse to start because it is no member."""
+    store = directory / STORE_NAME
+    try:
+        record = read_part(directory, [schema.station_key(own.id)]).own_record()
+        check_membership(own, record, translate_errors(store, lambda: _read_view(store)))
+    except StationRetired:
+        return True
+    except StoreError:
+        pass  # the station migrates such a store, or reports its fault
+    return False
+
+
+def _read_view(store: Path) -> View | None:
+    state = DurableState()
+    with reading(store) as connection:
+        load_group(connection, state)
+    return state.view

@@ -22,10 +22,13 @@ from roamcast.mss_station.config.schema import LOGS
 from roamcast.mss_station.config.settings import PUBLISH_PEERS
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
+from roamcast.mss_station.runtime.bootstrap import open_store
+from roamcast.mss_station.setup.init import entry_writes
 from roamcast.mss_station.store import read_lan
-from roamcast.mss_station.system.files import write_new
+from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.datadir import DirectoryLock
+from roamcast.mss_station.system.files import read_station, write_new
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
-from roamcast.mss_station.testing.founding import found_group
 from roamcast.mss_station.testing.links import Links
 from roamcast.mss_station.testing.local_relay import LocalRelay
 from roamcast.mss_station.testing.local_station import LocalStation
@@ -406,3 +409,15 @@ def _configuration(station: LocalStation) -> dict[str, Version]:
     return {
         key: entry.version for key, entry in entries.items() if entry.value is not None and not key.startswith(LOGS)
     }
+
+
+def found_group(directories: Sequence[Path]) -> None:
+    """Make one group of stations that have not run yet, which is faster than joining them one by one.
+
+    Each station's configuration, which includes its record, is copied to all others.
+    """
+    entries = [entry for directory in directories for entry in read_lan(directory).entries.values()]
+    for directory in directories:
+        with DirectoryLock(directory), open_store(directory, read_station(directory)) as opened:
+            missing = tuple(entry for entry in entries if entry.key not in opened.image.lan.entries)
+            opened.store.commit(entry_writes(missing, Clock().wall()))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from roamcast.mss_station.monitoring.stalls import STALLED_AFTER, Stalls
+from roamcast.mss_station.monitoring.sampler import STALLED_AFTER, Stalls
 
 
 def stream(slot, stored, known):

@@ -3,7 +3,7 @@
 import pytest
 from websockets.datastructures import Headers
 
-from roamcast.mss_station.relay.origins import is_allowed
+from roamcast.mss_station.relay.server import is_allowed
 
 
 @pytest.mark.parametrize(

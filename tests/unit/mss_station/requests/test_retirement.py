@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from roamcast.mss_station.config.schema import LOST, RETIRED, StationRecord
-from roamcast.mss_station.requests.stranded import Contact, stranded
+from roamcast.mss_station.requests.retirement import Contact, stranded
 
 S1, S2, S3, S4 = (StationRecord(f"s{n}", n, n, f"tcp://h:{n}", f"tcp://s:{n}", (f"key{n}",), ()) for n in (1, 2, 3, 4))
 SEEN = {"s1": 10, "s2": 20, "s3": 30, "s4": 40}
