@@ -24,8 +24,8 @@ from examples.courier.__main__ import main
 from examples.courier.dispatcher import Refused, open_dispatcher
 from roamcast.mh_agent import Agent, AsyncAgent, MessageTooLarge, generate_keys
 from roamcast.mss_station.testing import LocalGroup
+from tests.integration.courier_state import shows
 from tests.support.programs import EXAMPLES
-from tests.support.waiting import until
 
 COURIER = EXAMPLES / "courier"
 NUMBERS = itertools.count()
@@ -35,23 +35,6 @@ NUMBERS = itertools.count()
 def group() -> Iterator[LocalGroup]:
     with LocalGroup() as group:
         yield group
-
-
-async def eventually(read, expected) -> None:
-    """Wait until the coroutine function `read` returns `expected`."""
-    loop = asyncio.get_running_loop()
-    await asyncio.to_thread(
-        until, lambda: asyncio.run_coroutine_threadsafe(read(), loop).result() == expected, repr(expected)
-    )
-
-
-async def shows(holder, *expected: tuple[str, str, str, str]) -> None:
-    async def rows():
-        jobs = await holder.jobs()
-        return tuple((job.text, job.state, job.note, receipt) for job, receipt in jobs if job.text in texts)
-
-    texts = {row[0] for row in expected}
-    await eventually(rows, expected)
 
 
 @asynccontextmanager

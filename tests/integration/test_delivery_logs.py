@@ -10,13 +10,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from examples.support.commands import station_command
-from roamcast.analytics.checks.report import Report
-from roamcast.analytics.ingest import keys
-from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model.verdict import CLEAN
+from tests.integration.audited_logs import audited
 from tests.support.forking import prepared_launch, run_forked, wait_for_directory_indefinitely
 from tests.support.harness import PROMPT_S, Bench, until
-from tests.unit.analytics.auditing import audit, engine
 
 PLACES = {"a": "s1", "b": "s2", "c": "s3", "d": "s1"}
 
@@ -30,12 +27,6 @@ def uploaded(bench: Bench, to: Path) -> Path:
         assert result.returncode == 0, result.stdout
         station_command("logs", "upload", station.directory, to)
     return to
-
-
-def audited(folder: Path) -> Report:
-    """Audit all uploaded logs, using the keys that were uploaded with them."""
-    known, found = keys.load(LogFolder(engine(), str(folder)))
-    return audit(folder, keys=known, doubts=found)
 
 
 def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Callable[..., Bench]) -> None:

@@ -11,10 +11,10 @@ import pytest
 from examples.support.commands import station_command
 from roamcast.mh_agent import Agent, Discontinuity, Message, StateLost, Subscription
 from roamcast.mss_station.testing import LocalGroup
+from tests.integration.lifetimes import SHORT_ABSENCE
 from tests.support.waiting import TIMEOUT_S, until
 
 GAP = "<gap>"
-SHORT_ABSENCE = {"ephemeral-away-max": "1s", "away-max": "1s", "clock-settle": "1s"}
 
 
 @pytest.fixture

@@ -7,12 +7,12 @@ import random
 import pytest
 
 from examples.support.commands import station_command
-from roamcast.analytics.model.verdict import CLEAN
 from roamcast.mh_agent import Agent, Message, Presence
 from roamcast.mss_station import HostRevoked
 from roamcast.mss_station.store.scrubbing import REBUILD_BYTES_MAX
 from roamcast.mss_station.testing import LocalGroup
-from tests.integration.test_delivery_logs import audited
+from tests.integration.audited_logs import assert_audit_is_clean
+from tests.integration.outcomes import assert_refused, bodies, stored
 from tests.support.forking import run_forked
 from tests.support.remains import marked, marks_in
 from tests.support.waiting import TIMEOUT_S, until
@@ -21,14 +21,6 @@ SETTINGS = {"failover": "on", "presence": "on", "presence-grace": "1s", "spool-g
 TOPICS = ["news", "motd", "pos.<host>"]
 SIZES = (30, 100, 1_500, 4_100, 200_000)
 SCRUBBED_S = 3 * TIMEOUT_S
-
-
-def stored(*receipts):
-    assert {receipt.wait(TIMEOUT_S) for receipt in receipts} == {"stored"}
-
-
-def bodies(agent):
-    return [event.body for event in agent.drain(timeout=TIMEOUT_S) if isinstance(event, Message)]
 
 
 def retained_at(group, station):
@@ -43,22 +35,6 @@ def retained_at(group, station):
 def wait_for_marks(group, labels):
     for station in group.stations:
         until(lambda s=station: marks_in(s.directory) == labels, f"{station.id} holds only {labels}", SCRUBBED_S)
-
-
-def assert_refused(credential):
-    """Assert that the station which enrolled the host, and which its agent tries first, refuses the key."""
-    with Agent(credential, state=None) as agent:
-        until(lambda: "unknown key" in (agent.status["problem"] or ""), f"the key in {credential} is refused")
-
-
-def assert_audit_is_clean(group, folder):
-    for station in group.stations:
-        assert station.stop() == 0
-        station_command("logs", "verify", station.directory)
-        station_command("logs", "upload", station.directory, folder)
-    report = audited(folder)
-    assert [row for row in report.findings.to_pylist() if row["severity"] != "info"] == []
-    assert report.verdict == CLEAN
 
 
 def test_no_file_of_any_station_keeps_a_body_of_an_erased_host(tmp_path):

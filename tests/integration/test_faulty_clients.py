@@ -13,7 +13,7 @@ from roamcast.middleware.model.host_frames import Ping
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.transport.wire.host import encode_up
-from tests.integration.station.test_guard import GREETING, dial
+from tests.integration.station.raw_connections import GREETING, dial
 from tests.support.waiting import until
 from tests.support.wire_hosts import COMMAND, HEARTBEAT, MORE, WireHost
 

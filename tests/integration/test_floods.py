@@ -20,7 +20,7 @@ from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.local_station import LocalStation
 from roamcast.transport.wire.host import encode_up
 from tests.integration.station.conftest import RawHost
-from tests.integration.station.test_guard import assert_served
+from tests.integration.station.raw_connections import assert_served
 from tests.support.waiting import TIMEOUT_S
 from tests.support.wire_hosts import MORE, WireHost
 

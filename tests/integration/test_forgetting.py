@@ -15,7 +15,8 @@ from roamcast.mh_agent import Agent
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station import HostRevoked, NotNow, UsageError
 from roamcast.mss_station.admin import client
-from tests.integration.test_erasure import assert_audit_is_clean, assert_refused, bodies, stored
+from tests.integration.audited_logs import assert_audit_is_clean
+from tests.integration.outcomes import assert_refused, bodies, stored
 from tests.soak import churn
 from tests.support.forking import run_forked
 from tests.support.passing_days import AgeingGroup, query, wait_deleted, wait_without_trace

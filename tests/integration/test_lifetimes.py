@@ -14,38 +14,17 @@ import pytest
 from roamcast.mh_agent import Agent, Live, Message, Subscription, clock
 from roamcast.mh_agent.cli import EXIT_FAILED, main
 from roamcast.mss_station.testing import LocalGroup
+from tests.integration.lifetimes import BRIEF_S, LONG_S, ROUND_TRIP_S, outlive
+from tests.integration.outcomes import stored, texts
 from tests.support.waiting import TIMEOUT_S, until
 
-BRIEF_S = 0.05
-LONG_S = 3_600
 YEAR_US = 365 * 86_400 * 10**6
-ROUND_TRIP_S = 1.0
-"""More than the time by which a lifetime may exceed its `ttl`."""
 
 
 @pytest.fixture(scope="module")
 def group():
     with LocalGroup(3, topics=["door", "gate"], settings={"failover": "on", "lean-bodies": "1024"}) as running:
         yield running
-
-
-def texts(agent, last="end"):
-    """Return the texts of the messages before `last`."""
-    found = []
-    while (event := agent.receive(TIMEOUT_S)) is not None:
-        if isinstance(event, Message):
-            if event.text == last:
-                return found
-            found.append(event.text)
-    raise AssertionError(found)
-
-
-def stored(*receipts):
-    assert [receipt.wait(TIMEOUT_S) for receipt in receipts] == len(receipts) * ["stored"]
-
-
-def outlive(ttl_s=BRIEF_S):
-    time.sleep(ttl_s + ROUND_TRIP_S)
 
 
 def test_a_backlog_skips_what_has_expired_after_a_restart_and_wakes_nobody(group):

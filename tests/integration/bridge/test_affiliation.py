@@ -13,21 +13,24 @@ from examples.support.commands import station_command
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.transport.identity.credential import read_credential
 from tests.integration.bridge.conftest import Backend
-from tests.integration.bridge.test_recovery import NOTICES, back_up, exchange, restore
-from tests.integration.test_discards import SHORT_ABSENCE
+from tests.integration.bridge.recovery import (
+    NOTICES,
+    REMEDIES,
+    back_up,
+    change_every_key,
+    exchange,
+    rekey,
+    restore,
+    restore_station,
+    use,
+)
+from tests.integration.lifetimes import SHORT_ABSENCE
 from tests.support.waiting import TIMEOUT_S, until
 
 CONTENT = """
 SELECT roamcast.revision(), (SELECT array_agg(s ORDER BY n)::text FROM roamcast.state AS s),
     (SELECT array_agg(o ORDER BY id)::text FROM roamcast.outbox AS o)
 """
-REMEDIES = (
-    "belongs to another group",
-    "mss-station recover",
-    "original group",
-    "another --schema",
-    "DROP SCHEMA roamcast CASCADE",
-)
 
 
 @pytest.fixture
@@ -43,39 +46,11 @@ def found(database, tmp_path):
         yield found
 
 
-def use(backend):
-    """Run a bridge for one message in each direction."""
-    bridge = backend.bridge()
-    exchange(backend, phone := backend.phone(), phone.name)
-    backend.outcomes()
-    assert bridge.stop() == 0
-    return bridge
-
-
 def assert_refused(backend, *options):
     before = backend.sql(CONTENT)
     code, output = backend.command(*options)
     assert code == 3 and all(remedy in output for remedy in REMEDIES), output
     assert backend.sql(CONTENT) == before
-
-
-def rekey(backend):
-    backend.credential.write_text(backend.group.admin.hosts.rekey(backend.name).credential)
-    backend.group.sync()
-
-
-def change_every_key(backend):
-    for station in backend.group.stations:
-        station_command("keys", "rotate", station.directory, "--hosts")
-    backend.group.sync()
-    rekey(backend)
-
-
-def restore_station(backend, backup):
-    station = backend.group.station("s1")
-    station.stop()
-    station_command("restore", backup, station.directory)
-    station.start()
 
 
 def test_the_schema_of_another_group_is_refused_and_left_unchanged(found):

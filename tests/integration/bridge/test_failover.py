@@ -6,13 +6,12 @@ import signal
 import threading
 from types import SimpleNamespace
 
-import psycopg
 import pytest
 
 from examples.support.postgres import Postgres
 from roamcast.mss_station.backend.bridge import Worker, send
 from tests.integration.bridge.conftest import Backend, texts
-from tests.integration.bridge.test_recovery import NOTICES
+from tests.integration.bridge.recovery import NOTICES, ask
 from tests.support.databases import new_server
 from tests.support.tools import find_tool
 from tests.support.waiting import TIMEOUT_S, until
@@ -36,11 +35,6 @@ def site(group, tmp_path):
                 phone.send(backend.name, "before")
                 assert (texts(phone, 1), backend.outcomes()) == (["before"], ["stored"])
                 yield SimpleNamespace(primary=primary, replica=replica, backend=backend, bridge=bridge, phone=phone)
-
-
-def ask(server, query):
-    with psycopg.connect(server.url("postgres", "postgres")) as db:
-        return db.execute(query).fetchall()
 
 
 def lose_replica(site):

@@ -9,7 +9,7 @@ import pytest
 
 from tests.compat.bridge.dump import sql
 from tests.integration.bridge.conftest import Backend, messages, texts
-from tests.integration.bridge.test_recovery import exchange
+from tests.integration.bridge.recovery import exchange
 from tests.support.databases import new_server
 from tests.support.tools import run_tool
 from tests.support.waiting import TIMEOUT_S, until

@@ -13,8 +13,7 @@ import pytest
 from examples.support.postgres import Postgres
 from tests.compat.bridge.dump import sql
 from tests.integration.bridge.conftest import Backend, texts
-from tests.integration.bridge.test_failover import ask
-from tests.integration.bridge.test_recovery import back_up, exchange, restore
+from tests.integration.bridge.recovery import ask, back_up, exchange, restore
 from tests.support.databases import new_server
 from tests.support.tools import run_tool
 from tests.support.waiting import TIMEOUT_S, until

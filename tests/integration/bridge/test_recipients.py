@@ -8,7 +8,7 @@ from examples.support.commands import station_command
 from roamcast.mss_station.backend.bridge import send
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.bridge.conftest import Backend, texts
-from tests.integration.test_discards import SHORT_ABSENCE
+from tests.integration.lifetimes import SHORT_ABSENCE
 from tests.support.waiting import until
 
 GONE = "SELECT recipient FROM roamcast.outbox WHERE reason LIKE 'host % is not enrolled, has left or was revoked'"

@@ -13,28 +13,8 @@ from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.integration.bridge.conftest import Backend, texts
-from tests.support.tools import run_tool
+from tests.integration.bridge.recovery import NOTICES, back_up, exchange, restore
 from tests.support.waiting import TIMEOUT_S, until
-
-NOTICES = "SELECT kind FROM roamcast.inbox WHERE kind IN ('state_lost', 'discontinuity')"
-
-
-def exchange(backend, phone, text):
-    phone.send(backend.name, text)
-    backend.send(phone, text)
-    assert texts(phone, 1) == [text]
-    backend.rows(1, "SELECT 1 FROM roamcast.inbox WHERE body = %s", text.encode())
-
-
-def back_up(backend):
-    file = backend.home / "backup.sql"
-    assert run_tool("pg_dump", "--clean", "--file", file, backend.url) == (0, "")
-    return file
-
-
-def restore(backend, file):
-    code, output = run_tool("psql", "--single-transaction", "-v", "ON_ERROR_STOP=1", "--file", file, backend.url)
-    assert code == 0, output
 
 
 def test_a_standby_takes_over_from_a_frozen_and_from_a_killed_bridge(backend):

@@ -35,12 +35,6 @@ def check_list(tables, ids, text=TEXT):
     tables.db.execute("DELETE FROM roamcast.outbox")
 
 
-@pytest.fixture
-def tables(database):
-    with ExitStack() as cleanup:
-        yield Tables(database, cleanup)
-
-
 def test_send_joins_the_callers_transaction(tables):
     engine = create_engine(tables.url.replace("://", "+psycopg2://"), poolclass=NullPool)
     old = psycopg2.connect(tables.url, cursor_factory=psycopg2.extras.RealDictCursor)

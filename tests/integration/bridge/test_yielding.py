@@ -9,7 +9,7 @@ import pytest
 from roamcast.mss_station.backend.bridge import yielding
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.bridge.conftest import Backend
-from tests.integration.bridge.test_recovery import NOTICES, exchange
+from tests.integration.bridge.recovery import NOTICES, exchange
 from tests.support.waiting import until
 
 

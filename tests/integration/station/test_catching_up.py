@@ -8,9 +8,10 @@ import pytest
 
 from examples.support.cluster import Station
 from examples.support.commands import station_command
-from roamcast.mh_agent import Agent, Message, generate_keys
+from roamcast.mh_agent import Agent, generate_keys
 from roamcast.mss_station.testing.group import wait_attached
 from roamcast.mss_station.testing.waiting import poll
+from tests.integration.station.catch_up_checks import events_before_the_end, is_ready
 from tests.support.incoming_links import hold, reconnect, throttle
 from tests.support.late_stations import LateGroup, repeated
 from tests.support.waiting import TIMEOUT_S, until
@@ -25,10 +26,6 @@ returns = pytest.mark.parametrize("how", ["restart", pytest.param("partition", m
 joins = pytest.mark.parametrize("how", ["join", KILLED])
 
 
-def is_ready(station: Station) -> bool:
-    return station.admin.health().ready
-
-
 def hosts_at(station: Station) -> set[tuple[str, bool]]:
     return {(host.name, host.erased) for host in station.admin.hosts.list()}
 
@@ -38,17 +35,6 @@ def retire(station: Station, successor: Station) -> None:
     repeated(lambda: station_command("stations", "retire", station.directory, station.id, "--heir", successor.id))
     assert station.wait_end() == 0
     station.retired = True
-
-
-def events_before_the_end(backend: Agent, phone: Agent) -> list[object]:
-    """Send a phone a last message. Return the texts of the messages before it, and any other events."""
-    assert backend.send(phone.name, "end").wait(TIMEOUT_S) == "stored"
-    events: list[object] = []
-    while "end" not in events:
-        event = phone.receive(timeout=TIMEOUT_S)
-        assert event is not None, f"{phone.name} has only received {events}: {phone.status}"
-        events.append(event.text if isinstance(event, Message) else event)
-    return events[:-1]
 
 
 def sleeping_subscribers(group: LateGroup, backend: Agent, station: Station) -> list[Agent]:

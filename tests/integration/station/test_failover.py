@@ -4,41 +4,18 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import VERSION_1_3, Ack, Move, NoSession, ResumeToken, Uack, Wait, Welcome
+from roamcast.middleware.model.host_frames import VERSION_1_3, Move, NoSession, ResumeToken, Uack, Wait
 from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.runtime import engine
+from tests.integration.station.failover_groups import MakeGroup, Until, attach, failover_group
 from tests.support.joining import invite
-
-MakeGroup = Callable[[int], Any]
-Until = Callable[..., Any]
-
-
-def failover_group(make_group: MakeGroup, until: Until, stations: int, **settings: str) -> tuple[Any, Path]:
-    """Return a running group with failover on, and the credential of the host ann, which is enrolled at s1."""
-    group = make_group(stations)
-    ann = group.enrol("ann")
-    for name, value in {"failover": "on", **settings}.items():
-        group.configure(name.replace("_", "-"), value)
-    running = [group.start(name) for name in group.names]
-    until(lambda: all(each.call(lambda driver: driver.is_linked and driver.settings.failover) for each in running))
-    until(lambda: all(group.knows(name, "ann") for name in group.names))
-    return group, ann
-
-
-def attach(group: Any, credential: Path) -> tuple[Any, Welcome]:
-    host = group.host(credential, 1)
-    welcome = host.attach(version=VERSION_1_3)
-    host.send(Ack(1, welcome.at))
-    return host, welcome
 
 
 def test_init_turns_failover_on_and_changes_the_defaults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -14,7 +14,7 @@ from roamcast.middleware.model.settings import MS
 from roamcast.middleware.station.status import ISOLATED
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import RetirementDone
-from tests.integration.station.test_failover import attach, failover_group
+from tests.integration.station.failover_groups import attach, failover_group
 from tests.support.joining import JoiningStation, invite
 
 MakeGroup = Callable[[int], Any]

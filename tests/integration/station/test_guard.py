@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Data, NoSession, Ping, Pong, Refused
+from roamcast.middleware.model.host_frames import Data, NoSession, Ping, Refused
 from roamcast.middleware.model.settings import MS
 from roamcast.mss_station import Admin
 from roamcast.mss_station.net import guard
@@ -23,12 +23,11 @@ from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.monitor import CLOSED, UP
 from roamcast.transport.sockets.station import WRONG_KEY
-from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, Running, until
+from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, until
+from tests.integration.station.raw_connections import GREETING, PART, assert_served, closed, dial
 
 pytestmark = pytest.mark.usefixtures("short_timers")
 linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for its byte counts")
-GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x01CURVE" + bytes(47)
-PART = bytes(256 << 10)
 
 
 @pytest.fixture
@@ -37,22 +36,8 @@ def group(make_group: Callable[[int], Group], caplog: pytest.LogCaptureFixture) 
     return make_group(1)
 
 
-def closed(station: Running) -> dict[str, int]:
-    counters = station.status()["counters"]
-    return {name.partition(".")[2]: n for name, n in counters.items() if name.startswith("connections_closed.")}
-
-
 def wait_closed(host: RawHost) -> None:
     until(lambda: CLOSED in host.monitor.changes())
-
-
-def assert_served(host: RawHost, epoch: int = 1) -> None:
-    host.send(Ping(epoch, 0))
-    host.receive(Pong)
-
-
-def dial(endpoint: str) -> socket.socket:
-    return socket.create_connection(("127.0.0.1", int(endpoint.rpartition(":")[2])), timeout=PATIENCE_S)
 
 
 @contextmanager

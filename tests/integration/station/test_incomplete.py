@@ -8,7 +8,7 @@ from examples.support.commands import CommandFailed, station_command
 from roamcast.mh_agent import Agent, Discontinuity, generate_keys
 from roamcast.mss_station import cli
 from roamcast.mss_station.errors import NotNow
-from tests.integration.station.test_catching_up import events_before_the_end, is_ready
+from tests.integration.station.catch_up_checks import events_before_the_end, is_ready
 from tests.support.incoming_links import throttle
 from tests.support.late_stations import LateGroup
 from tests.support.waiting import TIMEOUT_S, until

@@ -18,7 +18,7 @@ from roamcast.mss_station.net.hosts import PARTS_MAX
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.transport.wire.host import encode_up
 from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, until
-from tests.integration.station.test_guard import PART, assert_served, closed
+from tests.integration.station.raw_connections import PART, assert_served, closed
 from tests.support.wire_hosts import MORE, WireHost
 
 pytestmark = [

@@ -24,8 +24,8 @@ from roamcast.mss_station.errors import (
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
 from tests.support.tools import MOUNT_NAMESPACE, lacking
 from tests.unit.mss_station.store.conftest import is_empty
-from tests.unit.mss_station.store.test_faults import rows
-from tests.unit.mss_station.store.test_refusals import contents
+from tests.unit.mss_station.store.filling import rows
+from tests.unit.mss_station.store.tampering import contents
 
 CHILDREN = Path(__file__).parent
 

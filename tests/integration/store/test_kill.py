@@ -19,9 +19,8 @@ from roamcast.middleware.model.writes import DurableState, LastValue, PutRecord,
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_found, read_history, read_lan
 from tests.integration.store.children import commit_snapshot, committing, exit_code, migrate, running
 from tests.unit.mss_station.store import ticks
+from tests.unit.mss_station.store.images import JOINING, core_over, in_use
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner
-from tests.unit.mss_station.store.test_lan import in_use
-from tests.unit.mss_station.store.test_snapshot import JOINING, core_over
 
 LOG_NAME = STORE_NAME + "-wal"
 STATEMENTS = 56

@@ -10,7 +10,7 @@ from roamcast.mss_station import Admin, NotFound
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.store import read_lan
 from tests.support.forking import run_forked
-from tests.unit.mss_station.cli.test_topics import Operator
+from tests.unit.mss_station.cli.stopped_station import Operator
 
 
 @pytest.fixture

@@ -20,14 +20,9 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.setup.tokens import ApiToken, Scope
 from roamcast.mss_station.store import read_lan
-from tests.unit.mss_station.cli.test_topics import LATE, Operator
+from tests.unit.mss_station.cli.stopped_station import LATE
 
 APPLY = "config apply open-signup"
-
-
-@pytest.fixture
-def operator(tmp_path, capsys):
-    return Operator(tmp_path / "s1", capsys)
 
 
 def test_a_new_group_has_the_profile_and_no_login_token_can_become_its_backend(tmp_path):

@@ -11,16 +11,13 @@ from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.cluster_syntax import FORM, TEXT_BYTES_MAX, Clusters, read_clusters
 from roamcast.mss_station.config.clusters import check_members
-from roamcast.mss_station.config.registry import ConfigRegistry, LayoutChanged
+from roamcast.mss_station.config.registry import LayoutChanged
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.config.settings import setting
 from roamcast.mss_station.errors import SchemaError
-from roamcast.mss_station.system.files import StationInfo
-from roamcast.transport.identity.curve import generate
 from roamcast.transport.limits import LAN_VALUE_BYTES_MAX
+from tests.unit.mss_station.entries import KEYS, OWN, registry_of
 
-KEYS = [generate().public for _ in range(7)]
-OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", KEYS[0], "ab" * 32)
 TWO = "north: hill mast dome / south: dome mast pier / standbys: mast"
 
 
@@ -31,10 +28,6 @@ def station(id: str, slot: int, state: str = schema.ACTIVE) -> Entry:
 
 def set_to(text: str) -> Entry:
     return Entry(schema.setting_key("clusters"), Version(1, 0, "hill", 7), schema.setting_value(text))
-
-
-def registry_of(*entries: Entry) -> ConfigRegistry:
-    return ConfigRegistry(OWN, {each.key: each for each in entries})
 
 
 # ---- the text ----

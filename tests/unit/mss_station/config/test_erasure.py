@@ -10,7 +10,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.hosts import HostRevoked
 from roamcast.mss_station.config.registry import HostErased, HostForgotten
 from roamcast.mss_station.config.updates import Updates
-from tests.unit.mss_station.config.test_registry import KEYS, entry, host, registry_of, revoked, set_to
+from tests.unit.mss_station.entries import KEYS, entry, host, registry_of, revoked, set_to
 
 
 @pytest.mark.parametrize("number", [1, 2], ids=["rekeyed", "enrolled again"])

@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.inquiries import REPEAT_AFTER, STALLED_AFTER, Inquiries, Inquiry
-from tests.unit.mss_station.config.test_replicator import ANN, Pair, Station, pair  # noqa: F401 (a fixture)
+from tests.unit.mss_station.config.replicating_stations import ANN, Pair, Station
 
 KEY = schema.host_key("ann")
 RIVAL = replace(ANN, number=2 << 32 | 1, slot=2)
@@ -30,7 +30,7 @@ def carry_until_answered(both: Pair, inquiry: Inquiry, rng: random.Random) -> No
 
 @pytest.mark.parametrize("queued", [0, 1, 320])
 @pytest.mark.parametrize("writer", ["one", "other"])
-def test_after_the_answer_both_have_the_entry_whatever_was_queued_before_it(pair, seed, writer, queued):  # noqa: F811
+def test_after_the_answer_both_have_the_entry_whatever_was_queued_before_it(pair, seed, writer, queued):
     station = getattr(pair, writer)
     station.tick(lambda port: [port.put(f"other/{number}", b"") for number in range(queued)])
     station.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
@@ -38,7 +38,7 @@ def test_after_the_answer_both_have_the_entry_whatever_was_queued_before_it(pair
     assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == ANN
 
 
-def test_an_acknowledgement_that_overtakes_the_winner_is_no_answer(pair, seed):  # noqa: F811
+def test_an_acknowledgement_that_overtakes_the_winner_is_no_answer(pair, seed):
     pair.other.now += REPEAT_AFTER
     pair.other.tick(lambda port: port.put("other/in-flight", b""))
     pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
@@ -47,7 +47,7 @@ def test_an_acknowledgement_that_overtakes_the_winner_is_no_answer(pair, seed): 
     assert pair.one.directory.named("ann") == RIVAL
 
 
-def test_a_peer_without_the_key_answers_in_one_round_trip(pair):  # noqa: F811
+def test_a_peer_without_the_key_answers_in_one_round_trip(pair):
     inquiry = inquire(pair.one)
     (question,) = pair.one.taken()
     assert pair.other.receive(1, question) == ([], [])
@@ -69,7 +69,7 @@ def test_a_peer_is_awaited_until_it_is_down():
 
 
 @pytest.mark.parametrize("writer", ["one", "other"])
-def test_an_inquiry_goes_ahead_of_a_transfer_in_either_direction(pair, seed, writer):  # noqa: F811
+def test_an_inquiry_goes_ahead_of_a_transfer_in_either_direction(pair, seed, writer):
     station = getattr(pair, writer)
     station.tick(lambda port: [port.put(f"other/{number}", b"") for number in range(1_000)])
     station.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
@@ -78,7 +78,7 @@ def test_an_inquiry_goes_ahead_of_a_transfer_in_either_direction(pair, seed, wri
     assert min(len(pair.one.disk.entries), len(pair.other.disk.entries)) < 500
 
 
-def test_a_running_peer_that_acknowledges_nothing_is_left_out_and_its_hosts_win(pair):  # noqa: F811
+def test_a_running_peer_that_acknowledges_nothing_is_left_out_and_its_hosts_win(pair):
     one, inquiry = pair.one, inquire(pair.one)
     one.now += STALLED_AFTER
     one.tick()
@@ -89,7 +89,7 @@ def test_a_running_peer_that_acknowledges_nothing_is_left_out_and_its_hosts_win(
     assert inquire(one).questions
 
 
-def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):  # noqa: F811
+def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):
     pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
     pair.one.now += REPEAT_AFTER
     pair.one.tick(lambda port: port._node.put(KEY, schema.host_value(ANN), yields=True))
@@ -114,7 +114,7 @@ def test_a_packet_that_was_made_before_the_question_is_no_answer(is_relinked):
         assert bool(inquiry.questions) == is_open
 
 
-def test_the_first_inquiry_on_a_new_link_is_answered_by_its_repetition(pair):  # noqa: F811
+def test_the_first_inquiry_on_a_new_link_is_answered_by_its_repetition(pair):
     pair.one.tick(lambda port: port.peer_linked(2, 0))
     inquiry = inquire(pair.one)
     pair.settle()

@@ -4,21 +4,14 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.hosts import HostRevoked, HostShut
-from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
-from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
+from tests.unit.mss_station.entries import entry, registry_of
 
-OWN = StationInfo("hill", 3, "g", 8, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "0" * 64)
 ANN = HostRecord("ann", 3 << 32 | 1, generate().public, 3)
 REKEYED = HostRecord("ann", ANN.number, generate().public, 3, 1)
-
-
-def entry(key: str, value: bytes | None) -> Entry:
-    return Entry(key, Version(1, 0, "hill", 7), value)
 
 
 ENROLMENT, REKEY = (entry("hosts/ann", schema.host_value(record)) for record in (ANN, REKEYED))
@@ -27,10 +20,6 @@ REVOCATION = entry(schema.revocation_key("ann", ANN.key), schema.revocation_valu
 MEMBER = entry("groups/crew/ann", topic_schema.member_value())
 TOPIC = entry("topics/orders", topic_schema.topic_value(topic_schema.TopicRecord("orders", 7, ("receive",))))
 PERMISSION = entry("topics/orders/receive", topic_schema.names_value(["@crew"]))
-
-
-def registry_of(*entries: Entry) -> ConfigRegistry:
-    return ConfigRegistry(OWN, {each.key: each for each in entries})
 
 
 def test_a_new_key_shuts_the_old_one_out_at_once_and_never_ends_a_permission() -> None:

@@ -10,7 +10,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.provisional import ProvisionalPermissions
 from roamcast.mss_station.config.updates import Updates
-from tests.unit.mss_station.config.test_replicator import ANN, Station
+from tests.unit.mss_station.config.replicating_stations import ANN, Station
 
 
 @pytest.fixture(scope="module")

@@ -22,39 +22,13 @@ from roamcast.mss_station.config.registry import (
     StationsChanged,
 )
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
-from roamcast.mss_station.system.files import StationInfo
-from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.config_value import encode_map
-
-KEYS = [generate().public for _ in range(8)]
-SIGNING = "ab" * 32
-OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", KEYS[0], SIGNING)
-
-
-def entry(key: str, value: bytes | None, author: str = "hill") -> Entry:
-    return Entry(key, Version(1, 0, author, 7), value)
-
-
-def host(name: str, number: int, key: str, slot: int = 3) -> tuple[HostRecord, Entry]:
-    record = HostRecord(name, slot << 32 | number, key, slot)
-    return record, entry(schema.host_key(name), schema.host_value(record))
+from tests.unit.mss_station.entries import KEYS, OWN, SIGNING, entry, host, registry_of, revoked, set_to
 
 
 def station(id: str, slot: int, *keys: str, **changed: Any) -> Entry:
     record = StationRecord(id, slot, slot + 100, f"tcp://{id}:1", f"tcp://{id}:2", keys, (SIGNING,))
     return entry(schema.station_key(id), schema.station_value(replace(record, **changed)))
-
-
-def revoked(name: str, key: str) -> Entry:
-    return entry(schema.revocation_key(name, key), schema.revocation_value())
-
-
-def set_to(name: str, value: Any) -> Entry:
-    return entry(schema.setting_key(name), encode_map({"value": value}))
-
-
-def registry_of(*entries: Entry) -> ConfigRegistry:
-    return ConfigRegistry(OWN, {each.key: each for each in entries})
 
 
 # ---- hosts ----

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 from zmq.utils import z85
 
-from roamcast.middleware.model.config_records import Entry, Version
+from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.wire.config_value import decode_map, encode_map
+from tests.unit.mss_station.entries import SIGNING, entry
 
 KEY, OTHER = (z85.encode(bytes([n]) * 32).decode() for n in (1, 2))
-SIGNING = "ab" * 32
 RECORD = StationRecord("s1", 1, 77, "tcp://10.0.0.1:1", "tcp://10.0.0.1:2", (KEY, OTHER), (SIGNING,))
 HOST = HostRecord("ann", 1 << 32 | 5, KEY, 1)
 
@@ -109,10 +109,6 @@ def test_an_undecodable_record_does_not_end_membership() -> None:
     assert schema.role("stations/s1", None) == ("s1", False)
     assert schema.role("hosts/ann", schema.host_value(HOST)) is None
     assert schema.role("stationsX/s1", None) is None
-
-
-def entry(key: str, value: bytes | None, author: str) -> Entry:
-    return Entry(key, Version(1, 0, author, 7), value)
 
 
 def test_an_author_is_known_by_its_record_and_a_new_one_by_its_own() -> None:

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.config_records import Entry, Version
+from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.topics import Topics
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.hosts import Fault
-from roamcast.mss_station.config.registry import Change, ConfigRegistry, TopicsChanged
+from roamcast.mss_station.config.registry import Change, TopicsChanged
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import (
     PERMISSIONS,
@@ -23,19 +23,14 @@ from roamcast.mss_station.config.topic_schema import (
     permission_key,
     topic_key,
 )
-from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.config_value import encode_map
 from tests.tiers import sample_size
 from tests.unit.calls import counting_calls
+from tests.unit.mss_station.entries import entry, registry_of
 
 KEYS = dict(zip("abcd", (generate().public for _ in range(4)), strict=True))
-OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
 NUMBER = {name: 3 << 32 | n for n, name in enumerate(KEYS, start=1)}
-
-
-def entry(key: str, value: bytes | None) -> Entry:
-    return Entry(key, Version(1, 0, "hill", 7), value)
 
 
 def host(name: str, key: str = "") -> Entry:
@@ -60,10 +55,6 @@ def group(name: str, *hosts: str) -> Entry:
 
 def deleted(one: Entry) -> Entry:
     return replace(one, value=None)
-
-
-def registry_of(*entries: Entry) -> ConfigRegistry:
-    return ConfigRegistry(OWN, {each.key: each for each in entries})
 
 
 HOSTS = [host(name) for name in "abc"]

@@ -1,4 +1,4 @@
-"""A stopped station with a log."""
+"""A delivery log on its own, and a stopped station with a log."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from roamcast.mss_station.store import read_lan
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
+from tests.unit.mss_station.log.log_rig import LogRig
 
 
 @pytest.fixture
@@ -40,3 +41,8 @@ def home(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Path:
     assert read_heads(read_lan(path).entries)[card.slot].seq == 3
     capsys.readouterr()
     return path
+
+
+@pytest.fixture
+def rig(tmp_path: Path) -> LogRig:
+    return LogRig(tmp_path)

@@ -24,11 +24,6 @@ from tests.unit.mss_station.log.log_rig import CARD, SECRET, LogRig, verify
 PUBLIC = SECRET.public_key().public_bytes_raw()
 
 
-@pytest.fixture
-def rig(tmp_path: Path) -> LogRig:
-    return LogRig(tmp_path)
-
-
 def verdicts(rig: LogRig) -> list[SegmentReport]:
     """Return the current result of `mss-station logs verify`."""
     reach = max((decode_tail(each.events).reach for each in rig.tail[:1]), default=(0, 0))

@@ -23,11 +23,6 @@ class Died(BaseException):
     """Simulate a crash."""
 
 
-@pytest.fixture
-def rig(tmp_path: Path) -> LogRig:
-    return LogRig(tmp_path)
-
-
 def test_a_block_is_written_after_a_second_and_the_tail_goes_with_the_next_commit(rig: LogRig) -> None:
     rig.tick(1, 2)
     rig.log.maintain()

@@ -5,25 +5,19 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model.catch_up import CatchUpState
-from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.net.auth import HANDSHAKES_BURST, Authenticator
-from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.pubsub import PUBLISH
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.sockets.zap import TRY_LATER
+from tests.unit.mss_station.entries import OWN, entry
 
 ANN, BOB, DALE, DALES_NEXT, CREEK, TOKEN = (generate().public for _ in range(6))
-OWN = StationInfo("hill", 3, "g", 8, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "0" * 64)
-
-
-def entry(key: str, value: bytes) -> Entry:
-    return Entry(key, Version(1, 0, "hill", 7), value)
 
 
 class Rig:

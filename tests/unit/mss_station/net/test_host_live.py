@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
@@ -30,12 +29,6 @@ from roamcast.mss_station.net.live_budget import MESSAGE_COST, RESERVE_MAX, SLIC
 from roamcast.mss_station.net.live_queues import FRAMES_MAX
 from roamcast.transport.wire.host import encode_down, encode_up
 from tests.unit.mss_station.host_rig import A, B, C, Port, hello
-
-
-@pytest.fixture
-def make_port(router: Any) -> Callable[..., Port]:
-    return lambda **settings: Port(router, **settings)
-
 
 LIVE = encode_up(LiveData(1, 0, None, False, 500_000, b"here"))
 PER_SLICE = SLICE // MESSAGE_COST

@@ -16,11 +16,6 @@ from roamcast.transport.wire.host import encode_up
 from tests.unit.mss_station.host_rig import A, B, C, Port, hello
 
 
-@pytest.fixture
-def make_port(router: Any) -> Callable[..., Port]:
-    return lambda **settings: Port(router, **settings)
-
-
 def test_a_channel_belongs_to_the_host_of_its_key(make_port: Callable[..., Port]) -> None:
     port = make_port()
     port.router.arrive(A, "host:ann", hello("ann"))

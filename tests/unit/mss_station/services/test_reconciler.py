@@ -9,21 +9,14 @@ import pytest
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.model.catch_up import CatchUpState
-from roamcast.middleware.model.config_records import Entry, Version
+from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.topics import Topics
 from roamcast.mss_station.config import schema, topic_schema
 from roamcast.mss_station.config.registry import Change, ConfigRegistry
 from roamcast.mss_station.config.topic_schema import TopicRecord, permission_key, topic_key
 from roamcast.mss_station.services.reconciler import Reconciler
-from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.identity.curve import generate
-
-OWN = StationInfo("hill", 3, "fleet", 9, "tcp://10.0.0.3:1", "tcp://10.0.0.3:2", generate().public, "ab" * 32)
-
-
-def entry(key: str, value: bytes | None) -> Entry:
-    return Entry(key, Version(1, 0, "hill", 7), value)
+from tests.unit.mss_station.entries import OWN, entry
 
 
 def topic(name: str, number: int) -> Entry:

@@ -8,7 +8,7 @@ from roamcast.middleware.model.host_frames import Ack, Data
 from roamcast.middleware.model.rows import has_expired
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station import absence
-from tests.unit.mss_station.services.test_wakeup import Scene
+from tests.unit.mss_station.services.absent_host import Scene
 
 
 def send(scene, ttl, to=None):

@@ -10,13 +10,14 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry, Duplicate, PutBacklog, TrimBacklog
+from roamcast.middleware.model.backlog import EVERYBODY, Duplicate, TrimBacklog
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import DropRows, PutBody, PutDuplicate, PutHostState, PutItems, PutRow
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, backlog, opening
-from tests.unit.mss_station.store.test_refusals import ITEM, edit, flip_a_bit
+from tests.unit.mss_station.store.filling import archive
+from tests.unit.mss_station.store.tampering import ITEM, edit, flip_a_bit
 
 MakeRow = Callable[..., Row]
 
@@ -25,14 +26,6 @@ MakeRow = Callable[..., Row]
 def store(directory: Path, identity: StationIdentity) -> Iterator[Store]:
     with Store.open(directory, identity, durability="process") as store:
         yield store
-
-
-def archive(*rows: Row, audiences: int = 1) -> PutBacklog:
-    """Return the write that archives each row at the position of its number."""
-    entries = (
-        BacklogEntry(row.n, replace(row, position=row.n), row.n % audiences, (0, row.n), row.n, 0) for row in rows
-    )
-    return PutBacklog(tuple(entries))
 
 
 def test_a_payload_is_spooled_from_an_entry_that_the_same_tick_trims(store: Store, make_row: MakeRow) -> None:

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from roamcast.middleware.model.rows import Row
-from roamcast.middleware.model.writes import DropRows, PutRow, PutStart, Write
+from roamcast.middleware.model.writes import DropRows, PutStart
 from roamcast.mss_station.errors import StoreFull
 from roamcast.mss_station.store import RESERVE_NAME, STORE_NAME, StationIdentity, Store
-
-MIB = 1 << 20
-
-
-def rows(make_row: Callable[..., Row], first: int, last: int, size: int) -> Sequence[Write]:
-    return [PutRow(make_row(n, item=bytes(size)), n) for n in range(first, last + 1)]
+from tests.unit.mss_station.store.filling import MIB, rows
 
 
 def test_a_full_file_rolls_back_and_accepts_rows_again(

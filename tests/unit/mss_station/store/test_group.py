@@ -27,17 +27,11 @@ from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
 from roamcast.transport.wire.host_fast import encode_item
 from tests.unit.mss_station.store import ticks
+from tests.unit.mss_station.store.tampering import edit
 
 RECORD: RecordImage = replace(ticks.RECORD, arrival_epoch=7, sent=40, shift=12)
 VIEW = View((1, 2, 3), {2: 3, 3: 0}, {2: Ending(3, 9, (4, 0))}, frozenset([3]))
 INVITATION = Invitation("k" * 40, 4, 1_000_000, JoiningIdentity((1 << 64) - 1, "s" * 40))
-
-
-def edit(directory: Path, statement: str) -> int:
-    connection = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
-    changed = connection.execute(statement).rowcount
-    connection.close()
-    return changed
 
 
 COLUMNS = {

@@ -24,6 +24,8 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.mss_station.errors import StoreDamaged, StoreForeign, StoreMissing, StoreVersion
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_found, read_history, read_lan, read_past
+from tests.unit.mss_station.store.images import in_use
+from tests.unit.mss_station.store.tampering import edit
 
 HILL = Version(1_000_007, 3, "hill", 0xF00D_F00D_F00D_F00D)
 DALE = Version(1_000_008, 0, "dale", 5)
@@ -37,29 +39,6 @@ WRITES = (
     PutHistory(LIVE, 12, DALE),
     PutHistory(DELETED, 13),
 )
-
-
-def image_of(*writes: LanWrite) -> LanImage:
-    image = LanImage()
-    for write in writes:
-        image.apply(write)
-    return image
-
-
-def in_use(*writes: LanWrite) -> LanImage:
-    """Return the part of the configuration that a station keeps in memory after these writes."""
-    image = image_of(*writes)
-    image.found = []
-    for key in list(image.history):
-        image.forget(key)
-    return image
-
-
-def edit(directory: Path, statement: str) -> int:
-    connection = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
-    changed = connection.execute(statement).rowcount
-    connection.close()
-    return changed
 
 
 def read_every_history(directory: Path) -> None:

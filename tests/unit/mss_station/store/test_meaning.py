@@ -12,7 +12,7 @@ import pytest
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.backlog import Backlog, BacklogEntry, MemoryBacklog, PutBacklog
 from roamcast.middleware.model.config_records import HISTORY_MAX, Entry, LanImage, PutEntry, PutHistory, Version
-from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, SpoolItem
+from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import (
     DropRows,
     DurableState,
@@ -26,20 +26,10 @@ from roamcast.middleware.model.writes import (
 from roamcast.mss_station.store import StationIdentity, Store, read_found, read_history, read_lan
 from roamcast.mss_station.store.backlog import SMALL_ITEM_BYTES
 from tests.unit.mss_station.store.conftest import is_empty
+from tests.unit.mss_station.store.images import ALL, headers, stored_form
 from tests.unit.mss_station.store.workload import AUDIENCES, LAN_KEYS, SLOTS, Joining, Workload
 
-ALL = 1 << 30
 UNKNOWN_ENTRY = BacklogEntry(7, Row(2, 2, (), 1, Kind.BROADCAST, 1, 1, 1, (0, 0), 0, None, 4, 7), 0, (), 0, 0)
-
-
-def header(row: Row) -> Row:
-    """Return the entry as the store loads it."""
-    needed = row.position is None and row.kind in CONTROL_KINDS
-    return row if needed else dataclasses.replace(row, item=None if row.size else b"")
-
-
-def headers(backlog: Backlog) -> list[BacklogEntry]:
-    return [entry._replace(row=header(entry.row)) for entry in backlog.following(0, ALL)]
 
 
 def check_backlog(stored: Backlog, model: MemoryBacklog, rng: random.Random) -> None:
@@ -65,22 +55,6 @@ def check_backlog(stored: Backlog, model: MemoryBacklog, rng: random.Random) -> 
     for entry in entries:
         if not entry.row.lean:
             assert stored.payload(*entry.row.id) == model.payload(*entry.row.id)
-
-
-def stored_form(image: DurableState) -> dict[str, Any]:
-    """Return the image as `load` does: without payloads, and without empty spools."""
-    form = {field.name: getattr(image, field.name) for field in dataclasses.fields(DurableState)}
-    form["rows"] = {i: header(row) for i, row in image.rows.items()}
-    form["backlog"] = headers(image.backlog)
-    form["items"] = {i: dataclasses.replace(it, item=None if it.size else b"") for i, it in image.items.items()}
-    form["spools"] = {key: spool for key, spool in image.spools.items() if spool}
-    form["lan"] = LanImage(
-        dict(image.lan.entries), image.lan.alive, [], dict(image.lan.history), dict(image.lan.learned)
-    )
-    form["lan"].incomplete = image.lan.incomplete
-    for key in image.lan.history:
-        form["lan"].forget(key)
-    return form
 
 
 def check(store: Store, directory: Path, workload: Any) -> set[str]:

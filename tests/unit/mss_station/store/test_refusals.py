@@ -37,6 +37,7 @@ from roamcast.mss_station.errors import (
 )
 from roamcast.mss_station.store import RESERVE_BYTES, RESERVE_NAME, STORE_NAME, StationIdentity, Store
 from tests.unit.mss_station.store.conftest import is_empty
+from tests.unit.mss_station.store.tampering import ITEM, contents, edit, flip_a_bit
 
 REMEDY = "mss-station stations retire DIR ID --lost) and let it join again (mss-station join DIR TOKEN --rejoin"
 
@@ -50,20 +51,6 @@ def refused(directory: Path, identity: StationIdentity, kind: type[StoreError]) 
     assert contents(directory) == before
     assert str(directory / STORE_NAME) in str(caught.value)
     return str(caught.value)
-
-
-def contents(directory: Path) -> dict[str, bytes]:
-    return {
-        path.name: path.read_bytes()
-        for path in directory.glob(STORE_NAME + "*")
-        if not path.name.endswith("-shm") and path.stat().st_size
-    }
-
-
-def edit(directory: Path, statement: str) -> None:
-    connection = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
-    connection.execute(statement)
-    connection.close()
 
 
 def test_a_new_store_is_empty_private_and_has_its_reserve(directory: Path, identity: StationIdentity) -> None:
@@ -195,18 +182,6 @@ def test_a_corrupt_schema_is_detected(
     with pytest.raises(StoreDamaged, match=r"damaged .*--rejoin"), Store.open(directory, identity) as store:
         store.load()
         store.commit([PutRow(make_row(1), 1)])
-
-
-ITEM = b"HEAD" + bytes(range(256)) * 20 + b"BODY"
-
-
-def flip_a_bit(directory: Path, part: bytes) -> None:
-    """Flip one bit at the only occurrence of `part` in the file, which SQLite's own checks do not detect."""
-    path = directory / STORE_NAME
-    content = bytearray(path.read_bytes())
-    assert content.count(part) == 1
-    content[content.index(part)] ^= 1
-    path.write_bytes(content)
 
 
 @pytest.mark.parametrize("part", [b"HEAD", b"BODY"])

@@ -14,7 +14,7 @@ from roamcast.mss_station.errors import StoreBusy, StoreFull
 from roamcast.mss_station.store import Store, compaction, opening, scrubbing, space
 from tests.support.remains import marked, marks_in
 from tests.unit.mss_station.store.conftest import content
-from tests.unit.mss_station.store.test_space import MIB, housekeep
+from tests.unit.mss_station.store.filling import MIB, housekeep
 
 SOON = scrubbing.FIRST_PAUSE + 2 * SECOND
 ADA, BOB = -1, -2

@@ -5,18 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.view import View
-from roamcast.middleware.model.writes import DropRows, DropSnapshot, DurableState, PutRow, PutStreams, PutView, Stream
-from roamcast.middleware.station.core import StationCore
+from roamcast.middleware.model.writes import DropRows, DropSnapshot, PutRow, PutStreams, PutView, Stream
 from roamcast.mss_station.store import StationIdentity, Store
-from roamcast.transport.wire.host_fast import encode_item
-
-JOINING = View((1, 2), serving=False, sponsor=2)
-
-
-def core_over(image: DurableState) -> StationCore:
-    return StationCore(slot=1, founders=(1, 2), settings=Settings(), image=image, encode_item=encode_item)
+from tests.unit.mss_station.store.images import JOINING, core_over
 
 
 def test_an_unfinished_snapshot_resumes(directory: Path, identity: StationIdentity, make_row: Any) -> None:

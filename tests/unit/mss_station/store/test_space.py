@@ -13,20 +13,9 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import DropRows
 from roamcast.mss_station.errors import StoreFull
 from roamcast.mss_station.store import StationIdentity, Store, space
-from tests.unit.mss_station.store.test_backlog import archive
-from tests.unit.mss_station.store.test_faults import MIB, rows
+from tests.unit.mss_station.store.filling import MIB, archive, housekeep, rows
 
 MakeRow = Callable[..., Row]
-
-
-def housekeep(store: Store, now: int, duration: int) -> list[int]:
-    """Call `housekeep` whenever it is due, and return the unused bytes that each call has removed."""
-    removed, end = [], now + duration
-    while now < end:
-        before = store.unused_bytes()
-        now = store.housekeep(now)
-        removed.append(before - store.unused_bytes())
-    return removed
 
 
 def test_the_file_shrinks_after_the_backlog_has_drained(

@@ -13,7 +13,7 @@ from roamcast.middleware.simulator.engine.items import encode_item
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.store import StationIdentity, Store
 from tests.unit.middleware.conftest import Net
-from tests.unit.mss_station.store.test_meaning import stored_form
+from tests.unit.mss_station.store.images import stored_form
 
 
 class StoredNet(Net):

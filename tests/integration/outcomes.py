@@ -1,0 +1,31 @@
+"""What an application sees through its agent: receipts, messages and a refused key."""
+
+from __future__ import annotations
+
+from roamcast.mh_agent import Agent, Message
+from tests.support.waiting import TIMEOUT_S, until
+
+
+def texts(agent, last="end"):
+    """Return the texts of the messages before `last`."""
+    found = []
+    while (event := agent.receive(TIMEOUT_S)) is not None:
+        if isinstance(event, Message):
+            if event.text == last:
+                return found
+            found.append(event.text)
+    raise AssertionError(found)
+
+
+def stored(*receipts):
+    assert {receipt.wait(TIMEOUT_S) for receipt in receipts} == {"stored"}
+
+
+def bodies(agent):
+    return [event.body for event in agent.drain(timeout=TIMEOUT_S) if isinstance(event, Message)]
+
+
+def assert_refused(credential):
+    """Assert that the station which enrolled the host, and which its agent tries first, refuses the key."""
+    with Agent(credential, state=None) as agent:
+        until(lambda: "unknown key" in (agent.status["problem"] or ""), f"the key in {credential} is refused")
