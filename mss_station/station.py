@@ -45,7 +45,7 @@ from roamcast.mss_station.runtime.commit import Committer
 from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.catching_up import CatchingUp
+from roamcast.mss_station.services.catching_up import CatchUpMonitor
 from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.eraser import Eraser
@@ -55,7 +55,7 @@ from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.reconciler import Reconciler
-from roamcast.mss_station.services.restater import Restater
+from roamcast.mss_station.services.restatements import RestatementWriter
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.superseded import SupersededEnrolments
 from roamcast.mss_station.services.waiting import WaitingHosts
@@ -477,13 +477,13 @@ class Station:
         engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
         if uploader is not None:
             loop.every_second(lambda: uploader.poll(log.head and log.head[0]))
-        Restater(engine=engine, log=log, mail=mail)
+        RestatementWriter(engine=engine, log=log, mail=mail)
 
         membership = MembershipService(own=own, registry=registry, engine=engine, metrics=metrics)
         clusters = ClusterMonitor(registry=registry, engine=engine, metrics=metrics)
         sponsor = Sponsor(local=local, registry=registry, engine=engine, invitations=state.invitations)
         mail_requests = MailRequestHandler(mail=mail, engine=engine, mailbox=self._mailbox)
-        catching_up = CatchingUp(registry=registry, engine=engine, metrics=metrics)
+        catching_up = CatchUpMonitor(registry=registry, engine=engine, metrics=metrics)
         handover = ConfigHandover(registry=registry, engine=engine)
         SupersededEnrolments(registry=registry, engine=engine)
         Reconciler(

@@ -23,7 +23,7 @@ from roamcast.mss_station.errors import InvalidHosts, NotNow, SchemaError
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.errors import KeyFileError
 
-PATIENCE_S: Final = 20.0
+RETRY_FOR_S: Final = 20.0
 """The time for which a batch is offered again to a station that takes no hosts at present."""
 RETRY_S: Final = 0.1
 CHECKS_PER_REQUEST: Final = 200
@@ -104,7 +104,7 @@ class BatchEnrolment:
             progress(0, len(rows))
             with closing(self._prepared(list(rows.values()))) as prepared:
                 for batch in prepared:
-                    replies.append(_insist(station, {"command": "hosts enrol-many", "hosts": batch}))
+                    replies.append(_request_with_retries(station, {"command": "hosts enrol-many", "hosts": batch}))
                     answers += replies[-1]["hosts"]
                     progress(len(answers), len(rows))
         new = {answer["host"]["name"]: answer["similar"] for answer in answers if answer["new"]}
@@ -183,7 +183,7 @@ class BatchEnrolment:
         for start in range(0, len(known), CHECKS_PER_REQUEST):
             batch = known[start : start + CHECKS_PER_REQUEST]
             hosts = [{"name": row.host.name, "key": row.key} for _, row in batch]
-            problems = _insist(station, {"command": "hosts check", "hosts": hosts})["problems"]
+            problems = _request_with_retries(station, {"command": "hosts check", "hosts": hosts})["problems"]
             for index, row in batch:
                 if row.host.name in problems:
                     self._problems[index] = f"{place_in_list(row.host, index)}: {problems[row.host.name]}"
@@ -212,9 +212,9 @@ class BatchEnrolment:
         ]
 
 
-def _insist(station: AdminSession, request: Json) -> Json:
-    """Send a request, and repeat it for `PATIENCE_S` while the station applies backpressure."""
-    end = time.monotonic() + PATIENCE_S
+def _request_with_retries(station: AdminSession, request: Json) -> Json:
+    """Send a request, and repeat it for `RETRY_FOR_S` while the station applies backpressure."""
+    end = time.monotonic() + RETRY_FOR_S
     while True:
         try:
             return station.request(request)

@@ -18,7 +18,15 @@ from roamcast.mss_station.errors import (
 )
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.store import STORE_NAME, read_incomplete
-from roamcast.mss_station.system.control import CLIENTS_MAX, ControlError, Crowded, Json, NotRunning, Unread, ask
+from roamcast.mss_station.system.control import (
+    CLIENTS_MAX,
+    ControlError,
+    Json,
+    NotRunning,
+    RequestUnread,
+    TooManyClients,
+    ask,
+)
 
 if TYPE_CHECKING:
     from roamcast.mss_station.requests.offline import StoppedStation
@@ -83,7 +91,7 @@ class AdminSession:
             try:
                 if (answer := self._ask_or_lock(request)) is not None:
                     return answer
-            except (DirectoryInUse, StationStarting, Unread) as error:
+            except (DirectoryInUse, StationStarting, RequestUnread) as error:
                 self._was_told_to_wait |= isinstance(error, StationStarting)
                 if not next(pauses, False):
                     raise
@@ -164,7 +172,7 @@ def confirmations(path: Path, question: Json, seconds: float) -> Iterator[Json |
     while True:
         try:
             answer = _ask(path, request, max(end - time.monotonic(), LAST_ANSWER_S))
-        except (ControlError, Crowded):
+        except (ControlError, TooManyClients):
             yield None
         else:
             request["mark"] = answer["mark"]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.bridge import VARIABLE
-from roamcast.mss_station.cli.dev_part import Part
+from roamcast.mss_station.cli.dev_child import Child
 from roamcast.mss_station.setup import development_backend as files
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.ports import LOOPBACK
@@ -35,19 +35,19 @@ class _Stopped(Exception):
 
 
 class Backend:
-    """The parts of a development backend. A thread runs them, and stops the station when they have ended."""
+    """The child processes of a development backend. A thread runs them, and stops the station when they end."""
 
     def __init__(self, options: argparse.Namespace, relay: str, database: CheckedDatabase | None) -> None:
         self._options = options
         self._directory: Path = options.dir.absolute()
         self._relay = relay
         self._database = database
-        self._parts: list[Part] = []
+        self._children: list[Child] = []
         self._is_stopping = False
         self._outcome: Future[None] | None = None
 
     def start(self, station: Station, stop_signals: Iterable[int], on_ready: Callable[[str], None]) -> None:
-        """Start the parts once `station` is ready. `on_ready` gets the API's URL when all are."""
+        """Start the children once `station` is ready. `on_ready` gets the API's URL when all are."""
         for number in stop_signals:
             signal.signal(number, self._stop)
         outcome: Future[None] = Future()
@@ -65,7 +65,7 @@ class Backend:
         threading.Thread(target=work, name="roamcast-dev", daemon=True).start()
 
     def close(self) -> None:
-        """Stop the parts, and wait for their end. Raises the error that has ended them earlier, if any."""
+        """Stop the children, and wait for their end. Raises the error that has ended them earlier, if any."""
         self._stop()
         if self._outcome is not None:
             self._outcome.result()
@@ -91,39 +91,39 @@ class Backend:
             while True:
                 self._pause()
 
-    def _api(self, port: int) -> Part:
+    def _api(self, port: int) -> Child:
         arguments = ["api", str(self._directory), f"--listen={LOOPBACK}:{port}"]
         arguments.append(f"--token-file={self._directory / files.TOKEN_FILE}")
-        return Part("HTTP API", arguments, "started", {})
+        return Child("HTTP API", arguments, "started", {})
 
-    def _bridge(self, url: str, api: str) -> Part:
+    def _bridge(self, url: str, api: str) -> Child:
         options = self._options
         arguments = ["bridge", str(self._directory / files.CREDENTIAL_FILE), f"--schema={options.schema}"]
         arguments += [f"--hold-api={api}", f"--hold-token-file={self._directory / files.HOLD_TOKEN_FILE}"]
         arguments += [*INBOX_LIMITS, *(f"--subscribe={topic}" for topic in options.subscribe)]
         if options.take_over:
             arguments.append("--take-over")
-        return Part("bridge", arguments, "attached", {VARIABLE: url})
+        return Child("bridge", arguments, "attached", {VARIABLE: url})
 
-    def _await(self, part: Part, answers: Callable[[], bool] = lambda: True) -> None:
-        """Watch `part` from now on, and wait until it is ready."""
-        self._parts.append(part)
+    def _await(self, child: Child, answers: Callable[[], bool] = lambda: True) -> None:
+        """Watch `child` from now on, and wait until it is ready."""
+        self._children.append(child)
         deadline = time.monotonic() + START_S
-        while not (part.is_ready and answers()):
+        while not (child.is_ready and answers()):
             if time.monotonic() > deadline:
                 raise Error(
-                    f"the {part.name} is not ready after {START_S:g} s ({part.last_event}); "
+                    f"the {child.name} is not ready after {START_S:g} s ({child.last_event}); "
                     "run the command again with --log-level info to see its log"
                 )
             self._pause()
 
     def _pause(self) -> None:
-        """Wait briefly. Raises _Stopped, or Error if a part has ended."""
+        """Wait briefly. Raises _Stopped, or Error if a child has ended."""
         time.sleep(POLL_S)
         if self._is_stopping:
             raise _Stopped
-        for part in self._parts:
-            if (failure := part.failure()) is not None:
+        for child in self._children:
+            if (failure := child.failure()) is not None:
                 raise Error(failure)
 
 

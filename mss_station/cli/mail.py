@@ -24,7 +24,7 @@ from roamcast.mss_station.cli.arguments import (
 from roamcast.mss_station.cli.output import ExitCode, counted
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
-from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlError, Conversation, Json, NotRunning
+from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlConnection, ControlError, Json, NotRunning
 from roamcast.mss_station.system.markers import how_to_start
 from roamcast.transport.limits import BODY_BYTES_MAX
 from roamcast.transport.plain_text import plain
@@ -109,11 +109,11 @@ def _seconds(text: str) -> float:
     return value
 
 
-def _connect(path: Path, consequence: str) -> Conversation:
+def _connect(path: Path, consequence: str) -> ControlConnection:
     """Connect to the station in `path`. If it is stopped, raise an Error that mentions `consequence`."""
     check_station_directory(path)
     try:
-        return Conversation(path)
+        return ControlConnection(path)
     except NotRunning as error:
         raise Error(f"{error}; {consequence}; {how_to_start(path)}") from None
 
@@ -172,7 +172,7 @@ def messages(options: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
-def _request(station: Conversation, request: Json, signals: list[int] | None) -> Json | None:
+def _request(station: ControlConnection, request: Json, signals: list[int] | None) -> Json | None:
     """Return the answer to `request`, or None as soon as `signals` is not empty. Raises Error."""
     station.send(request)
     while not signals:

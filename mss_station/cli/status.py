@@ -17,7 +17,7 @@ from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ProblemKind, Reason, ask_health
 from roamcast.mss_station.requests.answers import ask_status
-from roamcast.mss_station.system.control import ControlError, Crowded
+from roamcast.mss_station.system.control import ControlError, TooManyClients
 from roamcast.mss_station.system.markers import STATION_FILE, how_to_start
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import seconds_argument
@@ -127,7 +127,11 @@ def _await_ready(directory: Path, timeout_s: float, wait_s: float) -> Health:
         while (left := start + wait_s - time.monotonic()) > 0:
             try:
                 health = _check_health(directory, min(timeout_s, left))
-            except (UsageError, ControlError, Crowded) as error:  # the station is being created, restarts, or is busy
+            except (
+                UsageError,
+                ControlError,
+                TooManyClients,
+            ) as error:  # the station is being created, restarts, or is busy
                 health = Health(Reason.STARTING, str(error))
             now = time.monotonic()
             if health.ready:

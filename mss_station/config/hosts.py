@@ -179,7 +179,7 @@ class HostRegistry:
             del self.by_key[before.key]
         if before is not None and self.by_number.get(before.number) == before:
             del self.by_number[before.number]
-        rival = None if record is None else self._rival(record)
+        rival = None if record is None else self._conflicting_name(record)
         reported = self.shadowed.pop(name, None)
         if record is None or rival is not None:
             changes: list[HostChange] = [] if before is None else [HostShut(before)]
@@ -205,7 +205,7 @@ class HostRegistry:
             changes += [HostRevoked(record)] if record == before else [HostKnown(record), HostRevoked(record)]
         return changes
 
-    def _rival(self, record: HostRecord) -> str | None:
+    def _conflicting_name(self, record: HostRecord) -> str | None:
         first = min(name for claim in _claims(record) for name in self._claims[claim])
         return first if first < record.name else None
 

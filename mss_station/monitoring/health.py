@@ -16,7 +16,7 @@ from typing import Final
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.monitoring.snapshot import Snapshot
-from roamcast.mss_station.system.control import Conversation, Json, NotRunning
+from roamcast.mss_station.system.control import ControlConnection, Json, NotRunning
 from roamcast.mss_station.system.markers import how_to_start
 from roamcast.transport.plain_text import printable
 
@@ -166,7 +166,7 @@ def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:
         Error: The control socket cannot be used, or the running station is of a release without this request.
     """
     try:
-        with closing(Conversation(directory)) as conversation:
+        with closing(ControlConnection(directory)) as conversation:
             conversation.send({"command": "health"})
             answer = conversation.receive(timeout_s)
     except NotRunning as error:

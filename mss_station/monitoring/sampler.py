@@ -22,7 +22,7 @@ from roamcast.mss_station.monitoring.health import Health, assess
 from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.catching_up import CatchingUp
+from roamcast.mss_station.services.catching_up import CatchUpMonitor
 from roamcast.mss_station.services.clusters import ClusterMonitor
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.store import Store, StoreWrite
@@ -77,7 +77,7 @@ class Sampler:
         listeners: Listeners,
         mail: MailService,
         clusters: ClusterMonitor,
-        catching_up: CatchingUp,
+        catching_up: CatchUpMonitor,
         log: DeliveryLog,
         uploader: Uploader | None,
         wakeups: Wakeups | None,

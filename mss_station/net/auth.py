@@ -22,7 +22,7 @@ import zmq
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.mss_station.config.registry import Directory
 from roamcast.mss_station.config.schema import ENDED, HostRecord
-from roamcast.mss_station.net.rate_limit import Buckets
+from roamcast.mss_station.net.rate_limit import TokenBuckets
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.pubsub import PUBLISH
 from roamcast.transport.sockets.station import HOSTS, STATIONS
@@ -45,7 +45,7 @@ Without it, a client could exhaust the file descriptors, or advance libzmq's rou
 """
 
 
-class Standing(Enum):
+class AuthState(Enum):
     """The standing of an open connection's User-Id under the current configuration."""
 
     TRUSTED = auto()
@@ -105,7 +105,7 @@ class Authenticator:
         now: The monotonic clock, in microseconds.
         invited: Returns whether a key belongs to an open invitation.
         connections: Returns the number of accepted connections that are open.
-        has_leftovers: Returns whether many frames of a User-Id's ended connections are still unread.
+        has_ended_queue: Returns whether many frames of a User-Id's ended connections are still unread.
     """
 
     def __init__(
@@ -116,7 +116,7 @@ class Authenticator:
         now: Callable[[], int],
         invited: Callable[[str], bool],
         connections: Callable[[], int] = lambda: 0,
-        has_leftovers: Callable[[str], bool] = lambda user: False,
+        has_ended_queue: Callable[[str], bool] = lambda user: False,
     ) -> None:
         self._registry = registry
         self._invited = invited
@@ -124,9 +124,9 @@ class Authenticator:
         self._metrics = metrics
         self._now = now
         self._bans: dict[str, int] = {}
-        self._handshakes = Buckets()
+        self._handshakes = TokenBuckets()
         self._connections = connections
-        self._has_leftovers = has_leftovers
+        self._has_ended_queue = has_ended_queue
         self._other_files = 0
         """The open files other than accepted connections, at the last count."""
         self._counted_at = -RELAXED_COUNT_INTERVAL
@@ -142,14 +142,14 @@ class Authenticator:
         record = self._registry.peer(station)
         return None if record is None else record.slot
 
-    def standing(self, user: str) -> Standing:
+    def auth_state(self, user: str) -> AuthState:
         """Return the standing of a whole User-Id."""
         kind, _, name = user.partition(":")
         if kind == "host" and self.number_of(name) is None:
-            return Standing.INVALID
+            return AuthState.INVALID
         if kind == "host" and self._bans.get(name.partition("/")[0], 0) > self._now():
-            return Standing.BANNED
-        return Standing.TRUSTED if kind == "station" and self.slot_of(name) is not None else Standing.LIMITED
+            return AuthState.BANNED
+        return AuthState.TRUSTED if kind == "station" and self.slot_of(name) is not None else AuthState.LIMITED
 
     def is_exempt(self, user: str) -> bool:
         """Return whether a User-Id belongs to a host to which `sender-byte-rate` does not apply."""
@@ -206,7 +206,7 @@ class Authenticator:
             self._metrics.count("refused.banned")
             return TRY_LATER
         self._bans.pop(host.name, None)
-        if self._has_leftovers(user := f"host:{host.name}/{host.key}"):
+        if self._has_ended_queue(user := f"host:{host.name}/{host.key}"):
             self._metrics.count("refused.unread_frames")
             return TRY_LATER
         if self._out_of_files():

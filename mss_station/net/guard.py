@@ -19,9 +19,9 @@ from typing import Final
 import zmq
 
 from roamcast.middleware.model.settings import MIB, MS, SECOND
-from roamcast.mss_station.net.auth import Standing, user_id
+from roamcast.mss_station.net.auth import AuthState, user_id
 from roamcast.mss_station.net.connection import Connection
-from roamcast.mss_station.net.leftovers import Leftover, Leftovers
+from roamcast.mss_station.net.ended_queues import EndedQueue, EndedQueues
 from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.memory import resident_bytes
 from roamcast.mss_station.system.metrics import Metrics
@@ -39,7 +39,7 @@ UNFINISHED_BYTES_MAX: Final = 2 << 20
 CONNECTIONS_PER_KEY_MAX: Final = 4
 FIRST_FRAME_WAIT: Final = 60 * SECOND
 """Twice the time for a handshake. Until its first frame, the station cannot tell whose connection it is."""
-FAREWELL: Final = 5 * SECOND
+CLOSE_GRACE: Final = 5 * SECOND
 """The time for the station's last frames to reach a host that it shuts out."""
 
 LAST_FRAMES: Final = SECOND
@@ -53,7 +53,7 @@ STALL: Final = 2 * CHECK_INTERVAL
 """The time without a check after which another thread enforces the budget."""
 GROWTH_BYTES: Final = 8 << 20
 """All connections are measured whenever the process has grown by this much."""
-PATROL_CONNECTIONS: Final = 32
+CONNECTIONS_PER_SECOND: Final = 32
 """The connections of a port that are measured each second, in turn, whatever the process's size."""
 SWEEP_CONNECTIONS: Final = 256
 """The connections of a port that are measured between two polls while all are due."""
@@ -83,7 +83,7 @@ class PortGuard:
 
     Args:
         domain: The socket's ZAP domain.
-        standing: Returns the present standing of a User-Id.
+        auth_state: Returns the present standing of a User-Id.
         budget: The bound on the sum of the connections, if there is one.
     """
 
@@ -91,29 +91,29 @@ class PortGuard:
         self,
         listener: Listener,
         domain: str,
-        standing: Callable[[str], Standing],
+        auth_state: Callable[[str], AuthState],
         metrics: Metrics,
         now: Callable[[], int],
         budget: MemoryBudget | None = None,
     ) -> None:
         self.monitor = HandshakeMonitor(listener, self._accepted, self._ended, protocol_errors=domain != HOSTS)
         self.budget = budget
-        self.leftovers = Leftovers()
-        self._holding: dict[Connection, None] = {}
+        self.ended_queues = EndedQueues()
+        self._nonempty: dict[Connection, None] = {}
         """The connections whose size was not zero at their last measurement."""
         self._listener = listener
         self._domain = domain
-        self._standing = standing
+        self._auth_state = auth_state
         self._metrics = metrics
         self._now = now
         self._open: dict[int, Connection] = {}
         """By descriptor, in the order of the patrol."""
         self._unidentified: dict[Connection, None] = {}
         """Oldest first."""
-        self._unproven: set[Connection] = set()
+        self._in_handshake: set[Connection] = set()
         """The open connections that are not known to have finished their handshake."""
         self._by_user: dict[str, list[Connection]] = {}
-        self._leaving: dict[Connection, tuple[int, Reason]] = {}
+        self._closing: dict[Connection, tuple[int, Reason]] = {}
         """The connections that are to be ended, earliest first."""
         self._have_keys_changed = False
         self._unexplained = self._unexplained_before = 0
@@ -133,15 +133,15 @@ class PortGuard:
     @property
     def is_full(self) -> bool:
         """Whether the queues of ended connections alone exceed the budget, so that no new one must begin."""
-        return self.budget is not None and self.leftovers.size > self.budget.limit
+        return self.budget is not None and self.ended_queues.size > self.budget.limit
 
     def received(self, channel: bytes, part: zmq.Frame) -> bool:
         """Account for a message part, and return whether to serve it. Call this for every part after the routing id."""
-        leftovers, size = self.leftovers, wire_bytes(len(part))
+        ended_queues, size = self.ended_queues, wire_bytes(len(part))
         if not part.more:
-            leftovers.messages += 1
-        if channel in leftovers.by_channel:
-            return leftovers.take(channel, size)
+            ended_queues.messages += 1
+        if channel in ended_queues.by_channel:
+            return ended_queues.take(channel, size)
         connection = self._open.get(part.get(SRCFD))
         if connection is None or connection.channel != channel:
             self._first_frame(channel, part)
@@ -155,34 +155,34 @@ class PortGuard:
         intake = None if connection is None else connection.tcp.intake()
         user = user_id(part) or ""
         if connection is None or not (intake is None or intake.is_authenticated):
-            self.leftovers.add(channel, Leftover(user))  # it has ended, and another may have its descriptor
+            self.ended_queues.add(channel, EndedQueue(user))  # it has ended, and another may have its descriptor
             return
         if connection.channel:  # one of the two channels belongs to the descriptor's previous connection
             connection.displaced = {**(connection.displaced or {}), connection.channel: connection.read}
         connection.read = (connection.displaced or {}).get(channel, 0) + wire_bytes(len(part))
         if intake is not None:
-            self._weigh(connection, intake)
+            self._update_size(connection, intake)
         self._identify(connection, channel, user)
 
     def keys_changed(self) -> None:
-        """End the connections whose keys are no longer valid, after `FAREWELL`."""
+        """End the connections whose keys are no longer valid, after `CLOSE_GRACE`."""
         self._have_keys_changed = True
 
     def ban(self, channel: bytes) -> None:
-        """End the connection of a client that has broken the protocol, after `FAREWELL`."""
+        """End the connection of a client that has broken the protocol, after `CLOSE_GRACE`."""
         for connection in self._open.values():
             if connection.channel == channel:
-                self._dismiss(connection, Reason.BANNED)
+                self._end_after_grace(connection, Reason.BANNED)
 
-    def expel(self, user: str) -> None:
+    def close_user(self, user: str) -> None:
         """End all connections of a User-Id at once, for a violation that holds up the other clients."""
         for connection in list(self._by_user.get(user, ())):
             self._end(connection, Reason.BANNED)
 
-    def retire_leftovers(self) -> None:
+    def retire_ended_queues(self) -> None:
         """Forget the ended connections whose frames have all been read."""
-        if self.leftovers.by_channel:
-            for channel in self.leftovers.retire(len(self._open), is_socket_empty=not self._listener.poll(0)):
+        if self.ended_queues.by_channel:
+            for channel in self.ended_queues.retire(len(self._open), is_socket_empty=not self._listener.poll(0)):
                 self._forget_output(channel)
 
     def _forget_output(self, channel: bytes) -> None:
@@ -195,11 +195,11 @@ class PortGuard:
         if self._have_keys_changed:
             self._have_keys_changed = False
             for user, connections in self._by_user.items():
-                if self._standing(user) is Standing.INVALID:
+                if self._auth_state(user) is AuthState.INVALID:
                     for connection in connections:
-                        self._dismiss(connection, Reason.KEY)
+                        self._end_after_grace(connection, Reason.KEY)
         now = self._now()
-        for connection, (_, reason) in list(itertools.takewhile(lambda due: due[1][0] <= now, self._leaving.items())):
+        for connection, (_, reason) in list(itertools.takewhile(lambda due: due[1][0] <= now, self._closing.items())):
             self._end(connection, reason)
         for connection in list(itertools.takewhile(lambda c: c.since + FIRST_FRAME_WAIT <= now, self._unidentified)):
             self._end(connection, Reason.SILENT)
@@ -219,15 +219,15 @@ class PortGuard:
                 if not connection.tcp.is_open:  # libzmq reports no end for the connections of an unbound address
                     self._ended(descriptor)
                 continue
-            self._weigh(connection, intake)
+            self._update_size(connection, intake)
             if not intake.is_authenticated:
                 if intake.taken > HANDSHAKE_BYTES_MAX:
                     self._end(connection, Reason.HANDSHAKE)
             elif self._is_unfinished(connection, intake.taken - connection.read):
                 self._end(connection, Reason.UNFINISHED)
-        if self.budget is not None and self.budget.may_be_exceeded(self._holding, self.leftovers.size):
-            self.budget.enforce(self._holding, self.leftovers.size)
-            for connection in [each for each in self._holding if each.is_too_large]:
+        if self.budget is not None and self.budget.may_be_exceeded(self._nonempty, self.ended_queues.size):
+            self.budget.enforce(self._nonempty, self.ended_queues.size)
+            for connection in [each for each in self._nonempty if each.is_too_large]:
                 self._ended(connection.tcp.descriptor)
 
     def enforce_budget(self, growth: int) -> None:
@@ -239,20 +239,20 @@ class PortGuard:
         if self.budget is None:
             return
         connections = self._open.copy().values()
-        self.budget.enforce(connections, self.leftovers.size)
+        self.budget.enforce(connections, self.ended_queues.size)
         if growth - sum(each.size for each in connections if each.is_too_large or each.tcp.is_open) > self.budget.limit:
             _log.warning("connections_closed: the station is held up, and has grown by over connection-memory-max")
             for each in connections:
                 each.tcp.shut_down(discard_output=True)
 
-    def _weigh(self, connection: Connection, intake: Intake) -> None:
+    def _update_size(self, connection: Connection, intake: Intake) -> None:
         if self.budget is not None:
-            self.budget.weigh(connection, intake)
+            self.budget.update_size(connection, intake)
             self._check_stuck(connection, intake.taken - connection.read)
             if connection.size:
-                self._holding[connection] = None
+                self._nonempty[connection] = None
             else:
-                self._holding.pop(connection, None)
+                self._nonempty.pop(connection, None)
 
     def _check_stuck(self, connection: Connection, unread: int) -> None:
         """Notice more than a frame of input that yields no message. It must not get a busy agent closed instead."""
@@ -260,8 +260,8 @@ class PortGuard:
             connection.is_stuck, connection.backed_up = False, None
             return
         if connection.backed_up is None or connection.backed_up[0] != connection.read:
-            connection.is_stuck, connection.backed_up = False, (connection.read, self.leftovers.messages)
-        if connection.backed_up[1] < self.leftovers.rounds_ago(len(self._open)) or not self._listener.poll(0):
+            connection.is_stuck, connection.backed_up = False, (connection.read, self.ended_queues.messages)
+        if connection.backed_up[1] < self.ended_queues.rounds_ago(len(self._open)) or not self._listener.poll(0):
             connection.is_stuck = True
 
     def _is_unfinished(self, connection: Connection, unread: int) -> bool:
@@ -269,7 +269,7 @@ class PortGuard:
             return unread > FIRST_FRAME_BYTES_MAX
         if self.budget is not None:
             return connection.is_stuck and unread > UNFINISHED_BYTES_MAX
-        return unread > UNREAD_BYTES_MAX and self._standing(connection.user) is not Standing.TRUSTED
+        return unread > UNREAD_BYTES_MAX and self._auth_state(connection.user) is not AuthState.TRUSTED
 
     def report_other_protocols(self) -> None:
         """Log the connections that began with something other than a ZeroMQ greeting.
@@ -279,7 +279,7 @@ class PortGuard:
         follow protocol errors, a handshake with a wrong station key looks the same.
         """
         self.monitor.catch_up()
-        unexplained = self.monitor.ended + len(self._open) - len(self._unproven) - self.monitor.outcomes
+        unexplained = self.monitor.ended + len(self._open) - len(self._in_handshake) - self.monitor.outcomes
         if (count := unexplained - self._unexplained) > 0:
             self._unexplained = unexplained
             self._metrics.count("connections_of_other_protocols", count)
@@ -291,7 +291,7 @@ class PortGuard:
                 self.monitor.failed[WRONG_KEY] = self.monitor.failed.get(WRONG_KEY, 0) + count
                 text += ". A host with a wrong or outdated station key also causes this"
             self._metrics.line(logging.WARNING, "other_protocol", text, self._domain)
-        elif not self._unproven and unexplained == self._unexplained_before:
+        elif not self._in_handshake and unexplained == self._unexplained_before:
             self._unexplained = unexplained  # some connections have two outcomes, or no reported end
         self._unexplained_before = unexplained
 
@@ -300,27 +300,27 @@ class PortGuard:
         if (tcp := Accepted.find(descriptor, self._listener.port)) is not None:
             connection = self._open[descriptor] = Connection(tcp, self._now())
             self._unidentified[connection] = None
-            self._unproven.add(connection)
+            self._in_handshake.add(connection)
 
     def _ended(self, descriptor: int) -> None:
         if (connection := self._open.pop(descriptor, None)) is None:
             return
         self._unlist(connection)
-        self._unproven.discard(connection)
-        self._holding.pop(connection, None)
+        self._in_handshake.discard(connection)
+        self._nonempty.pop(connection, None)
         for channel in connection.displaced or ():
             self._lost.setdefault(channel, self._now())
         if connection.channel:
             self._lost.setdefault(connection.channel, self._now())
             closed = connection.tcp if connection.is_too_large else None
             left = connection.size_after_end
-            self.leftovers.add(connection.channel, Leftover(connection.user, left, closed, bool(closed and left)))
+            self.ended_queues.add(connection.channel, EndedQueue(connection.user, left, closed, bool(closed and left)))
         if connection.is_too_large:
             self._report(connection, Reason.MEMORY, f" (up to {connection.size / MIB:.0f} MiB)")
 
     def _unlist(self, connection: Connection) -> None:
         self._unidentified.pop(connection, None)
-        self._leaving.pop(connection, None)
+        self._closing.pop(connection, None)
         if connection.channel:
             self._by_user[connection.user].remove(connection)
             if not self._by_user[connection.user]:
@@ -331,28 +331,28 @@ class PortGuard:
         self._unlist(connection)
         connection.channel, connection.user = channel, user
         connection.is_exempt = self.budget is not None and self.budget.is_exempt(user)
-        self._unproven.discard(connection)
+        self._in_handshake.discard(connection)
         connections = self._by_user.setdefault(user, [])
         connections.append(connection)
-        standing = self._standing(user)
-        if standing is Standing.INVALID:
-            self._dismiss(connection, Reason.KEY)
-        if standing is Standing.BANNED:
+        auth_state = self._auth_state(user)
+        if auth_state is AuthState.INVALID:
+            self._end_after_grace(connection, Reason.KEY)
+        if auth_state is AuthState.BANNED:
             self._end(connection, Reason.BANNED)
-        elif self.budget is not None and user in self.leftovers.users:  # it was opened before the refusals began
+        elif self.budget is not None and user in self.ended_queues.users:  # it was opened before the refusals began
             self._end(connection, Reason.MEMORY)
-        elif standing is not Standing.TRUSTED and len(connections) > CONNECTIONS_PER_KEY_MAX:
+        elif auth_state is not AuthState.TRUSTED and len(connections) > CONNECTIONS_PER_KEY_MAX:
             self._end(connections[0], Reason.SURPLUS)
 
-    def _dismiss(self, connection: Connection, reason: Reason) -> None:
-        self._leaving.setdefault(connection, (self._now() + FAREWELL, reason))
+    def _end_after_grace(self, connection: Connection, reason: Reason) -> None:
+        self._closing.setdefault(connection, (self._now() + CLOSE_GRACE, reason))
 
     def _end(self, connection: Connection, reason: Reason) -> None:
         self._ended(connection.tcp.descriptor)
         if connection.is_too_large or not connection.tcp.is_open:
             return
         if connection.channel:
-            self.leftovers.by_channel[connection.channel].tcp = connection.tcp
+            self.ended_queues.by_channel[connection.channel].tcp = connection.tcp
         # Without a reset, a client that has filled the TCP window stays blocked in its write.
         connection.tcp.shut_down(discard_output=reason in (Reason.SURPLUS, Reason.UNFINISHED))
         self._report(connection, reason)
@@ -385,8 +385,8 @@ class GuardSchedule:
         self._checked_at = now() - CHECK_INTERVAL
         self._lowest = resident()
         """The least resident memory since all connections were measured."""
-        self._covered = 0
-        """The resident memory when `cover_stall` last measured in the current stall."""
+        self._resident_in_stall = 0
+        """The resident memory when `enforce_during_stall` last measured in the current stall."""
         self._unmeasured = 0
         """The connections that the current sweep has yet to measure at the largest port."""
 
@@ -400,7 +400,7 @@ class GuardSchedule:
         """Measure all connections if the process has grown, a share at a time. Call this after every poll."""
         if (now := self._now()) >= self._checked_at + BUSY_CHECK_INTERVAL:
             for guard in self._guards:
-                guard.retire_leftovers()
+                guard.retire_ended_queues()
             self._check_growth(now)
         if self._unmeasured > 0:
             self._unmeasured -= SWEEP_CONNECTIONS
@@ -415,19 +415,19 @@ class GuardSchedule:
             self._lowest = resident
             self._unmeasured = max(1, *map(len, self._guards))
 
-    def cover_stall(self) -> None:
+    def enforce_during_stall(self) -> None:
         """Enforce the budget if the loop is held up, as by a slow disk. Call this regularly from another thread."""
         is_stalled = any(self._guards) and self._now() >= self._checked_at + STALL
-        if is_stalled and (resident := self._resident()) >= max(self._lowest, self._covered) + GROWTH_BYTES:
-            self._covered = resident
+        if is_stalled and (resident := self._resident()) >= max(self._lowest, self._resident_in_stall) + GROWTH_BYTES:
+            self._resident_in_stall = resident
             for guard in self._guards:
                 guard.enforce_budget(resident - self._lowest)
         elif not is_stalled:
-            self._covered = 0
+            self._resident_in_stall = 0
 
-    def patrol(self) -> None:
+    def check_some(self) -> None:
         """End overdue connections, and measure a few. Call this once a second."""
         for guard in self._guards:
             guard.report_other_protocols()
             guard.expire()
-            guard.measure(PATROL_CONNECTIONS)
+            guard.measure(CONNECTIONS_PER_SECOND)

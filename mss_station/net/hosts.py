@@ -56,7 +56,7 @@ from roamcast.mss_station.net.guard import PortGuard
 from roamcast.mss_station.net.host_streams import SNDMORE_NOBLOCK, HostStreams
 from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.live_queues import FairQueues, LiveOutput
-from roamcast.mss_station.net.rate_limit import Buckets, DropList
+from roamcast.mss_station.net.rate_limit import DropList, TokenBuckets
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.sockets.accepted import wire_bytes
@@ -105,7 +105,7 @@ Feed = Callable[[bytes, int, UpFrame], None]
 """A consumer of (channel, host number, frame) from authenticated hosts."""
 
 
-class Waiting(NamedTuple):
+class QueuedFrame(NamedTuple):
     """A queued live message, or a DETACH behind one, still encoded."""
 
     channel: bytes
@@ -115,7 +115,7 @@ class Waiting(NamedTuple):
     """The time of arrival."""
 
 
-class FullQueues:
+class SendBackoff:
     """Exponential backoff for resuming delivery to channels whose send queue was full.
 
     A burst of live messages can fill the queue of a host that reads continuously. That queue drains within
@@ -187,10 +187,10 @@ class HostPort:
         """The channels with a failed send since the last `report`."""
         self.is_flooded = False
         """Whether the last `drain` stopped amid live messages. Other frames may be among the unread ones."""
-        self.is_dominated = False
+        self.has_few_senders = False
         """Whether the last `drain` read only whole durable or control frames, of at most `FEW_CHANNELS` connections.
         Connections take turns, so no other one had a frame waiting."""
-        self.live_input: FairQueues[int, Waiting] = FairQueues()
+        self.live_input: FairQueues[int, QueuedFrame] = FairQueues()
         """The live messages that wait for `feed_live`, by host number."""
         self.live_output: LiveOutput[bytes, zmq.Frame] = LiveOutput(
             self._write_live, partial(metrics.count, "live_untaken")
@@ -205,13 +205,13 @@ class HostPort:
             guard.on_lost = self._connection_ended
         self._known: dict[bytes, Owner] = {}
         self._bad_frames: dict[bytes, int] = {}
-        self._attachments = Buckets()
+        self._attachments = TokenBuckets()
         self._is_behind = False
         """Whether a `drain` has stopped early since the socket was last empty. Another early stop would keep the
         station behind, with one durable frame per commit."""
         self._busy: dict[bytes, int] = {}
         """By channel: the earliest time for the next "busy" refusal."""
-        self._full = FullQueues()
+        self._full = SendBackoff()
         self._skipping: bytes | None = None
         """The channel whose message has further parts to skip."""
         memory = None if guard is None else guard.budget
@@ -252,7 +252,7 @@ class HostPort:
             is_served = guard is None or guard.received(channel, part)
             surplus = part.more
             if surplus and not self._skip_parts(channel):
-                self._expel(channel, part, now)
+                self._ban_multipart_sender(channel, part, now)
                 return limit
             if not is_served:
                 continue
@@ -267,7 +267,7 @@ class HostPort:
                 continue
             data = part.bytes
             if data.startswith(LIVE_DATA, 1) or (live.size and data.startswith(DETACH, 1) and owner.number in live):
-                if dropped := live.put(owner.number, Waiting(channel, owner, data, now), len(data)):
+                if dropped := live.put(owner.number, QueuedFrame(channel, owner, data, now), len(data)):
                     self._report_dropped("live_shed", dropped, channel, now)
                 queued += 1
                 if count > queued >= FLOOD_RATIO * (count - queued) and not self._is_behind:
@@ -289,7 +289,7 @@ class HostPort:
             if channel in backlogs:
                 self._streams.flush(channel)
         self.is_flooded = queued == limit
-        self.is_dominated = count >= limit and not (queued or has_fragments) and len(channels) <= FEW_CHANNELS
+        self.has_few_senders = count >= limit and not (queued or has_fragments) and len(channels) <= FEW_CHANNELS
         return count
 
     def _link_frame(self, channel: bytes, owner: Owner, frame: UpFrame, now: int) -> UpFrame | None:
@@ -348,7 +348,7 @@ class HostPort:
         if dropped := self.live_input.drop(number):
             self._report_dropped("live_shed", dropped, channel, now)
 
-    def _feed_waiting(self, waiting: Waiting, now: int, feed: Feed) -> bool:
+    def _feed_waiting(self, waiting: QueuedFrame, now: int, feed: Feed) -> bool:
         """Feed a queued frame, a live message with its remaining lifetime. Return False if it is too old or invalid."""
         channel, owner, data, since = waiting
         waited = max(0, now - since)
@@ -400,7 +400,7 @@ class HostPort:
         self._skipping = channel
         return False
 
-    def _expel(self, channel: bytes, part: zmq.Frame, now: int) -> None:
+    def _ban_multipart_sender(self, channel: bytes, part: zmq.Frame, now: int) -> None:
         """Ban the sender of a message with more than `PARTS_MAX` parts, and end its connections."""
         name = (user_of(part, "host") or "").partition("/")[0]
         self._metrics.count("reject.parts")
@@ -408,7 +408,7 @@ class HostPort:
         self._close_and_ban(channel, name, now)
         self._mark_lost(channel)
         if self._guard is not None:
-            self._guard.expel(user_id(part) or "")
+            self._guard.close_user(user_id(part) or "")
 
     def _identify(self, channel: bytes, part: zmq.Frame, now: int) -> Owner | None:
         """Identify the host of a channel that is new or has changed its User-Id. Return None to ignore the frame."""

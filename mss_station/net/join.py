@@ -12,7 +12,7 @@ import zmq
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.net.auth import has_chosen_id
-from roamcast.mss_station.net.rate_limit import Buckets, DropList
+from roamcast.mss_station.net.rate_limit import DropList, TokenBuckets
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
 from roamcast.transport.wire.join import decode_join, encode_join_answer
@@ -50,7 +50,7 @@ class JoinPort:
         self._send = send
         self._bad: dict[bytes, int] = {}
         self._dropped = DropList(CHANNELS_MAX)
-        self._joins = Buckets()
+        self._joins = TokenBuckets()
 
     def receive(self, channel: bytes, key: str, part: zmq.Frame, surplus: bool, now: int) -> None:
         """Validate and queue a message that arrived under the one-time `key`. `surplus` means it had extra parts."""

@@ -109,7 +109,7 @@ def open_listeners(
             loop.clock.now,
             is_invited,
             lambda: sum(map(len, guards.values())),
-            lambda user: user in guards[HOSTS].leftovers.users,
+            lambda user: user in guards[HOSTS].ended_queues.users,
         )
         zap = stack.enter_context(
             closing(ZapResponder(context, authenticator.allow, authenticator.report, paced=HOSTS))
@@ -118,7 +118,7 @@ def open_listeners(
 
         def guard(domain: str, listener: Listener) -> Callable[[], None]:
             budget = MemoryBudget(registry.settings, authenticator.is_exempt) if domain == HOSTS else None
-            guards[domain] = PortGuard(listener, domain, authenticator.standing, metrics, loop.clock.now, budget)
+            guards[domain] = PortGuard(listener, domain, authenticator.auth_state, metrics, loop.clock.now, budget)
             return guards[domain].close
 
         hosts = stack.enter_context(bind_hosts(context, config.bind_hosts, host_keys, partial(guard, HOSTS)))
@@ -133,9 +133,9 @@ def open_listeners(
         loop.after_poll(lambda: admit_hosts(zap, hosts) if zap.waiting and not guards[HOSTS].is_full else None)
         loop.add_deadline(lambda: 0 if zap.waiting else None)
         schedule = GuardSchedule(list(guards.values()), loop.clock.now, stack.enter_context(resident_meter()))
-        stack.enter_context(repeating(schedule.cover_stall, CHECK_INTERVAL / SECOND, "roamcast-guard"))
+        stack.enter_context(repeating(schedule.enforce_during_stall, CHECK_INTERVAL / SECOND, "roamcast-guard"))
         loop.after_poll(schedule.check)
         loop.add_deadline(schedule.next_deadline)
-        loop.every_second(schedule.patrol)
+        loop.every_second(schedule.check_some)
         loop.every_second(partial(limit_connections, zap, handshakes[HOSTS]))
         yield Listeners(context, authenticator, zap, hosts, stations, handshakes, guards)

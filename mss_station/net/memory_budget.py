@@ -24,12 +24,12 @@ SMALL_BYTES: Final = 2 * MIB
 """A connection of this size, which one message can reach, never has to make room for the queues of ended ones."""
 
 
-def excess(connections: Iterable[Connection], limit: int, leftovers: int, ceiling: int) -> list[Connection]:
+def excess(connections: Iterable[Connection], limit: int, ended_queues: int, ceiling: int) -> list[Connection]:
     """Return the connections to close: the stuck ones before the others, and the largest first.
 
     Args:
         limit: The budget.
-        leftovers: The memory of the queues of ended connections.
+        ended_queues: The memory of the queues of ended connections.
         ceiling: An independent upper bound of the sum. The sizes overstate large frames and shared ones.
     """
     ordered = sorted(connections, key=attrgetter("is_stuck", "size"), reverse=True)
@@ -45,7 +45,7 @@ def excess(connections: Iterable[Connection], limit: int, leftovers: int, ceilin
             kept.append(each)
     total = by_user.total()
     for each in kept:
-        if min(total + (leftovers if each.size > SMALL_BYTES else 0), ceiling) > limit:
+        if min(total + (ended_queues if each.size > SMALL_BYTES else 0), ceiling) > limit:
             total -= each.size
             chosen.append(each)
     return chosen
@@ -77,7 +77,7 @@ class MemoryBudget:
         """The budget in bytes."""
         return self._settings().connection_memory_max
 
-    def weigh(self, connection: Connection, intake: Intake) -> int:
+    def update_size(self, connection: Connection, intake: Intake) -> int:
         """Update a connection's size. Return the most by which it can exceed its part of the resident memory.
 
         One delivery window of output is free. Every slow host has it, and the recipients of a message share its bytes.
@@ -88,20 +88,20 @@ class MemoryBudget:
         connection.size = connection.input_size(intake) + output
         return int(MEMORY_PER_BYTE * intake.waiting) + min(output, intake.unsent)
 
-    def enforce(self, connections: Iterable[Connection], leftovers: int) -> None:
+    def enforce(self, connections: Iterable[Connection], ended_queues: int) -> None:
         """Measure the connections, and shut down those that do not fit."""
         measured, outside = [], 0
         for each in connections:
             if each.is_too_large:
-                leftovers += each.size_after_end
+                ended_queues += each.size_after_end
             elif (intake := each.tcp.intake()) is not None:
-                outside += self.weigh(each, intake)
+                outside += self.update_size(each, intake)
                 measured.append(each)
         resident = self._resident() or self.limit + 1
-        for each in excess(measured, self.limit, leftovers, resident + outside):
+        for each in excess(measured, self.limit, ended_queues, resident + outside):
             each.is_too_large = True
             each.tcp.shut_down(discard_output=True)
 
-    def may_be_exceeded(self, connections: Iterable[Connection], leftovers: int) -> bool:
+    def may_be_exceeded(self, connections: Iterable[Connection], ended_queues: int) -> bool:
         """Return whether the sizes at the last measurements call for `enforce`."""
-        return bool(excess(connections, self.limit, leftovers, self.limit + 1))
+        return bool(excess(connections, self.limit, ended_queues, self.limit + 1))

@@ -51,7 +51,7 @@ def claims_request(own: int) -> Claims:
     return Claims(False, (), (), (), 0, 0, want=(own,))
 
 
-class ManySockets(Generic[T]):
+class SocketSelector(Generic[T]):
     """A set of ZeroMQ sockets behind one file descriptor, which is readable when any of them may be.
 
     libzmq's poller checks every socket on every call, at half a microsecond each; epoll and kqueue report only the
@@ -175,7 +175,7 @@ class PublishPort:
         self._own = own
         self._threshold = threshold
         self._peer_keys = peer_keys
-        self._subscribers: ManySockets[int] = ManySockets()
+        self._subscribers: SocketSelector[int] = SocketSelector()
         self.descriptor = self._subscribers.descriptor
         self._peers: dict[int, _Peer] = {}
         self._publisher: Socket | None = None

@@ -39,7 +39,7 @@ class DropList:
         return len(self._channels)
 
 
-class Buckets:
+class TokenBuckets:
     """Token buckets by key. Each starts full, so one that is full again need not be kept."""
 
     def __init__(self) -> None:

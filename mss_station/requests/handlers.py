@@ -26,7 +26,7 @@ from roamcast.mss_station.requests.status import StatusReport, topic_status
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
 from roamcast.mss_station.services.absent import AbsentHosts
-from roamcast.mss_station.services.catching_up import CatchingUp
+from roamcast.mss_station.services.catching_up import CatchUpMonitor
 from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
@@ -61,7 +61,7 @@ class CommandHandlers:
         mail: MailRequestHandler,
         status: StatusReport,
         waiting: WaitingHosts,
-        catching_up: CatchingUp,
+        catching_up: CatchUpMonitor,
         handover: ConfigHandover,
         holds: Holds,
     ) -> None:

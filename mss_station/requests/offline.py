@@ -25,7 +25,7 @@ from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.requests.changes import change_commands
-from roamcast.mss_station.runtime.bootstrap import Opened, make_core, make_log, open_store, prime_core
+from roamcast.mss_station.runtime.bootstrap import OpenedStore, make_core, make_log, open_store, prime_core
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
@@ -41,7 +41,7 @@ BLIND_WRITES: Final = (schema.SETTINGS, schema.REVOKED)
 class StoppedStation:
     """A stopped station that a command can change. Nothing is durable before `commit`."""
 
-    def __init__(self, path: Path, config: StationConfig, opened: Opened) -> None:
+    def __init__(self, path: Path, config: StationConfig, opened: OpenedStore) -> None:
         self._config = config
         self._opened = opened
         self._clock = Clock()

@@ -24,7 +24,7 @@ from roamcast.mss_station.system.control import Json
 EXAMPLES_MAX: Final = 5
 
 
-ENOUGH: Final = 2
+KNOWN_STATIONS_MIN: Final = 2
 """With this many known stations, a host outlasts the failure of one."""
 
 
@@ -71,7 +71,7 @@ class Retirement:
             successor = self._default_successor(id)
         elif successor not in candidates:
             raise UsageError(f"{successor!r} cannot be the successor of {id}; choose one of: {', '.join(candidates)}")
-        effects = self._copies(record) | self._stranded(id)
+        effects = self._copies(record) | self._count_hosts_with_few_stations(id)
         self._write(replace(record, state=RETIRING, heir=successor))
         linked = self._engine.is_reachable(record.slot)
         parts = self._is_last_gateway(record.slot)
@@ -110,7 +110,7 @@ class Retirement:
                 f"Start {id} or restore its backup, or run this command at another station. --force gives up the "
                 "missing hosts, and makes keys valid again whose revocation has not arrived"
             )
-        effects = self._copies(record) | self._stranded(id)
+        effects = self._copies(record) | self._count_hosts_with_few_stations(id)
         self._write(replace(record, state=LOST, heir=None, released=release or None))
         parts = self._is_last_gateway(record.slot)
         return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts, **effects}
@@ -124,7 +124,7 @@ class Retirement:
             after = 2 if len(remaining) >= STATIONS_FOR_TWO_COPIES else 1
         return {"copies_before": None if leaving.state == LOST else core.copies, "copies_after": after}
 
-    def _stranded(self, leaving: str) -> Json:
+    def _count_hosts_with_few_stations(self, leaving: str) -> Json:
         """Return the number of hosts that may know too few of the other stations, and some of their names."""
         entries, members = self._engine.replicator.entries, self._registry.members()
         seen = {record.id: entries[schema.station_key(record.id)].version.time for record in members}
@@ -132,8 +132,8 @@ class Retirement:
             id, time = line.entry.key.removeprefix(schema.STATIONS), line.entry.version.time
             seen[id] = min(seen.get(id, time), time)
         # A session only adds to what the credential lists, and looking it up costs several times as much.
-        suspects = stranded(map(self._credential, self._registry.hosts()), members, seen, leaving)
-        names = sorted(stranded(self._contacts(suspects), members, seen, leaving))
+        candidates = hosts_with_few_stations(map(self._credential, self._registry.hosts()), members, seen, leaving)
+        names = sorted(hosts_with_few_stations(self._contacts(candidates), members, seen, leaving))
         return {"stranded": len(names), "stranded_examples": names[:EXAMPLES_MAX]}
 
     def _credential(self, host: HostRecord) -> Contact:
@@ -161,7 +161,7 @@ class Retirement:
         self._put(key, schema.station_value(record, self._engine.replicator.entries[key].value))
 
 
-def stranded(
+def hosts_with_few_stations(
     hosts: Iterable[Contact], members: Iterable[StationRecord], first_seen: Mapping[str, int], leaving: str
 ) -> Iterator[str]:
     """Yield the hosts that seem to know fewer than two of the remaining stations, or not the only one.
@@ -185,5 +185,5 @@ def stranded(
             remaining.append((slot, min(first_seen[r.id] for r in records if r.slot >= slot)))
     if not remaining:
         return
-    slot, joined = sorted(remaining)[:ENOUGH][-1]
+    slot, joined = sorted(remaining)[:KNOWN_STATIONS_MIN][-1]
     yield from (host.name for host in hosts if host.slot < slot and host.at < joined)

@@ -44,7 +44,7 @@ class LocalConfig:
 
 
 @dataclass(slots=True)
-class Opened:
+class OpenedStore:
     """An open store, its contents at that moment, and the configuration registry built from them."""
 
     store: Store
@@ -53,7 +53,7 @@ class Opened:
 
 
 @contextmanager
-def open_store(path: Path, config: StationConfig) -> Iterator[Opened]:
+def open_store(path: Path, config: StationConfig) -> Iterator[OpenedStore]:
     """Open and load the store in the station directory `path`. The caller holds the directory lock.
 
     Raises:
@@ -64,12 +64,12 @@ def open_store(path: Path, config: StationConfig) -> Iterator[Opened]:
         yield _load(path, config, store)  # a local variable would keep the image in memory until the store closes
 
 
-def _load(path: Path, config: StationConfig, store: Store) -> Opened:
+def _load(path: Path, config: StationConfig, store: Store) -> OpenedStore:
     image = store.load()
     registry = ConfigRegistry(config.info, image.lan.entries, past_topics(path), image.lan.purged())
     if config.durability is None:
         store.set_durability(cast(Durability, group_setting(registry, "durability")))
-    return Opened(store, image, registry)
+    return OpenedStore(store, image, registry)
 
 
 def group_setting(registry: ConfigRegistry, name: str) -> Plain:
@@ -78,7 +78,7 @@ def group_setting(registry: ConfigRegistry, name: str) -> Plain:
     return registry.default(name) if value is None else value
 
 
-def record_start(opened: Opened, slot: int) -> int:
+def record_start(opened: OpenedStore, slot: int) -> int:
     """Increment the durable start count and return it. Call this before sending anything to a peer.
 
     The first start also stores the founding members; from then on the view defines the membership. On a full disk
@@ -156,7 +156,7 @@ class CurrentCore:
 
 
 def make_log(
-    path: Path, own: StationInfo, signer: Signer, opened: Opened, clock: Clock, metrics: Metrics
+    path: Path, own: StationInfo, signer: Signer, opened: OpenedStore, clock: Clock, metrics: Metrics
 ) -> DeliveryLog:
     """Open the delivery log of a stopped station, for an offline command.
 

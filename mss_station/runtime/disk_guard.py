@@ -34,7 +34,7 @@ RESUME_BYTES_MAX: Final = 16 * MIB
 """Intake resumes when one part in `RESUME_SHARE` of the disk, or this much, is available for messages."""
 
 
-def _claim(log_bytes: int, backlog_bytes: int) -> int:
+def _footprint(log_bytes: int, backlog_bytes: int) -> int:
     """Return the space that the payloads take, including what the log needs to move to the backlog."""
     return (1 + MOVE_COPIES) * log_bytes + backlog_bytes
 
@@ -48,8 +48,8 @@ class DiskGuard:
         self._metrics = metrics
         self.reason: str | None = None
         """The reason why hosts must wait, with its remedy; None while there is room."""
-        self._claim_max = INT64_MAX
-        """The `_claim` that uses up the room found by the last `measure`."""
+        self._footprint_max = INT64_MAX
+        """The `_footprint` that uses up the room found by the last `measure`."""
 
     def measure(self, log_bytes: int, backlog_bytes: int) -> None:
         """Find the room for messages, given the committed sizes. If the disk cannot be measured, change nothing."""
@@ -64,16 +64,16 @@ class DiskGuard:
             if self.reason is not None:
                 self._metrics.line(logging.WARNING, "disk_has_room", "messages from hosts are accepted again")
             self.reason = None
-            self._claim_max = _claim(log_bytes, backlog_bytes) + room
+            self._footprint_max = _footprint(log_bytes, backlog_bytes) + room
 
     def is_used_up(self, log_bytes: int, backlog_bytes: int) -> bool:
         """Return whether the log and the backlog have outgrown the room that the last `measure` found."""
-        return _claim(log_bytes, backlog_bytes) > self._claim_max
+        return _footprint(log_bytes, backlog_bytes) > self._footprint_max
 
     def stop_intake(self) -> None:
         """Make hosts wait until a `measure` finds room."""
         self.reason = DISK_LOW
-        self._claim_max = INT64_MAX
+        self._footprint_max = INT64_MAX
         self._metrics.line(logging.WARNING, "disk_low", f"messages from hosts are not accepted: {DISK_LOW}")
 
     def _room(self, log_bytes: int, backlog_bytes: int) -> tuple[int, int]:

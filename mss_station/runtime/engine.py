@@ -58,7 +58,7 @@ FLUSH_MAX: Final = 2 * SECOND
 
 
 @dataclass(slots=True)
-class Batch:
+class TickResult:
     """The outcome of one tick."""
 
     writes: list[StoreWrite]
@@ -172,18 +172,18 @@ class Engine:
         Raises:
             StoreWentBack, StationRetired, StoreUnusable, InvariantError: The station must stop.
         """
-        while (batch := self._next_batch()) is not None:
-            self._dispatcher.confirm(batch.effects)  # of messages that were durable before this tick
-            committed = self._commit(batch)  # messages become durable here
-            sent = committed and self._send(batch)
-            for callback in batch.callbacks:
+        while (tick := self._next_tick()) is not None:
+            self._dispatcher.confirm(tick.effects)  # of messages that were durable before this tick
+            committed = self._commit(tick)  # messages become durable here
+            sent = committed and self._send(tick)
+            for callback in tick.callbacks:
                 callback(committed)
             if not sent or self._reload_requested:
                 self._reload(rolled_back=not sent)
-            if batch.participants:
+            if tick.participants:
                 self._participants_at = earliest(*[each.next_deadline() for each in self._participants])
             self._schedule_timers()
-            self._live.tick_ended(self.clock.now(), has_committed=bool(batch.writes))
+            self._live.tick_ended(self.clock.now(), has_committed=bool(tick.writes))
             if self._stop_at is not None and self._primed and self.core.has_flushed:
                 self.loop.stop()
 
@@ -209,7 +209,7 @@ class Engine:
         """Whether a stop with `flush` has been requested."""
         return self._stop_requested
 
-    def _next_batch(self) -> Batch | None:
+    def _next_tick(self) -> TickResult | None:
         """Read input and close the tick. Return None once stopped. A tick that cannot read the backlog is discarded."""
         while True:
             try:
@@ -384,7 +384,7 @@ class Engine:
             stored = self._current.core.stored_bytes
             count = self.hosts.drain(HOST_CHUNK, now, feed)
             self._inputs += count
-            if self.hosts.is_dominated and self._current.core.stored_bytes == stored:
+            if self.hosts.has_few_senders and self._current.core.stored_bytes == stored:
                 return  # a flood that stores nothing gains nothing from a long tick, and delays other hosts by it
             full = self._inputs >= INPUTS_MAX or self.hosts.is_flooded
             if count < HOST_CHUNK or full or self.clock.now() >= now + HOST_READ_MAX:
@@ -436,13 +436,13 @@ class Engine:
                 participant.peer_linked(slot, self.peers.links.ahead(slot))
             # The peer has missed earlier CLAIMS frames, so act as if it had asked for a full one.
             self.core.receive_peer(slot, claims_request(self._current.slot))
-        if not self.is_linked and self._may_number(now):
+        if not self.is_linked and self._may_assign_numbers(now):
             self.is_linked = True
             self.open_tick()
             self.core.set_linked()
             self.loop.wake()  # services may hold requests that waited for this
 
-    def _may_number(self, now: int) -> bool:
+    def _may_assign_numbers(self, now: int) -> bool:
         """Return whether the rollback check is over. With failover on, it does not wait for peers that are stopped."""
         if self.peers.links.may_number(now):
             return True
@@ -468,7 +468,7 @@ class Engine:
 
     # ---- decide, commit, send ----
 
-    def _decide(self) -> Batch:
+    def _decide(self) -> TickResult:
         """Close the tick: run the timers, and collect the writes and effects of the core and the participants."""
         core = self._current.core
         now = self.clock.now()
@@ -494,7 +494,7 @@ class Engine:
         self._spacing.tick_closed(now, sends and min(sends, len(core.attached_channels)))
         self._tick_open, self._is_routine = False, True
         self._inputs = self._acks = 0
-        return Batch(writes, effects, self._pop_callbacks(), participants)
+        return TickResult(writes, effects, self._pop_callbacks(), participants)
 
     def _run_timers(self, core: StationCore) -> None:
         while self.peers.transferring:
@@ -505,27 +505,27 @@ class Engine:
         for participant in self._participants:
             participant.after_timers(self.peers)
 
-    def _commit(self, batch: Batch) -> bool:
+    def _commit(self, tick: TickResult) -> bool:
         """Write the batch and its delivery log events in one transaction. Return False if that is rolled back."""
-        has_writes = bool(batch.writes)
-        log_writes = self._log.stage(batch.effects, has_writes, self._current.core.host_name)
-        committed = not has_writes or self.committer.commit([*batch.writes, *log_writes], self.clock.now())
+        has_writes = bool(tick.writes)
+        log_writes = self._log.stage(tick.effects, has_writes, self._current.core.host_name)
+        committed = not has_writes or self.committer.commit([*tick.writes, *log_writes], self.clock.now())
         self._log.end_tick(committed, has_writes)
         if committed and has_writes:
             for callback in self._on_commit:
-                callback(batch.writes)
+                callback(tick.writes)
         return committed
 
-    def _send(self, batch: Batch) -> bool:
+    def _send(self, tick: TickResult) -> bool:
         """Perform the effects of a durable batch. Return False if a payload could not be read back from the store."""
-        for participant in batch.participants:
+        for participant in tick.participants:
             participant.committed(self.peers)
         try:
-            self._dispatcher.perform(batch.effects, bool(batch.writes), self._opened_at, self._wall)
+            self._dispatcher.perform(tick.effects, bool(tick.writes), self._opened_at, self._wall)
         except StoreNotCommitted as error:  # hosts and peers ask again for the frames that were not sent
             self.committer.read_failed(error, self.clock.now())
             return False
-        self._budget.committed(batch.writes)
+        self._budget.committed(tick.writes)
         if self._dispatcher.rollback_reason is not None:
             raise StoreWentBack(self._dispatcher.rollback_reason)
         return True

@@ -21,14 +21,14 @@ CONNECT_TIMEOUT: Final = PROBE
 """The time after a start at which peers that neither answer nor refuse count as unreachable, if none has answered."""
 
 
-class _Reach(Enum):
+class _Reachability(Enum):
     CONNECTING = auto()
     UP = auto()
     QUIET = auto()  # linked, but its heartbeats are missing
     UNLINKED = auto()
 
 
-class CatchingUp:
+class CatchUpMonitor:
     """The service that tells the replication which peers are reachable, and the core what it may decide."""
 
     def __init__(self, *, registry: ConfigRegistry, engine: Engine, metrics: Metrics) -> None:
@@ -39,7 +39,7 @@ class CatchingUp:
         self._started_at = engine.clock.now()
         self._is_starting = True
         """True until the comparisons after the start are over. Later ones do not make the station unready."""
-        self._reach: dict[str, _Reach] = {}
+        self._reach: dict[str, _Reachability] = {}
         self._is_steady = False
         """True while all peers are up and nothing is awaited, so that ticks need not look at the links."""
         self._check: int | None = None
@@ -55,13 +55,13 @@ class CatchingUp:
 
     # ---- the links ----
 
-    def _reach_of(self, peer: StationInfo) -> _Reach:
+    def _reach_of(self, peer: StationInfo) -> _Reachability:
         engine = self._engine
         if engine.peers.links.is_linked(peer.slot):
-            return _Reach.UP if engine.core.is_joining or engine.is_reachable(peer.slot) else _Reach.QUIET
+            return _Reachability.UP if engine.core.is_joining or engine.is_reachable(peer.slot) else _Reachability.QUIET
         is_early = engine.clock.now() < self._started_at + (SETTLE if engine.is_linked else CONNECT_TIMEOUT)
         is_untried = self._is_starting and peer.slot not in engine.peers.reasons
-        return _Reach.CONNECTING if is_early and is_untried else _Reach.UNLINKED
+        return _Reachability.CONNECTING if is_early and is_untried else _Reachability.UNLINKED
 
     def _poll_links(self) -> None:
         has_changed = any(self._reach_of(peer) is not self._reach.get(peer.id) for peer in self._registry.stations())
@@ -77,22 +77,22 @@ class CatchingUp:
         for peer in self._registry.stations():
             self._reach[peer.id] = self._reach_of(peer)
             self._follow_link(peer, before.get(peer.id), self._reach[peer.id])
-        self._is_steady = all(reach is _Reach.UP for reach in self._reach.values())
+        self._is_steady = all(reach is _Reachability.UP for reach in self._reach.values())
 
-    def _follow_link(self, peer: StationInfo, before: _Reach | None, reach: _Reach) -> None:
+    def _follow_link(self, peer: StationInfo, before: _Reachability | None, reach: _Reachability) -> None:
         catch_up, port = self._replicator.catch_up, self._engine.peers
-        if reach in (_Reach.UP, _Reach.QUIET):
+        if reach in (_Reachability.UP, _Reachability.QUIET):
             catch_up.set_older(peer.id, port.links.version_of(peer.slot) < END_MARKS_VERSION)
-        if reach is _Reach.UP:
-            if before is _Reach.QUIET:  # a partition can heal without a new connection
+        if reach is _Reachability.UP:
+            if before is _Reachability.QUIET:  # a partition can heal without a new connection
                 catch_up.linked(peer.id)
             if peer.slot in port.transferring or port.is_lan_in_transit(peer.slot):
                 catch_up.delayed(peer.id)
-        elif reach is _Reach.QUIET and peer.id not in catch_up.behind():  # a transfer outlasts a short pause
+        elif reach is _Reachability.QUIET and peer.id not in catch_up.behind():  # a transfer outlasts a short pause
             catch_up.unreachable(peer.id)
-        elif reach is _Reach.UNLINKED and before is not _Reach.UNLINKED:
+        elif reach is _Reachability.UNLINKED and before is not _Reachability.UNLINKED:
             self._replicator.peer_lost(peer.id)
-        elif reach is _Reach.UNLINKED:
+        elif reach is _Reachability.UNLINKED:
             # The peer's own connection may still deliver, or may have held only the last frames before its crash.
             recently = self._engine.clock.now() - LAN_SETTINGS.packet_timeout
             if not port.links.was_heard_since(peer.slot, recently):
@@ -112,7 +112,7 @@ class CatchingUp:
             core.set_catch_up(state)
             self._log_change()
         if self._is_starting and engine.is_linked and not (state.is_new or replicator.catch_up.comparing()):
-            self._is_starting = core.copies > 1 and state.has_peers and _Reach.UP not in self._reach.values()
+            self._is_starting = core.copies > 1 and state.has_peers and _Reachability.UP not in self._reach.values()
         if self._check is not None and state.is_settled and replicator.catch_up.has_fetched(self._check):
             self._check = None
             core.end_denial_check()

@@ -32,9 +32,9 @@ class Junction:
 
 def clusters_by_gateways(layout: Layout, living: tuple[int, ...]) -> dict[tuple[int, ...], tuple[int, ...]]:
     """Group the non-empty clusters by the gateways, among the slots in `living`, that connect them."""
-    inhabited = [k for k in range(len(layout.clusters)) if layout.members(k, living)]
+    non_empty = [k for k in range(len(layout.clusters)) if layout.members(k, living)]
     found: dict[tuple[int, ...], set[int]] = {}
-    for pair in combinations(inhabited, 2):
+    for pair in combinations(non_empty, 2):
         gateways = tuple(slot for slot in layout.group(*pair) if slot in living)
         found.setdefault(gateways, set()).update(pair)
     return {gateways: tuple(sorted(clusters)) for gateways, clusters in found.items()}

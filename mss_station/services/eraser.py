@@ -76,7 +76,7 @@ class Eraser:
         for record in filter(None, map(self._registry.revoked_host, names)):
             self._engine.core.erase(record.number)
         self._names += names
-        self._store.scrub_soon(self._engine.clock.now())
+        self._store.start_secure_deletion(self._engine.clock.now())
         self._searched = None
         self._search()
 

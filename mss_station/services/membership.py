@@ -48,7 +48,7 @@ class MembershipService:
         engine.on_effect(HandedOver, self._handed_over)
         engine.every_second(self._maintain)
         engine.loop.after_poll(self._check_not_dismissed)
-        engine.loop.after_poll(self._advertise_newcomers)
+        engine.loop.after_poll(self._advertise_joined_stations)
 
     # ---- the end of this station ----
 
@@ -116,7 +116,7 @@ class MembershipService:
         self._publish_own_state()
         self._republish_endings()
 
-    def _advertise_newcomers(self) -> None:
+    def _advertise_joined_stations(self) -> None:
         """List a station as soon as it serves, because a host keeps the list of its WELCOME for the whole session."""
         is_one_missing = len(self._engine.core.advertised_stations) <= len(self._registry.stations())
         if is_one_missing and self._engine.committer.state != CLOSED:

@@ -28,7 +28,15 @@ from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, S
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import SchemaError, StoreError
-from roamcast.mss_station.setup.join_files import Draft, complete, finish, has_begun, next_id, prepare, prepare_rejoin
+from roamcast.mss_station.setup.join_files import (
+    PendingStation,
+    complete,
+    finish,
+    has_begun,
+    next_id,
+    prepare,
+    prepare_rejoin,
+)
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import STATION_FILE, StationConfig, StationInfo
 from roamcast.transport.errors import DecodeError, KeyFileError
@@ -138,13 +146,13 @@ def join(
         finished = finish(directory)
         if finished is not None:
             return finished
-        draft = _prepare(directory, station, token, wall)
+        joiner = _prepare(directory, station, token, wall)
         try:
-            draft, joined = _ask(token, draft, progress, timeout_s, reach_s, picks_id=station == Rejoin())
-            sponsor = check_answer(token, draft, joined)
+            joiner, joined = _ask(token, joiner, progress, timeout_s, reach_s, picks_id=station == Rejoin())
+            sponsor = check_answer(token, joiner, joined)
             return complete(
                 directory,
-                draft,
+                joiner,
                 joined.slot,
                 joined.group,
                 lambda info: fill(info, sponsor.slot, _verified_entries(token, joined)),
@@ -155,17 +163,23 @@ def join(
 
 
 def _ask(
-    token: Token, draft: Draft, progress: Callable[[str], object], timeout_s: float, reach_s: float, *, picks_id: bool
-) -> tuple[Draft, Joined]:
-    """Return the admitted draft and the answer. With `picks_id`, skip the ids that earlier replacements have had."""
+    token: Token,
+    joiner: PendingStation,
+    progress: Callable[[str], object],
+    timeout_s: float,
+    reach_s: float,
+    *,
+    picks_id: bool,
+) -> tuple[PendingStation, Joined]:
+    """Return the admitted station and the answer. With `picks_id`, skip the ids of earlier replacements."""
     start = time.monotonic()
     while True:
         try:
-            return draft, _JoinClient(token, draft, progress).ask(start, timeout_s, reach_s)
+            return joiner, _JoinClient(token, joiner, progress).ask(start, timeout_s, reach_s)
         except IdTaken:
             if not picks_id:
                 raise
-            draft = replace(draft, id=next_id(draft.id))
+            joiner = replace(joiner, id=next_id(joiner.id))
 
 
 def _already_joined(directory: Path, station: NewStation | Rejoin, token: Token) -> StationConfig | None:
@@ -186,17 +200,17 @@ def _already_joined(directory: Path, station: NewStation | Rejoin, token: Token)
     return config if named and info.group == token.group and token.signing_key in signing else None
 
 
-def _prepare(directory: Path, station: NewStation | Rejoin, token: Token, wall: int) -> Draft:
+def _prepare(directory: Path, station: NewStation | Rejoin, token: Token, wall: int) -> PendingStation:
     if isinstance(station, NewStation):
         return prepare(directory, id=station.id, hosts=station.hosts, stations=station.stations)
     recover(directory)
-    draft = prepare_rejoin(directory, station.id, wall)
-    if draft.group != token.group:
-        raise KeyFileError(f"the token is for group {token.group!r}, {directory} belongs to {draft.group!r}")
-    return draft
+    joiner = prepare_rejoin(directory, station.id, wall)
+    if joiner.group != token.group:
+        raise KeyFileError(f"the token is for group {token.group!r}, {directory} belongs to {joiner.group!r}")
+    return joiner
 
 
-def check_answer(token: Token, draft: Draft, joined: Joined) -> StationRecord:
+def check_answer(token: Token, joiner: PendingStation, joined: Joined) -> StationRecord:
     """Verify the sponsor's answer against the token and the joining station, and return the sponsor's record.
 
     Raises:
@@ -219,16 +233,16 @@ def check_answer(token: Token, draft: Draft, joined: Joined) -> StationRecord:
             raise JoinError(f"the record of {record.id} is not signed by {entry.version.node}")
         records[record.id] = record
     sponsor = records.get(token.sponsor)
-    own = records.get(draft.id)
+    own = records.get(joiner.id)
     if sponsor is None or token.key not in sponsor.keys or token.signing_key not in sponsor.signing:
         raise JoinError(f"the record of {token.sponsor} does not contain the keys of the token; ask for a new token")
     if len({record.slot for record in records.values()}) != len(records):
         raise JoinError(f"{token.sponsor} sent two stations with the same slot")
-    if own is None or (own.slot, own.generation, own.state) != (joined.slot, draft.generation, ACTIVE):
-        raise JoinError(f"{token.sponsor} has not admitted {draft.id} from this directory")
-    if (own.hosts, own.stations) != (draft.hosts, draft.stations):
+    if own is None or (own.slot, own.generation, own.state) != (joined.slot, joiner.generation, ACTIVE):
+        raise JoinError(f"{token.sponsor} has not admitted {joiner.id} from this directory")
+    if (own.hosts, own.stations) != (joiner.hosts, joiner.stations):
         raise JoinError(f"{own.id} was admitted with --hosts {own.hosts} --stations {own.stations}: use these")
-    if draft.key not in own.keys or draft.signing_key not in own.signing:
+    if joiner.key not in own.keys or joiner.signing_key not in own.signing:
         raise JoinError(f"{token.sponsor} has admitted {own.id} with other keys than those in this directory")
     return sponsor
 
@@ -246,18 +260,18 @@ def _verified_entries(token: Token, joined: Joined) -> tuple[Entry, ...]:
 class _JoinClient:
     """The exchange with the sponsor, over as many connections as it takes."""
 
-    def __init__(self, token: Token, draft: Draft, progress: Callable[[str], object]) -> None:
+    def __init__(self, token: Token, joiner: PendingStation, progress: Callable[[str], object]) -> None:
         self._token = token
         self._join = encode_join(
             Join(
                 version=LINK_VERSION,
-                id=draft.id,
-                generation=draft.generation,
-                hosts=draft.hosts,
-                stations=draft.stations,
-                key=draft.key,
-                host_key=draft.host_key,
-                signing_key=draft.signing_key,
+                id=joiner.id,
+                generation=joiner.generation,
+                hosts=joiner.hosts,
+                stations=joiner.stations,
+                key=joiner.key,
+                host_key=joiner.host_key,
+                signing_key=joiner.signing_key,
             )
         )
         self._show = progress

@@ -65,7 +65,7 @@ OWN_LINE: Final = r"(?m)^{}[ \t]*=.*$"
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class PendingStation:
     """The identity of a station that has not been admitted yet."""
 
     id: str
@@ -112,7 +112,7 @@ def finish(directory: Path) -> StationConfig | None:
     return config
 
 
-def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
+def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> PendingStation:
     """Create the keys and generation of a new station, or reuse those of an unfinished join.
 
     The caller holds the directory's lock.
@@ -125,7 +125,7 @@ def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
         raise KeyFileError(f"{directory} already contains a station; if that station was declared lost, use --rejoin")
     key, signing_key = make_keys(directory)
     generation, _ = _generation(directory, "")
-    return Draft(
+    return PendingStation(
         id=id,
         hosts=hosts,
         stations=stations,
@@ -136,7 +136,7 @@ def prepare(directory: Path, *, id: str, hosts: str, stations: str) -> Draft:
     )
 
 
-def prepare_rejoin(directory: Path, id: str | None, wall: int, *, keep_signing_key: bool = False) -> Draft:
+def prepare_rejoin(directory: Path, id: str | None, wall: int, *, keep_signing_key: bool = False) -> PendingStation:
     """Do the same as `prepare` in the directory of a lost station. Its store is not touched yet.
 
     Args:
@@ -162,7 +162,7 @@ def prepare_rejoin(directory: Path, id: str | None, wall: int, *, keep_signing_k
     key = read_keys(read_table(_key_directory(directory, CURVE_FILE) / CURVE_FILE, private=True)).public
     signing_key = read_signing_key(_key_directory(directory, SIGNING_FILE)).public_key().public_bytes_raw().hex()
     host_key = read_host_keys(directory).public
-    return Draft(
+    return PendingStation(
         id=id,
         hosts=info.hosts,
         stations=info.stations,
@@ -194,7 +194,7 @@ def _key_directory(directory: Path, name: str) -> Path:
 
 def complete(
     directory: Path,
-    draft: Draft,
+    joiner: PendingStation,
     slot: int,
     group: str,
     fill: Callable[[StationInfo], None],
@@ -204,7 +204,7 @@ def complete(
 
     Args:
         directory: The station's directory.
-        draft: The result of `prepare` or `prepare_rejoin`.
+        joiner: The result of `prepare` or `prepare_rejoin`.
         slot: The slot that the sponsor assigned.
         group: The name of the group.
         fill: Creates the store with the sponsor's records. After a crash it is called again, and may then find a
@@ -215,20 +215,20 @@ def complete(
         KeyFileError: A file cannot be written.
     """
     info = StationInfo(
-        id=draft.id,
+        id=joiner.id,
         slot=slot,
         group=group,
-        generation=draft.generation,
-        hosts=draft.hosts,
-        stations=draft.stations,
-        key=draft.key,
-        signing_key=draft.signing_key,
+        generation=joiner.generation,
+        hosts=joiner.hosts,
+        stations=joiner.stations,
+        key=joiner.key,
+        signing_key=joiner.signing_key,
     )
-    if draft.aside:
-        _set_aside(directory, directory / draft.aside)
+    if joiner.aside:
+        _set_aside(directory, directory / joiner.aside)
         _change_keys(directory)
     fill(info)
-    config = _update_identity(directory, info) if draft.aside else write_station(directory, info, binds)
+    config = _update_identity(directory, info) if joiner.aside else write_station(directory, info, binds)
     _forget(directory)
     return config
 

@@ -26,7 +26,7 @@ from roamcast.mss_station.errors import StoreError, UsageError
 from roamcast.mss_station.setup import init, join_files
 from roamcast.mss_station.setup.join import JoinError, KeyRefused, Rejoin, SponsorSilent, join
 from roamcast.mss_station.store import STORE_NAME, PutMailLost, StationIdentity, Store, StoreWrite, read_lan
-from roamcast.mss_station.store.copying import copy_store, hand_over
+from roamcast.mss_station.store.copying import copy_store, reassign_store
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import CURVE_FILE, StationInfo, read_station
 from roamcast.transport.durable_files import sync_folder
@@ -167,9 +167,9 @@ def _continue_alone(
     id = choices.id or old.id
     while id in used:
         id = join_files.next_id(id)
-    draft = join_files.prepare_rejoin(directory, id, wall, keep_signing_key=True)
-    fill = partial(_fill, directory, directory / draft.aside, old, wall)
-    return join_files.complete(directory, draft, slot, old.group, fill).info
+    joiner = join_files.prepare_rejoin(directory, id, wall, keep_signing_key=True)
+    fill = partial(_fill, directory, directory / joiner.aside, old, wall)
+    return join_files.complete(directory, joiner, slot, old.group, fill).info
 
 
 def _check_no_later_peers(directory: Path, registry: ConfigRegistry, peers: list[str]) -> None:
@@ -204,7 +204,7 @@ def _fill(directory: Path, source: Path, old: StationInfo, wall: int, new: Stati
     copy_store(source, scratch)
     with Store.open(scratch, StationIdentity(old.id, old.slot, old.generation)) as store:
         store.commit(_writes(directory, store, old, new, wall))
-    hand_over(scratch, StationIdentity(new.id, new.slot, new.generation))
+    reassign_store(scratch, StationIdentity(new.id, new.slot, new.generation))
     os.replace(scratch / STORE_NAME, directory / STORE_NAME)
     sync_folder(directory)
     shutil.rmtree(scratch)

@@ -217,7 +217,7 @@ class Startup:
 
     def _join(self, apis: PeerApis, decision: JoinAs) -> None:
         directory, wall = self._directory, Clock().wall()
-        if decision.is_spent:
+        if decision.needs_new_keys:
             self._forget_join(keep_keys=False)
         token = self._invitation(apis, decision)
         station, fill = replace(self._template.station, id=decision.id), partial(init.fill, directory, wall=wall)

@@ -28,7 +28,7 @@ class JoinAs:
     """The URLs of the members that are up."""
     members: tuple[str, ...]
     """The ids of the stations that have not ended."""
-    is_spent: bool = False
+    needs_new_keys: bool = False
     """Whether the directory's unfinished join belongs to a station that has ended, so that it needs new keys."""
 
 
@@ -91,9 +91,9 @@ def _obstacle(own: DirectoryState, url: str, answer: DirectoryState | str) -> st
 def _join(id: str, generation: int | None, running: Mapping[str, DirectoryState]) -> JoinAs | Wait:
     known = {station.id: station for state in running.values() for station in state.stations}
     known |= {station.id: station for state in running.values() for station in state.stations if station.state in ENDED}
-    is_spent = False
+    needs_new_keys = False
     while id in known and known[id].state in ENDED:
-        is_spent |= known[id].generation == str(generation)
+        needs_new_keys |= known[id].generation == str(generation)
         id = next_id(id)
     if id in known and known[id].generation != str(generation):
         return Wait(
@@ -102,4 +102,4 @@ def _join(id: str, generation: int | None, running: Mapping[str, DirectoryState]
             f"retire DIR {id} --lost; this one then joins as {next_id(id)}"
         )
     members = tuple(station.id for station in known.values() if station.state not in ENDED)
-    return JoinAs(id, tuple(running), members, is_spent)
+    return JoinAs(id, tuple(running), members, needs_new_keys)

@@ -168,9 +168,9 @@ class Batch:
         self._values: dict[int, LastValue | None] = {}
         self._lists: dict[Callable[[sqlite3.Connection, Any], None], list[Any]] = {}
         """Writes that keep their relative order, by the function that executes them."""
-        gather = GATHER
+        add = ADD_WRITE
         for write in writes:
-            gather[type(write)](self, write)
+            add[type(write)](self, write)
 
     def execute(self, connection: sqlite3.Connection) -> None:
         """Execute the writes inside the caller's transaction.
@@ -415,7 +415,7 @@ class Batch:
 
 
 # A write that changes the table `host` or `host_state` also needs a case in `LoadedHosts.invalidate`.
-GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
+ADD_WRITE: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutRow: Batch._put_row,
     PutBody: Batch._put_body,
     PlaceRow: Batch._place_row,

@@ -197,7 +197,7 @@ def record_columns(image: RecordImage) -> tuple[Any, ...]:
     )
 
 
-class Shared(dict[Any, Any]):
+class Interned(dict[Any, Any]):
     """Maps a value to the first equal one that was looked up, so that the rows about one host share their objects."""
 
     def __missing__(self, value: Any) -> Any:
@@ -205,7 +205,7 @@ class Shared(dict[Any, Any]):
         return value
 
 
-def record_image(columns: Sequence[Any], shared: Shared) -> RecordImage:
+def record_image(columns: Sequence[Any], shared: Interned) -> RecordImage:
     """Decode a custody record from RECORD_COLUMNS."""
     host, incarnation, arrival_epoch, last_epoch, session_epoch, highest_epoch, base, base_cursor, *rest = columns
     sent, past, moved_slot, moved_epoch, join, gap, tokens, ephemeral, away_since, shift, legacy = rest
@@ -251,7 +251,7 @@ def host_columns(entry: HostEntry) -> tuple[Any, ...]:
     return entry.number, signed(entry.incarnation), *entry.stamp, entry.gone, vector_blob(entry.replaced), taken
 
 
-def host_entry(columns: tuple[Any, ...], shared: Shared) -> HostEntry:
+def host_entry(columns: tuple[Any, ...], shared: Interned) -> HostEntry:
     """Decode a host's membership entry from HOST_COLUMNS."""
     number, incarnation, order, slot, n, gone, replaced, taken = columns
     ends = vector(taken)

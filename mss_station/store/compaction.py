@@ -8,7 +8,7 @@ from pathlib import Path
 
 from roamcast.mss_station.errors import StoreBusy, StoreFull
 from roamcast.mss_station.store.reserve import free_bytes
-from roamcast.mss_station.store.space import LEFT_BY_OTHERS, Space
+from roamcast.mss_station.store.space import FREE_AFTER_ANY_WRITE, Space
 
 
 def compact(connection: sqlite3.Connection, path: Path, space: Space) -> None:
@@ -22,7 +22,7 @@ def compact(connection: sqlite3.Connection, path: Path, space: Space) -> None:
         sqlite3.Error: The rebuild failed, and was rolled back.
     """
     _empty_log(path, space)
-    needed, free = 2 * space.used_bytes() + LEFT_BY_OTHERS, free_bytes(path.parent)
+    needed, free = 2 * space.used_bytes() + FREE_AFTER_ANY_WRITE, free_bytes(path.parent)
     if free < needed:
         raise StoreFull(f"{path}: compacting it needs {needed:,} free bytes, not {free:,}; free space on its volume")
     connection.execute("PRAGMA temp_store = FILE")

@@ -46,7 +46,7 @@ def copy_store(source: Path, target: Path) -> None:
     translate_errors(path, run)
 
 
-def hand_over(directory: Path, identity: StationIdentity) -> None:
+def reassign_store(directory: Path, identity: StationIdentity) -> None:
     """Make the closed store in `directory`, of the current format, belong to another station. Raises StoreError."""
     path = directory / STORE_NAME
 

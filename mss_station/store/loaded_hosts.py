@@ -28,7 +28,7 @@ class LoadedHosts:
     def __init__(self, connection: sqlite3.Connection) -> None:
         self.states: dict[int, HostState] = {}
         self.entries: dict[int, HostEntry] = {}
-        self.shared = columns.Shared()
+        self.shared = columns.Interned()
         """The values that other rows about these hosts are likely to repeat."""
         self._connection = connection
         self._stale: set[int] = set()

@@ -36,7 +36,7 @@ class _Phase(Enum):
     LOG = auto()
 
 
-class Scrubber:
+class SecureDeletion:
     """The scrubs of one open store. Methods raise sqlite3.Error, and are called outside transactions.
 
     Nothing about scrubs is stored: after a start, the files count as holding deleted payloads. Times are monotonic
@@ -47,30 +47,35 @@ class Scrubber:
         self._connection = connection
         self._space = space
         self._phase = _Phase.WAITING
-        self._has_remains = True
+        self._has_deleted_data = True
         self._erased_at = 0
         self._due_at: int | None = None
         """The earliest time of the next scrub; None while no host has been erased."""
 
-    def hurry(self, now: int) -> None:
+    def note_erasure(self, now: int) -> None:
         """Note an erasure. The collections that follow it delete the host's payloads."""
         self._erased_at = now
         self._due_at = now + FIRST_PAUSE if self._due_at is None else min(self._due_at, now + FIRST_PAUSE)
 
     def note_deletion(self) -> None:
         """Note that a committed transaction has deleted payloads."""
-        self._has_remains = True
+        self._has_deleted_data = True
 
     def step(self, now: int) -> bool:
         """Take one short step if a scrub is due or under way. Return whether another one should follow at once."""
-        if self._phase is _Phase.WAITING and self._has_remains and self._due_at is not None and now >= self._due_at:
+        if (
+            self._phase is _Phase.WAITING
+            and self._has_deleted_data
+            and self._due_at is not None
+            and now >= self._due_at
+        ):
             self._due_at = now + min(max((now - self._erased_at) // 2, FIRST_PAUSE), LONGEST_PAUSE)
             self._phase = _Phase.DUE
         return self._advance()
 
     def finish(self) -> None:
         """Scrub before the store is closed, as far as that is quick."""
-        if self._has_remains and self._due_at is not None:
+        if self._has_deleted_data and self._due_at is not None:
             self._phase = _Phase.DUE
         for _ in range(CLOSING_STEPS_MAX):
             if not self._advance():
@@ -89,7 +94,7 @@ class Scrubber:
             space.shrink(STEP_PAGES)
             if space.unused_bytes():
                 return True
-            self._has_remains = False
+            self._has_deleted_data = False
             self._phase = _Phase.LOG
         if self._phase is _Phase.LOG and space.truncate_wal():
             self._phase = _Phase.WAITING

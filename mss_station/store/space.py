@@ -24,9 +24,9 @@ from roamcast.mss_station.store.reserve import RESERVE_BYTES, Reserve, free_byte
 
 NEARLY_FULL_BYTES: Final = 64 << 20
 """The free space below which growth is limited."""
-LEFT_BY_MESSAGES: Final = 6 << 20
+FREE_AFTER_MESSAGES: Final = 6 << 20
 """The space, including the reserve, that a transaction with new messages must leave for other transactions."""
-LEFT_BY_OTHERS: Final = 2 << 20
+FREE_AFTER_ANY_WRITE: Final = 2 << 20
 """The space that every transaction must leave for the write-ahead log."""
 NO_PAGE_LIMIT: Final = (1 << 32) - 2
 
@@ -80,9 +80,9 @@ class Space:
             available = free + (RESERVE_BYTES if self._reserve.is_held() else 0)
         except OSError:
             return  # the transaction reports the fault, if it is affected
-        if has_messages and available + self.unused_bytes() < LEFT_BY_MESSAGES:
+        if has_messages and available + self.unused_bytes() < FREE_AFTER_MESSAGES:
             raise StoreFull(f"{self._path}: no space left for new messages; free space on its volume")
-        room = min(free, available - (LEFT_BY_MESSAGES if has_messages else LEFT_BY_OTHERS))
+        room = min(free, available - (FREE_AFTER_MESSAGES if has_messages else FREE_AFTER_ANY_WRITE))
         self._pragma(f"max_page_count = {pages + max(0, room) // 2 // self._page_bytes}")
 
     def truncate_wal(self) -> bool:

@@ -51,7 +51,7 @@ from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.replicated import load_expired
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
-from roamcast.mss_station.store.scrubbing import Scrubber
+from roamcast.mss_station.store.scrubbing import SecureDeletion
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.tail import PutTail, load_tail
@@ -92,7 +92,7 @@ class Store:
         self._connection = connection
         self._reserve = Reserve(directory)
         self._space = Space(connection, self._path, self._reserve)
-        self._scrubber = Scrubber(connection, self._space)
+        self._secure_deletion = SecureDeletion(connection, self._space)
         self._backlog = StoredBacklog(connection, self._path)
         self._snapshot_hosts: LoadedHosts | None = None
         """The hosts that have been read ahead of the next `load`, if the last one found the station joining."""
@@ -254,7 +254,7 @@ class Store:
         self._check_files()
         try:
             busy = self.remove_dropped() or translate_errors(
-                self._path, lambda: self._scrubber.step(now) or self._space.shrink_gradually(now)
+                self._path, lambda: self._secure_deletion.step(now) or self._space.shrink_gradually(now)
             )
             if self._snapshot_hosts is not None:
                 busy |= translate_errors(self._path, self._snapshot_hosts.refresh)
@@ -262,9 +262,11 @@ class Store:
             busy = False
         return now + (STEP_INTERVAL if busy else SAMPLE_INTERVAL)
 
-    def scrub_soon(self, now: int) -> None:
+    def start_secure_deletion(self, now: int) -> None:
         """Make `housekeep` remove deleted payloads from the files, soon after `now` and from then on."""
-        self._scrubber.hurry(now)
+        self._secure_deletion.note_erasure(now)
+
+    scrub_soon = start_secure_deletion  # released name
 
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
         if self._unusable is not None:
@@ -321,7 +323,7 @@ class Store:
         if floors or deleted:
             collector.accept(floors, deleted)
         if deleted or any(not isinstance(part, Batch) or part.deletes_payloads() for part in parts):
-            self._scrubber.note_deletion()
+            self._secure_deletion.note_deletion()
 
     def checkpoint(self) -> bool:
         """Copy the write-ahead log into the database and truncate it, without waiting for other connections.
@@ -396,7 +398,7 @@ class Store:
         """Checkpoint and close the database. Committed writes are durable even without this call."""
         if self._unusable is None:
             with suppress(sqlite3.Error):  # the next start scrubs again
-                self._scrubber.finish()
+                self._secure_deletion.finish()
         with self._files.released():
             self._connection.close()
 

@@ -44,11 +44,11 @@ class NotRunning(ControlError):
     """No station is running in the directory."""
 
 
-class Unread(ControlError):
+class RequestUnread(ControlError):
     """The station has closed the connection without reading the last request."""
 
 
-class Crowded(Error):
+class TooManyClients(Error):
     """The station has too many control connections and has not read the request."""
 
 
@@ -84,12 +84,12 @@ def _short_link(directory: Path, stack: ExitStack) -> Path:
     )
 
 
-class Conversation:
+class ControlConnection:
     """A client connection to the station that runs in `directory`, for a sequence of requests.
 
     Raises:
         NotRunning: No station is running there.
-        Crowded: Too many commands are waiting to connect.
+        TooManyClients: Too many commands are waiting to connect.
         ControlError: The socket cannot be opened, for example for lack of permission.
     """
 
@@ -113,7 +113,9 @@ class Conversation:
         except (FileNotFoundError, ConnectionRefusedError):
             raise NotRunning(f"no station runs on {directory}") from None
         except BlockingIOError:
-            raise Crowded(f"too many commands wait for the station on {directory}; stop some, or try again") from None
+            raise TooManyClients(
+                f"too many commands wait for the station on {directory}; stop some, or try again"
+            ) from None
         except OSError as error:
             raise ControlError(f"{directory / SOCKET_NAME}: {error.strerror or error}") from error
 
@@ -136,7 +138,7 @@ class Conversation:
 
         Raises:
             ControlError: The connection has ended.
-            Crowded: The station refused the connection.
+            TooManyClients: The station refused the connection.
         """
         end = time.monotonic() + (ANSWER_TIMEOUT_S if timeout_s is None else timeout_s)
         while b"\n" not in self._received:
@@ -146,18 +148,18 @@ class Conversation:
             except TimeoutError:
                 return None
             except ConnectionResetError as error:  # a Unix socket is reset if it is closed with unread input
-                raise Unread(f"the station on {self._directory} does not answer ({error})") from error
+                raise RequestUnread(f"the station on {self._directory} does not answer ({error})") from error
             except OSError as error:
                 raise ControlError(f"the station on {self._directory} does not answer ({error})") from error
             if not data or len(self._received) > ANSWER_BYTES_MAX:
-                raise (Unread if self._is_unsent else ControlError)(
+                raise (RequestUnread if self._is_unsent else ControlError)(
                     f"the station on {self._directory} closed the connection"
                 )
             self._received += data
         line, _, self._received = self._received.partition(b"\n")
         answer: Json = json.loads(line)
         if answer.get("crowded"):
-            raise Crowded(answer["error"])
+            raise TooManyClients(answer["error"])
         return answer
 
     def close(self) -> None:
@@ -168,17 +170,17 @@ class Conversation:
 def ask(directory: Path, request: Json, timeout_s: float | None = None) -> Json:
     """Send `request` to the station that runs in `directory`, and return the answer.
 
-    `timeout_s` is that of `Conversation.receive`.
+    `timeout_s` is that of `ControlConnection.receive`.
 
     Raises:
         NotRunning: No station is running there.
-        Crowded: The station has too many control connections.
+        TooManyClients: The station has too many control connections.
         ControlError: The station does not answer, or the socket cannot be opened.
         UsageError: The request is too large for any station.
     """
     if (size := len(json.dumps(request))) >= REQUEST_BYTES_MAX:
         raise UsageError(f"the request is too large ({size} of {REQUEST_BYTES_MAX} bytes); nothing has changed")
-    with closing(Conversation(directory)) as conversation:
+    with closing(ControlConnection(directory)) as conversation:
         conversation.send(request)
         answer = conversation.receive(timeout_s)
     if answer is None:

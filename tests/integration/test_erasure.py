@@ -20,7 +20,7 @@ from tests.support.waiting import TIMEOUT_S, until
 SETTINGS = {"failover": "on", "presence": "on", "presence-grace": "1s", "spool-grace": "100ms"}
 TOPICS = ["news", "motd", "pos.<host>"]
 SIZES = (30, 100, 1_500, 4_100, 200_000)
-SCRUBBED_S = 3 * TIMEOUT_S
+DELETED_S = 3 * TIMEOUT_S
 
 
 def retained_at(group, station):
@@ -34,7 +34,7 @@ def retained_at(group, station):
 
 def wait_for_marks(group, labels):
     for station in group.stations:
-        until(lambda s=station: marks_in(s.directory) == labels, f"{station.id} holds only {labels}", SCRUBBED_S)
+        until(lambda s=station: marks_in(s.directory) == labels, f"{station.id} holds only {labels}", DELETED_S)
 
 
 def test_no_file_of_any_station_keeps_a_body_of_an_erased_host(tmp_path):
@@ -141,7 +141,7 @@ def test_a_large_store_keeps_few_fragments_and_none_once_it_is_compacted():
         until(lambda: station.status()["backlog"]["entries"] >= 2 * len(kept), "the messages are in the backlog")
         assert len(marks_in(station.directory)) > len(waiting)
         group.admin.hosts.erase("ada")
-        until(lambda: len(marks_in(station.directory)) < len(waiting) // 100, "the store is scrubbed", SCRUBBED_S)
+        until(lambda: len(marks_in(station.directory)) < len(waiting) // 100, "the payloads leave the files", DELETED_S)
         assert station.stop() == 0
         station_command("compact", station.directory)
         assert marks_in(station.directory) == {"kept"}

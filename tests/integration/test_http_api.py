@@ -19,7 +19,7 @@ import pytest
 from examples.support.ports import free_port
 from roamcast.mh_agent import Agent, generate_keys
 from roamcast.mss_station import Admin
-from roamcast.mss_station.backend.api.gate import BODY_BYTES_MAX
+from roamcast.mss_station.backend.api.authentication import BODY_BYTES_MAX
 from roamcast.mss_station.store import read_mentions
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.apis import ADMIN, HOLD, LOGIN, TOKENS, ApiProcess, write_tokens

@@ -16,7 +16,7 @@ from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.mss_station.log.listing import Event, list_events
 from roamcast.mss_station.log.writer import DeliveryLog
-from roamcast.mss_station.services import restater
+from roamcast.mss_station.services import restatements
 from roamcast.mss_station.testing import LocalGroup, LocalStation
 from roamcast.transport.segment.format import CutHeader
 from roamcast.transport.segment.reader import read_segment
@@ -91,7 +91,7 @@ def die_after_one_host() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
     patch = pytest.MonkeyPatch()
-    patch.setattr(restater, "STEP_EVENTS", 1)
+    patch.setattr(restatements, "STEP_EVENTS", 1)
     patch.setattr(DeliveryLog, "write", write_and_die)
 
 

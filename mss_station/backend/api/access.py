@@ -28,7 +28,7 @@ from roamcast.mss_station.system.files import STATION_FILE, read_station
 
 POLL_S: Final = 0.1
 
-_ASKERS: Final = ThreadPoolExecutor(2, "roamcast-health")
+_HEALTH_THREADS: Final = ThreadPoolExecutor(2, "roamcast-health")
 """Few threads, so that many requests cannot use up the station's control connections."""
 
 
@@ -72,7 +72,7 @@ async def health_of(directory: Path) -> Health:
     if not (directory / STATION_FILE).exists():
         return Health(Reason.STOPPED, "the directory has no station yet")
     try:
-        return await asyncio.wrap_future(_ASKERS.submit(ask_health, directory, HEALTH_TIMEOUT_S))
+        return await asyncio.wrap_future(_HEALTH_THREADS.submit(ask_health, directory, HEALTH_TIMEOUT_S))
     except Error as error:  # for example, it has closed the connection because it is stopping
         return Health(Reason.STUCK, str(error))
 
@@ -103,7 +103,7 @@ def check_groups(token: ApiToken, groups: Iterable[str]) -> None:
         raise Refusal("forbidden", f"groups must name one or more of this token's groups: {_listed(token)}")
 
 
-def check_reach(token: ApiToken, admin: Admin, name: str) -> None:
+def check_may_manage(token: ApiToken, admin: Admin, name: str) -> None:
     """Refuse an `enrol` token unless the name has no rights, or is in some of the token's groups and in no other.
 
     A name can have rights before it is enrolled: as a member of a group, or in a topic's or a setting's list.

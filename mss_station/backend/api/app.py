@@ -14,7 +14,7 @@ from starlette.types import ASGIApp
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.backend.api import configuration, holds, hosts, stations
 from roamcast.mss_station.backend.api.access import Directory, health_of, needs_scope
-from roamcast.mss_station.backend.api.gate import Gate, Keyring
+from roamcast.mss_station.backend.api.authentication import Authentication, Keyring
 from roamcast.mss_station.backend.api.problems import RESPONSES, Refusal, answer_for
 from roamcast.mss_station.setup.tokens import Scope
 from roamcast.transport.version import package_version
@@ -58,9 +58,9 @@ def create_app(directory: Path, keyring: Keyring, wait_s: float) -> ASGIApp:
     for kind in (Error, OSError, Refusal, RequestValidationError, HTTPException):
         app.add_exception_handler(kind, _report)
     app.include_router(_probes)
-    documented = Depends(HTTPBearer(auto_error=False))  # `Gate` checks the token
+    documented = Depends(HTTPBearer(auto_error=False))  # `Authentication` checks the token
     for scope, routers in _ROUTERS.items():
         conditions = [documented, Depends(needs_scope(scope))]
         for router in routers:
             app.include_router(router, prefix="/v1", dependencies=conditions, responses=RESPONSES)
-    return Gate(app, keyring)
+    return Authentication(app, keyring)

@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field
 from roamcast.mss_station.admin.settings import Setting
 from roamcast.mss_station.admin.topics import Permission, Topic
 from roamcast.mss_station.backend.api.access import Station
-from roamcast.mss_station.backend.api.shapes import NAMES_MAX, Body, Changed, Name, NameInPath, Page, Paging, changed
+from roamcast.mss_station.backend.api.models import NAMES_MAX, Body, Changed, Name, NameInPath, Page, Paging, changed
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.topic_schema import some_names
 from roamcast.transport.identity.toml_files import NAME

@@ -48,7 +48,7 @@ class Connection(H11Protocol):
         super().__init__(**options)
         self._clients = clients
         self._descriptor = -1
-        self._patience: asyncio.TimerHandle | None = None
+        self._wait_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         """Wait for the first request."""
@@ -101,10 +101,10 @@ class Connection(H11Protocol):
         self._stop_waiting()
         if self in self.connections:
             self._clients.enter(self, self._descriptor)
-            self._patience = self.loop.call_later(seconds, self.drop, "too_slow")
+            self._wait_timer = self.loop.call_later(seconds, self.drop, "too_slow")
 
     def _stop_waiting(self) -> None:
         self._clients.waiting.pop(self, None)
-        if self._patience is not None:
-            self._patience.cancel()
-            self._patience = None
+        if self._wait_timer is not None:
+            self._wait_timer.cancel()
+            self._wait_timer = None

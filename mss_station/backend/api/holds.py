@@ -7,7 +7,7 @@ from pydantic import Field
 
 from roamcast.mss_station.admin.client import batches, session
 from roamcast.mss_station.backend.api.access import Station
-from roamcast.mss_station.backend.api.shapes import NAMES_MAX, Body, Durable, Name
+from roamcast.mss_station.backend.api.models import NAMES_MAX, Body, Durable, Name
 from roamcast.mss_station.config.holds import SECONDS_MAX
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.system.control import Json

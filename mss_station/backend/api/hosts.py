@@ -8,9 +8,15 @@ from fastapi import APIRouter, Depends, Request
 from pydantic import BaseModel, Field
 
 from roamcast.mss_station.admin.hosts import Enrolment, Host, Waiting
-from roamcast.mss_station.backend.api.access import Caller, Station, check_groups, check_own_key, check_reach, needs
-from roamcast.mss_station.backend.api.problems import Refusal
-from roamcast.mss_station.backend.api.shapes import (
+from roamcast.mss_station.backend.api.access import (
+    Caller,
+    Station,
+    check_groups,
+    check_may_manage,
+    check_own_key,
+    needs,
+)
+from roamcast.mss_station.backend.api.models import (
     GROUP_PATTERN,
     Body,
     Changed,
@@ -21,6 +27,7 @@ from roamcast.mss_station.backend.api.shapes import (
     Paging,
     changed,
 )
+from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.config.stored import absence_checked
 from roamcast.mss_station.errors import HostRevoked, NameTaken
 from roamcast.mss_station.setup.tokens import Right
@@ -72,7 +79,7 @@ def enrol_host(new: NewHost, request: Request, token: Caller, admin: Station) ->
     request.state.subject = f"{new.name} in {','.join(new.groups) or 'no group'}"
     check_own_key(token, new.public_key)
     check_groups(token, new.groups)
-    check_reach(token, admin, new.name)
+    check_may_manage(token, admin, new.name)
     try:
         return _enrolled(admin.hosts.enrol(new.name, public_key=new.public_key, groups=new.groups))
     except HostRevoked:
@@ -87,7 +94,7 @@ def get_host(name: NameInPath, token: Caller, admin: Station) -> Host:
     """Return an enrolled or revoked host."""
     with absence_checked(admin.path):
         host = admin.hosts.get(name)
-    check_reach(token, admin, name)
+    check_may_manage(token, admin, name)
     return host
 
 

@@ -14,8 +14,8 @@ from typing import Any, Final, cast
 import uvicorn
 
 from roamcast.mss_station.backend.api.app import create_app
+from roamcast.mss_station.backend.api.authentication import Keyring
 from roamcast.mss_station.backend.api.connections import KEEP_ALIVE_S, Connection, RequestLimit
-from roamcast.mss_station.backend.api.gate import Keyring
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.serving.listeners import listen, read_certificate
 from roamcast.mss_station.serving.process_limits import shrink_tls_buffers

@@ -10,7 +10,7 @@ from pydantic import Field
 from roamcast.mss_station.admin.api import Admin, Status
 from roamcast.mss_station.admin.invitation import Invitation, issue_invitation
 from roamcast.mss_station.backend.api.access import Directory, Station
-from roamcast.mss_station.backend.api.shapes import NAME_PATTERN, NAMES_MAX, Body, Name
+from roamcast.mss_station.backend.api.models import NAME_PATTERN, NAMES_MAX, Body, Name
 from roamcast.mss_station.setup.directory_state import DirectoryState, read_state
 from roamcast.mss_station.system.files import STATION_FILE
 

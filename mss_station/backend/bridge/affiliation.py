@@ -35,7 +35,7 @@ UNKNOWN_SESSION: Final = (
 _log = logging.getLogger("roamcast.bridge")
 
 
-class Affiliation:
+class GroupCheck:
     """The checks of one bridge. They change nothing in the schema or at a station."""
 
     def __init__(self, options: Options) -> None:

@@ -60,9 +60,9 @@ class Capacity:
 
     def room(self, wanted: int) -> int:
         """Return how many of `wanted` messages may be inserted now. The last one may exceed the limit of bytes."""
-        if (self._fitting < wanted or self._progress.is_paused) and time.monotonic() >= self._measure_at:
+        if (self._messages_left < wanted or self._progress.is_paused) and time.monotonic() >= self._measure_at:
             self._measure()
-        return math.ceil(min(wanted, self._fitting))
+        return math.ceil(min(wanted, self._messages_left))
 
     def use(self, added: Mapping[str, Usage]) -> None:
         """Note the rows that were inserted, by sender."""
@@ -90,7 +90,7 @@ class Capacity:
         return counted
 
     @property
-    def _fitting(self) -> float:
+    def _messages_left(self) -> float:
         return max(0, min(self._rows_left, self._bytes_left / MESSAGE_BYTES_MAX))
 
     def _measure(self) -> None:

@@ -11,7 +11,7 @@ import psycopg
 from psycopg.conninfo import conninfo_attempts, conninfo_to_dict
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.backend.bridge.deadline import Address, ReportingConnection, session_probe
+from roamcast.mss_station.backend.bridge.hang_probe import Address, ReportingConnection, session_probe
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.plain_text import printable
 from roamcast.transport.url_secrets import shown

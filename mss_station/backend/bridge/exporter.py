@@ -81,7 +81,7 @@ class Exporter(Collector):
             return Response(HTTPStatus.OK, CONTENT_TYPE, generate_latest(self._registry))
         if path not in ("/healthz", "/readyz"):
             return text_response(HTTPStatus.NOT_FOUND, "not found; a bridge has /metrics, /healthz and /readyz")
-        if (silent_s := time.monotonic() - progress.turned_at) > STUCK_S:
+        if (silent_s := time.monotonic() - progress.alive_at) > STUCK_S:
             return text_response(HTTPStatus.SERVICE_UNAVAILABLE, f"stuck: no answer for {silent_s:.0f} s")
         if path == "/readyz" and (problem := progress.problem) is not None:
             return text_response(HTTPStatus.SERVICE_UNAVAILABLE, problem)

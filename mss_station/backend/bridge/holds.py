@@ -75,7 +75,7 @@ class Holds:
         self._full: Collection[str] = ()
         self._held: set[str] = set()
         """The senders for which an API has accepted a hold."""
-        self._stuck: set[str] = set()
+        self._only_failed: set[str] = set()
         """The senders whose failed rows alone fill their share."""
         self._renew_at = self._log_at = -math.inf
         self._has_answered = False
@@ -87,10 +87,10 @@ class Holds:
             waiting, failed = full[sender]
             text = "share_full: %s has at least %d waiting and %d failed rows of %d bytes; asking for a hold"
             _log.warning(text, sender, waiting.rows, failed.rows, waiting.size + failed.size)
-        stuck = {sender for sender in wanted if not full[sender][0].rows}
-        for sender in sorted(stuck - self._stuck):
+        only_failed = {sender for sender in wanted if not full[sender][0].rows}
+        for sender in sorted(only_failed - self._only_failed):
             _log.warning("share_failed: %s stays held until you retry or delete its failed rows", sender)
-        self._stuck = stuck
+        self._only_failed = only_failed
         self._full, now = wanted, time.monotonic()
         try:
             if not self._has_answered:  # reveals a wrong address or token before the first flood

@@ -69,9 +69,9 @@ SELECT (SELECT count(*) FROM revised), count(*) = (SELECT count(*) FROM free) FR
 """
 ANY_NEW: Final = "SELECT 1 FROM roamcast.outbox WHERE state = 'new' ORDER BY id + 0 LIMIT 1"
 # schema_2.sql explains the origins. If a bridge has attached from this one before, the later copy descends from it.
-DOUBT: Final = """
+MARK_UNKNOWN: Final = """
 WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), fresh AS MATERIALIZED (
-    SELECT * FROM here WHERE %(spares_fresh)s AND NOT EXISTS (SELECT FROM here WHERE first_id IS NULL)
+    SELECT * FROM here WHERE %(keep_newer)s AND NOT EXISTS (SELECT FROM here WHERE first_id IS NULL)
 ), marked AS (
     UPDATE roamcast.outbox SET state = 'unknown', reason = %(reason)s, done_at = now()
     WHERE state = 'new' AND id + 0 <= %(last)s
@@ -79,8 +79,8 @@ WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), 
     RETURNING id)
 SELECT count(*) FROM marked
 """
-IS_ADOPTED: Final = "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin() AND first_id IS NULL"
-ADOPT_ORIGIN: Final = """
+IS_ORIGIN_RECORDED: Final = "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin() AND first_id IS NULL"
+RECORD_ORIGIN: Final = """
 WITH cleared AS (DELETE FROM roamcast.origins) INSERT INTO roamcast.origins VALUES (roamcast.origin())
 """
 
@@ -101,28 +101,28 @@ class Outbox:
         self._pending: dict[int, Receipt] = {}
         """The receipts of the pending rows, by id."""
         self._revised: set[MessageKey] = set()
-        self._inherited = session.run("SELECT coalesce(max(id), 0) FROM roamcast.outbox")[0][0]
+        self._last_id_at_start = session.run("SELECT coalesce(max(id), 0) FROM roamcast.outbox")[0][0]
         """The rows up to this id may come from a backup."""
-        agent.on_rollback(self.doubt_inherited)
+        agent.on_rollback(self.mark_restored_unknown)
 
-    def adopt_origin(self) -> None:
+    def record_origin(self) -> None:
         """Record that a station has accepted the state in this copy of the database."""
-        if not self._session.run(IS_ADOPTED):
-            self._session.run(ADOPT_ORIGIN)
+        if not self._session.run(IS_ORIGIN_RECORDED):
+            self._session.run(RECORD_ORIGIN)
 
     def poll(self) -> None:
         """Look for new rows."""
         if self._session.peek(ANY_NEW):
             self._session.may_have_rows = True
 
-    def doubt_inherited(self, spares_fresh: bool = True) -> None:
+    def mark_restored_unknown(self, keep_newer: bool = True) -> None:
         """Give up the unsent rows that were there when the session began: another copy may have sent them.
 
-        `spares_fresh` excepts those that were written after the failover or restore.
+        `keep_newer` excepts those that were written after the failover or restore.
         """
         with suppress(SessionOver):  # the agent's next write fails too
-            values = {"reason": RESTORED, "last": self._inherited, "spares_fresh": spares_fresh}
-            [(count,)] = self._session.run(DOUBT, values)
+            values = {"reason": RESTORED, "last": self._last_id_at_start, "keep_newer": keep_newer}
+            [(count,)] = self._session.run(MARK_UNKNOWN, values)
             self._outcomes["unknown"] += count
             _log.warning("restored: %d rows are now unknown, because another copy may have sent them", count)
 
@@ -165,7 +165,7 @@ class Outbox:
             change |= {"state": receipt.state, "reason": storable(receipt.reason) or None}
         return change
 
-    def settle(self) -> None:
+    def record_receipts(self) -> None:
         """Record the receipts that have arrived. `review` catches up on the rows that are locked."""
         done = {id: receipt for id, receipt in self._pending.items() if receipt.state != "pending"}
         if not done:
@@ -190,7 +190,7 @@ class Outbox:
         for id, text in self._session.run("SELECT id, left(key, 200) FROM roamcast.outbox WHERE state = 'pending'"):
             if id not in self._pending:
                 self._pending[id] = self._receipt_of(text)
-        self.settle()
+        self.record_receipts()
         failures = {receipt.key: receipt for receipt in self._late_failures() if receipt.key is not None}
         self._revised &= failures.keys()
         for key, receipt in failures.items():

@@ -19,7 +19,7 @@ from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
 from roamcast.mss_station.backend.bridge.subscriptions import Subscriptions
 from roamcast.mss_station.backend.bridge.usage import Usage
-from roamcast.mss_station.backend.bridge.yielding import Incumbent
+from roamcast.mss_station.backend.bridge.yielding import OwnerSide
 from roamcast.mss_station.system.loop import Wakeup
 from roamcast.transport.plain_text import printable
 
@@ -90,8 +90,8 @@ class Owner:
         self._capacity = Capacity(session, options, progress)
         self._added: dict[str, Usage] = {}
         """The inbox rows of the current turn, by sender."""
-        self._incumbent = Incumbent(session.run, options)
-        self._must_yield = False
+        self._step_down = OwnerSide(session.run, options)
+        self._must_step_down = False
         self._has_logged_refusal = False
         self._maybe_erased = agent.queued_numbers()
         """The messages that were on their way when `erase` last ran, or may have run."""
@@ -108,13 +108,13 @@ class Owner:
         for descriptor in (wakeup.descriptor, session.descriptor):
             poller.register(descriptor, select.POLLIN)
         has_more = True
-        while not self._progress.stop.is_set() and not self._must_yield:
+        while not self._progress.stop.is_set() and not self._must_step_down:
             pause_s = 0 if has_more else max(0.0, self._poll_at - time.monotonic())
             if wakeup.descriptor in dict(poller.poll(pause_s * 1_000)):
                 wakeup.clear()
             with agent.lock, session.guard():
                 session.read_notifications()
-                has_more = self._turn()
+                has_more = self._iterate()
                 session.sync()
             if self._options.share is not None:
                 self._progress.arrivals.add(self._added)
@@ -126,9 +126,9 @@ class Owner:
         gathered_at = self._outbox.taken_at + min(self._outbox.taken * GATHER_S_PER_ROW, POLL_S_MAX)
         return max(gathered_at, self._polled_at + min(max(POLL_S_MIN, POLL_SHARE * quiet_s), POLL_S_MAX))
 
-    def _turn(self) -> bool:
+    def _iterate(self) -> bool:
         """Do the work that is due, and return whether there is more."""
-        now = self._progress.turned_at = time.monotonic()
+        now = self._progress.alive_at = time.monotonic()
         if now >= self._poll_at:
             self._outbox.poll()
             self._polled_at = time.monotonic()
@@ -136,9 +136,9 @@ class Owner:
             self._review_at = now + REVIEW_S
             self._outbox.review()
             if self._progress.is_attached:
-                self._outbox.adopt_origin()  # VACUUM FULL begins a new one
+                self._outbox.record_origin()  # VACUUM FULL begins a new one
         has_more = self._receive()
-        self._outbox.settle()
+        self._outbox.record_receipts()
         # Only a station can tell whether the state is a restored backup, so nothing is queued without one.
         if (status := self._agent.status)["state"] == "open":
             if self._session.may_have_rows:
@@ -148,7 +148,7 @@ class Owner:
         if now >= self._check_at:
             self._check_at = now + CHECK_S
             self._forget_erased()
-            self._must_yield = self._incumbent.must_yield(self._progress.is_attached)
+            self._must_step_down = self._step_down.must_step_down(self._progress.is_attached)
         return has_more
 
     def _forget_erased(self) -> None:
@@ -184,7 +184,9 @@ class Owner:
         code, name = reason.partition(":")[0], self._agent.name
         if code == "replaced" and self._may_rejoin and not self._progress.has_attached:
             self._may_rejoin = False
-            self._outbox.doubt_inherited(spares_fresh=False)  # the copy that replaced this state may descend from it
+            self._outbox.mark_restored_unknown(
+                keep_newer=False
+            )  # the copy that replaced this state may descend from it
             self._agent.rejoin()
         elif code in ("replaced", "taken"):
             raise Unusable(ANOTHER_STATE.format(name=name, schema=self._options.database.schema))
@@ -198,7 +200,7 @@ class Owner:
             _log.info("attached: at the station %s", status["station"])
             self._session.run("UPDATE roamcast.bridge SET has_attached = true WHERE NOT has_attached")
             self._agent.save_stations(self._options.credential.stations)  # their keys identify the group
-            self._outbox.adopt_origin()
+            self._outbox.record_origin()
         progress.is_attached = is_attached
         progress.has_attached |= is_attached
         progress.subscriptions_missing = len(missing)

@@ -15,12 +15,12 @@ from typing import Final
 import psycopg
 
 from roamcast.mss_station.backend.bridge import holds, owner, ownership, pruning, schema
-from roamcast.mss_station.backend.bridge.affiliation import Affiliation
+from roamcast.mss_station.backend.bridge.affiliation import GroupCheck
 from roamcast.mss_station.backend.bridge.database import Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import SessionOver
-from roamcast.mss_station.backend.bridge.yielding import Candidate
+from roamcast.mss_station.backend.bridge.yielding import StandbySide
 from roamcast.mss_station.monitoring.server import HttpServer
 from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.transport.version import package_version
@@ -39,7 +39,7 @@ def migrate(options: Options) -> None:
     try:
         with closing(database.connect("bridge")) as connection:
             ownership.prepare(connection, options.session_pooler)
-            Affiliation(options).check(connection)
+            GroupCheck(options).check(connection)
             for pause_s in schema.migrate(connection, database, options.credential):
                 time.sleep(pause_s)
     except psycopg.Error as error:
@@ -90,7 +90,7 @@ def _in_thread(work: Callable[[Options, Progress], None], options: Options, prog
 
 
 def _work(options: Options, progress: Progress) -> None:
-    affiliation = Affiliation(options)
+    affiliation = GroupCheck(options)
     while not progress.stop.is_set():
         try:
             _run_session(options, progress, affiliation)
@@ -100,29 +100,29 @@ def _work(options: Options, progress: Progress) -> None:
                 _log.warning("database_failed: %s; trying again", problem.partition(": ")[2])
             progress.end_session("starting", problem)
             progress.database_errors += 1
-            progress.turned_at = time.monotonic()
+            progress.alive_at = time.monotonic()
             progress.stop.wait(RECONNECT_S)
 
 
-def _run_session(options: Options, progress: Progress, affiliation: Affiliation) -> None:
+def _run_session(options: Options, progress: Progress, affiliation: GroupCheck) -> None:
     database = options.database
     with closing(database.connect("bridge")) as connection:
         ownership.prepare(connection, options.session_pooler)
         affiliation.check(connection)
         for pause_s in schema.migrate(connection, database, options.credential):
-            progress.problem, progress.turned_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
+            progress.problem, progress.alive_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
             if progress.stop.wait(pause_s):
                 return
         if options.hold_api is not None:
             ownership.announce_holds(connection, database)
-        candidate = Candidate(lambda query, values: connection.execute(database.sql(query), values).fetchall(), options)
-        while not (candidate.may_acquire() and ownership.try_acquire(connection, database)):
+        standby = StandbySide(lambda query, values: connection.execute(database.sql(query), values).fetchall(), options)
+        while not (standby.may_acquire() and ownership.try_acquire(connection, database)):
             if progress.role != "standby":
                 _log.info("standby: another bridge is active")
-            progress.role, progress.problem, progress.turned_at = "standby", None, time.monotonic()
+            progress.role, progress.problem, progress.alive_at = "standby", None, time.monotonic()
             if progress.stop.wait(STANDBY_POLL_S):
                 return
-        candidate.withdraw()
+        standby.withdraw()
         affiliation.check(connection)  # the schema may have changed during the wait
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1

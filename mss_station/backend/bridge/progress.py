@@ -52,7 +52,7 @@ class Progress:
     senders_over_share: int = 0
     are_holds_failing: bool = False
     subscriptions_missing: int = 0
-    turned_at: float = field(default_factory=time.monotonic)
+    alive_at: float = field(default_factory=time.monotonic)
     """The last time at which the thread was not stuck."""
     takeovers: int = 0
     yields: int = 0

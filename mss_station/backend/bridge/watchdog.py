@@ -1,6 +1,7 @@
 """End the connection to a server that hangs. Its kernel still acknowledges, so TCP's timers never do.
 
-The watchdog needs neither a driver nor a password. Where the password is known, `deadline.py` gives it a better probe.
+The watchdog needs neither a driver nor a password. Where the password is known, `hang_probe.py` gives it a better
+probe.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class Watchdog:
     """
 
     def __init__(self, fileno: int, timeout_s: float) -> None:
-        self.verdict: str | None = None
+        self.hang_reason: str | None = None
         """The reason for which the connection was ended."""
         self._timeout_s = timeout_s
         self._is_hung: Callable[[Silence], bool] = self._ignores_new_connection
@@ -74,7 +75,7 @@ class Watchdog:
     def _watch(self) -> None:
         with self._socket:
             if (silent_s := self._wait_for_hang()) is not None:
-                self.verdict = f"the server has not answered for {silent_s:.0f} s"
+                self.hang_reason = f"the server has not answered for {silent_s:.0f} s"
                 with suppress(OSError):
                     self._socket.shutdown(socket.SHUT_RDWR)
 

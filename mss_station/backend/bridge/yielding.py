@@ -1,7 +1,8 @@
 """Pass the schema from an owner that reaches no station to a standby that reaches one.
 
-The two signal by shared advisory locks, which end with their sessions. A stranded owner holds `STRANDED`. The standbys
-then try the stations, and each that reaches one holds `OFFER`. On seeing an offer, the owner ends its session.
+The two signal by shared advisory locks, which end with their sessions. An owner that reaches no station holds
+`OWNER_CUT_OFF`. The standbys then try the stations, and each that reaches one holds `OFFER`. On seeing an offer, the
+owner steps down by ending its session.
 
 Both sides apply the same test, a handshake. An owner that passes it stays, even if the station does not admit it,
 because no other bridge would be admitted either. So the schema never goes back and forth.
@@ -19,7 +20,7 @@ from roamcast.mh_agent.probe import reaches_station
 from roamcast.mss_station.backend.bridge.ownership import LOCK_CLASS, lock_key
 from roamcast.mss_station.backend.bridge.progress import Options
 
-STRANDED: Final = 0x524D4353
+OWNER_CUT_OFF: Final = 0x524D4353
 OFFER: Final = 0x524D434F
 DETACHED_S: Final = 5.0
 """The time that an owner has for attaching before it tests its reach."""
@@ -75,14 +76,14 @@ class _Side:
         return results[0] if results else None
 
 
-class Incumbent(_Side):
+class OwnerSide(_Side):
     """The owner's side."""
 
     def __init__(self, run: Run, options: Options) -> None:
-        super().__init__(run, options, STRANDED)
+        super().__init__(run, options, OWNER_CUT_OFF)
         self._attached_at = time.monotonic()
 
-    def must_yield(self, is_attached: bool) -> bool:
+    def must_step_down(self, is_attached: bool) -> bool:
         """Return whether to end the session in favour of a standby."""
         if is_attached:
             self._attached_at = time.monotonic()
@@ -92,7 +93,7 @@ class Incumbent(_Side):
         return self._is_signalling and OFFER in self._held_by_others()
 
 
-class Candidate(_Side):
+class StandbySide(_Side):
     """A standby's side."""
 
     def __init__(self, run: Run, options: Options) -> None:
@@ -102,7 +103,7 @@ class Candidate(_Side):
     def may_acquire(self) -> bool:
         """Make or withdraw an offer, and return whether to try for the schema."""
         held, now = self._held_by_others(), time.monotonic()
-        if STRANDED in held:
+        if OWNER_CUT_OFF in held:
             self._signal(self._reaches_station() is True)
         elif LOCK_CLASS in held:
             self.withdraw()

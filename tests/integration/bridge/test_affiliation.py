@@ -199,7 +199,7 @@ def test_a_standby_with_an_older_credential_takes_over(found, tmp_path):
 
 
 @pytest.mark.long
-def test_a_session_that_cannot_be_judged_is_an_error_in_the_log(found, tmp_path):
+def test_a_session_that_cannot_be_checked_is_an_error_in_the_log(found, tmp_path):
     """The other group has grown since it issued the credential, so its station could be a restored one."""
     old = found(LocalGroup(proxies=False, settings={"failover": True}))
     for _ in range(10):  # more entries than the other group will have

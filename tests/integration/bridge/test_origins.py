@@ -95,7 +95,7 @@ def logical_replica(backend, server):
 @pytest.mark.long
 @pytest.mark.full("dump")
 @pytest.mark.parametrize("way", [dump, data_alone, disk_snapshot, point_in_time, two_failovers, logical_replica])
-def test_only_rows_from_before_the_copy_are_doubted(group, tmp_path, way):
+def test_only_rows_from_before_the_copy_become_unknown(group, tmp_path, way):
     with new_server() as server:
         backend = Backend(group, server.create_database(), tmp_path)
         with backend.cleanup:

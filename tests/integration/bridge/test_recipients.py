@@ -24,7 +24,7 @@ def outcomes(backend, names, body="line"):
     return [backend.sql(query, id)[0] for id in ids]
 
 
-def test_hosts_that_are_gone_are_told_from_those_that_are_absent_or_full(database, tmp_path):
+def test_hosts_that_are_gone_are_distinguished_from_those_that_are_absent_or_full(database, tmp_path):
     with LocalGroup(proxies=False) as group:
         directory = group.station("s1").directory
         station_command("config", "apply", directory, "open-signup")

@@ -18,7 +18,7 @@ def test_the_schema_goes_to_the_one_standby_that_reaches_a_station(backend):
     exchange(backend, phone, "before")
     backend.group.cut(backend.name)
     backend.cleanup.callback(backend.group.restore)
-    backend.rows(1, "SELECT 1 FROM pg_locks WHERE classid = %s::oid", yielding.STRANDED)
+    backend.rows(1, "SELECT 1 FROM pg_locks WHERE classid = %s::oid", yielding.OWNER_CUT_OFF)
     time.sleep(yielding.PROBE_S)  # a chance for a false offer
     (direct := backend.home / "direct.toml").touch(0o600)
     direct.write_text(backend.credential.read_text().partition("[routes]")[0])

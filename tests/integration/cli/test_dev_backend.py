@@ -49,7 +49,7 @@ class Run:
 
     def parts(self) -> dict[str, int]:
         """Return the process ids of the children, by their command."""
-        found = (re.match(r" *(\d+) +(\d+) .*dev_part (\w+)", line) for line in processes("pid=,ppid=,args="))
+        found = (re.match(r" *(\d+) +(\d+) .*dev_child (\w+)", line) for line in processes("pid=,ppid=,args="))
         return {each[3]: int(each[1]) for each in found if each and int(each[2]) == self.process.pid}
 
     def stop(self, number: int = signal.SIGINT) -> None:
@@ -88,7 +88,7 @@ def processes(columns: str) -> list[str]:
 
 
 def parts_in(home: Path) -> list[str]:
-    return [line for line in processes("args=") if "dev_part" in line and str(home) in line]
+    return [line for line in processes("args=") if "dev_child" in line and str(home) in line]
 
 
 def variables_of(command: list[object]) -> dict[str, str]:

@@ -139,7 +139,7 @@ def test_a_long_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
 def test_the_end_of_a_key_closes_its_connections(
     group: Group, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, change: str, farewell: type
 ) -> None:
-    monkeypatch.setattr(guard, "FAREWELL", 1_000 * MS)
+    monkeypatch.setattr(guard, "CLOSE_GRACE", 1_000 * MS)
     credential, ann = group.enrol("eve"), group.enrol("ann")
     station = group.start("s1")
     eve, late, other = group.host(credential, 1), group.host(credential, 1), group.host(ann, 1)
@@ -182,7 +182,7 @@ def test_a_connection_without_a_frame_is_closed(group: Group, monkeypatch: pytes
 
 
 def test_a_banned_host_loses_its_connection(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "FAREWELL", 0)
+    monkeypatch.setattr(guard, "CLOSE_GRACE", 0)
     credential = group.enrol("eve")
     station = group.start("s1")
     eve = group.host(credential, 1)

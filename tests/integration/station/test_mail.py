@@ -101,11 +101,11 @@ def test_the_commands_send_print_and_acknowledge(
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:
-    from roamcast.mss_station.system.control import Conversation
+    from roamcast.mss_station.system.control import ControlConnection
 
     group = make_group(1)
     running = group.start("s1")
-    command = Conversation(group.path("s1"))
+    command = ControlConnection(group.path("s1"))
     command.send({"command": "messages", "after": 0, "follow": True, "keep": False, "process": 4711})
     until(lambda: running.status()["mail"]["reader"])
     with pytest.raises(MailReaderBusy, match="process 4711"):

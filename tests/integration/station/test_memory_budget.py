@@ -89,12 +89,12 @@ def test_small_frames_count_at_their_size_in_memory_even_while_the_loop_is_held_
         with suppress(ConnectionError):
             eve.tcp.sendall(frames)
         eve.wait_closed()
-        until(lambda: port.monitor.catch_up() or port.leftovers.users)
-        return port._standing.__self__.allow("hosts", key, "")
+        until(lambda: port.monitor.catch_up() or port.ended_queues.users)
+        return port._auth_state.__self__.allow("hosts", key, "")
 
     assert station.call(stall) == "", "its next handshake must be put off"
     assert closed(station) == {"memory": 1}
-    until(lambda: station.call(lambda engine: not engine.hosts._guard.leftovers.by_channel))
+    until(lambda: station.call(lambda engine: not engine.hosts._guard.ended_queues.by_channel))
     connect("eve")
 
 

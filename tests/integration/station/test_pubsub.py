@@ -15,7 +15,7 @@ from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.model.station_frames import DataBatch, Nack
 from roamcast.middleware.peer_link.publication import EVERYBODY, Publication
 from roamcast.mss_station.net import pubsub
-from roamcast.mss_station.net.pubsub import ManySockets
+from roamcast.mss_station.net.pubsub import SocketSelector
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.pubsub import bind_publisher, connect_subscriber, prefix
@@ -347,7 +347,7 @@ def test_many_sockets_share_one_descriptor(world: World) -> None:
             return True
         return False
 
-    many = ManySockets()
+    many = SocketSelector()
     many.add(sub, "sub")
     poller = zmq.Poller()
     poller.register(many.descriptor, zmq.POLLIN)

@@ -60,8 +60,8 @@ with Store.open(directory, identity) as store:
     for n in range(1, last + 1):
         assert backlog.payload(1, n) == row(n).item
         store.commit([PutHostState(HostState(1, (0, n))), TrimBacklog(EVERYBODY, n)])
-        if is_erasing and n == last // 2:  # the scrub moves the later half of the backlog
-            store.scrub_soon(-60 * SECOND)
+        if is_erasing and n == last // 2:  # secure deletion moves the later half of the backlog
+            store.start_secure_deletion(-60 * SECOND)
             now = -50 * SECOND
             while now < -48 * SECOND:
                 now = store.housekeep(now)

@@ -10,7 +10,7 @@ from typing import Any
 from django.db import connections, reset_queries, transaction
 
 from roamcast.mss_station.backend.bridge.workers.connectors import Connector
-from roamcast.mss_station.backend.bridge.workers.errors import SWALLOWED, Reconnect, WrongConnection
+from roamcast.mss_station.backend.bridge.workers.errors import ERROR_SWALLOWED, Reconnect, WrongConnection
 from roamcast.mss_station.backend.bridge.workers.guard import require_transaction
 
 _log = logging.getLogger("roamcast.bridge.worker")
@@ -68,7 +68,7 @@ class DjangoConnector(Connector):
         with transaction.atomic(self._using), self.db.execute_wrapper(self._execute):
             yield self.db
             if self.db.needs_rollback:  # the block would discard the writes without a word
-                raise RuntimeError(f"{SWALLOWED}, or called set_rollback")
+                raise RuntimeError(f"{ERROR_SWALLOWED}, or called set_rollback")
 
     def after_commit(self) -> None:
         """Run the `on_commit` callbacks."""

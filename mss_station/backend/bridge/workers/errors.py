@@ -6,8 +6,10 @@ from typing import Any, Final
 
 from roamcast.transport.plain_text import printable
 
-BROKEN: Final = "the transaction ended inside the handler, which must not commit, roll back or outlast a timeout"
-SWALLOWED: Final = "the handler caught an SQL error outside a nested transaction block"
+TRANSACTION_ENDED: Final = (
+    "the transaction ended inside the handler, which must not commit, roll back or outlast a timeout"
+)
+ERROR_SWALLOWED: Final = "the handler caught an SQL error outside a nested transaction block"
 
 
 class WrongConnection(TypeError):

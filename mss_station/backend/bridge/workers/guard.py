@@ -8,7 +8,7 @@ from functools import wraps
 from typing import Any, Final
 
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver
-from roamcast.mss_station.backend.bridge.workers.errors import BROKEN
+from roamcast.mss_station.backend.bridge.workers.errors import TRANSACTION_ENDED
 
 _handling: Final[dict[int, Driver]] = {}
 """The connections that are inside a handler, by the `id` of the driver's connection."""
@@ -27,7 +27,7 @@ def guarding(driver: Driver) -> Iterator[None]:
 def require_transaction(raw: object) -> None:
     """Raise RuntimeError if a driver's connection is inside a handler that has ended its transaction."""
     if (driver := _handling.get(id(raw))) is not None and not driver.is_in_transaction():
-        raise RuntimeError(BROKEN)
+        raise RuntimeError(TRANSACTION_ENDED)
 
 
 def guard_psycopg(db: Any) -> None:

@@ -117,13 +117,13 @@ class Loop:
                 watching.enter_context(watchdog.phase(expects_answer=True))
                 await self._serve(job, driver, watchdog)
             except Exception:
-                if watchdog and watchdog.verdict:
-                    raise Reconnect(watchdog.verdict) from None
+                if watchdog and watchdog.hang_reason:
+                    raise Reconnect(watchdog.hang_reason) from None
                 raise
             finally:
                 del sending.schemas[id(raw)]
                 with suppress(Exception):
-                    await job.connector.close(has_hung=bool(watchdog and watchdog.verdict))
+                    await job.connector.close(has_hung=bool(watchdog and watchdog.hang_reason))
 
     async def _serve(self, job: Job, driver: Driver, watchdog: Watchdog) -> None:
         transactions = Transactions(job, driver, watchdog)

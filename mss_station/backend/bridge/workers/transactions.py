@@ -18,14 +18,14 @@ from roamcast.mss_station.backend.bridge.watchdog import Watchdog
 from roamcast.mss_station.backend.bridge.workers.connectors import Connector
 from roamcast.mss_station.backend.bridge.workers.crashes import RememberedCrashes, StoredCrashes
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver, Rows
-from roamcast.mss_station.backend.bridge.workers.errors import BROKEN, SWALLOWED, Reconnect, sqlstate
+from roamcast.mss_station.backend.bridge.workers.errors import ERROR_SWALLOWED, TRANSACTION_ENDED, Reconnect, sqlstate
 from roamcast.mss_station.backend.bridge.workers.guard import guarding
 from roamcast.mss_station.backend.bridge.workers.row import InboxRow
 from roamcast.mss_station.backend.bridge.workers.sending import requiring_await
 
 CRASHES_MAX: Final = 2
 """From this crash of a marked row on, each counts as an attempt. Earlier ones may come from a deployment."""
-DIED: Final = f"the worker died while it handled this row, or {BROKEN}"
+WORKER_DIED: Final = f"the worker died while it handled this row, or {TRANSACTION_ENDED}"
 # A commit evaluates the open cursors that are to outlive it, and this one fails. So a handler's COMMIT cannot mark the
 # row as done with only a part of its writes.
 FORBID_COMMIT: Final = "DECLARE roamcast_claim CURSOR WITH HOLD FOR SELECT current_setting('a handler must not commit')"
@@ -82,11 +82,11 @@ class Transactions:
         """Count the row's last crash, or else handle it. A count must commit before the handler runs again."""
         crashes = await self.crashes.count_crash(self._driver, row)
         if crashes >= CRASHES_MAX:
-            if await self._fail(row, RuntimeError(DIED)):
+            if await self._fail(row, RuntimeError(WORKER_DIED)):
                 await self.crashes.clear_crash_mark(self._driver, row)
             return
         if crashes:
-            _log.warning("row_interrupted: row %d: %s", row.id, DIED)
+            _log.warning("row_interrupted: row %d: %s", row.id, WORKER_DIED)
             await self._fetch(UNCLAIM, row.id)
             return
         # The workers of a process die together, so two marked rows would each be blamed for the other.
@@ -110,7 +110,7 @@ class Transactions:
             try:
                 await self._driver.run(f"{UNDO}; {RELEASE}; {ALLOW_COMMIT}")
             except Exception:
-                raise Reconnect(f"row {row.id}: {BROKEN}: {self._job.connector.explain(error)}") from None
+                raise Reconnect(f"row {row.id}: {TRANSACTION_ENDED}: {self._job.connector.explain(error)}") from None
             if not isinstance(error, psycopg.Rollback):  # psycopg's way to discard writes without failing
                 await self._fail(row, error)
 
@@ -136,7 +136,7 @@ class Transactions:
             await self._driver.run(script)
         except Exception as error:
             if sqlstate(error) == psycopg.errors.InFailedSqlTransaction.sqlstate:
-                raise RuntimeError(SWALLOWED) from None
+                raise RuntimeError(ERROR_SWALLOWED) from None
             raise
 
     async def _fail(self, row: InboxRow, error: BaseException) -> bool:

@@ -11,7 +11,7 @@ import pytest
 from roamcast.middleware.model.config_records import Entry, PutEntry, Version
 from roamcast.mss_station import Admin
 from roamcast.mss_station.admin.profiles import differences
-from roamcast.mss_station.backend.api.access import check_groups, check_reach
+from roamcast.mss_station.backend.api.access import check_groups, check_may_manage
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config import schema
@@ -30,9 +30,9 @@ def test_a_new_group_has_the_profile_and_no_login_token_can_become_its_backend(t
     assert main(["init", str(tmp_path), *options.split()]) == 0
     assert differences(tmp_path, OPEN_SIGNUP.settings) == ()
     login = ApiToken("x" * 16, Scope.ENROL, frozenset({"phones"}), "login")
-    check_reach(login, Admin(tmp_path), "ada")
+    check_may_manage(login, Admin(tmp_path), "ada")
     with pytest.raises(Refusal):
-        check_reach(login, Admin(tmp_path), "backend")
+        check_may_manage(login, Admin(tmp_path), "backend")
     with pytest.raises(Refusal):
         check_groups(login, ["phones", "backend"])
 

@@ -12,7 +12,7 @@ class Guard:
     def __len__(self) -> int:
         return self.connections
 
-    def retire_leftovers(self) -> None:
+    def retire_ended_queues(self) -> None:
         pass
 
     def measure(self, count: int) -> None:

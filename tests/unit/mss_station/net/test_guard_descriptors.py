@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from roamcast.mss_station.net import guard
-from roamcast.mss_station.net.auth import Standing
+from roamcast.mss_station.net.auth import AuthState
 
 DESCRIPTOR = 9
 
@@ -30,7 +30,7 @@ def rig(monkeypatch: pytest.MonkeyPatch):
     port = guard.PortGuard(
         MagicMock(),
         "hosts",
-        lambda user: Standing.INVALID if user in revoked else Standing.LIMITED,
+        lambda user: AuthState.INVALID if user in revoked else AuthState.LIMITED,
         MagicMock(),
         lambda: clock.now,
     )
@@ -46,7 +46,7 @@ def test_the_last_frames_of_a_revoked_host_end_no_other_connection(rig) -> None:
     port._accepted(DESCRIPTOR)
     port.received(b"ann", Part(b"host:ann/key"))
     port.received(b"eve", Part(b"host:eve/key"))
-    clock.now += guard.FAREWELL
+    clock.now += guard.CLOSE_GRACE
     port.expire()
     tcp.shut_down.assert_not_called()
 

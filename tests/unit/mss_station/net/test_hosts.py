@@ -29,15 +29,15 @@ def test_a_channel_belongs_to_the_host_of_its_key(make_port: Callable[..., Port]
 
 
 @pytest.mark.parametrize(
-    ("channels", "frame", "is_dominated"),
+    ("channels", "frame", "has_few_senders"),
     [(1, Ack(1, 0), True), (4, Ack(1, 0), True), (16, Ack(1, 0), False), (1, Fragment(0, 9, b"x"), False)],
 )
-def test_a_flood_is_told_from_a_fleet_and_from_an_upload(make_port, channels, frame, is_dominated) -> None:
+def test_a_flood_is_distinguished_from_a_fleet_and_from_an_upload(make_port, channels, frame, has_few_senders) -> None:
     port = make_port()
     for index in range(64):
         port.router.arrive((index % channels).to_bytes(5), "host:ann", encode_up(frame))
     assert port.port.drain(64, 0, lambda *_: None) == 64
-    assert port.port.is_dominated == is_dominated
+    assert port.port.has_few_senders == has_few_senders
 
 
 def test_another_hosts_name_is_refused_and_counted(make_port: Callable[..., Port]) -> None:

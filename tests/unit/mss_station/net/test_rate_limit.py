@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from roamcast.mss_station.net.rate_limit import Buckets, DropList
+from roamcast.mss_station.net.rate_limit import DropList, TokenBuckets
 
 
 def test_the_drop_list_keeps_the_newest() -> None:
@@ -15,7 +15,7 @@ def test_the_drop_list_keeps_the_newest() -> None:
 
 
 def test_token_buckets_refill_and_are_separate_per_key() -> None:
-    buckets = Buckets()
+    buckets = TokenBuckets()
     assert [buckets.take("ann", 0, 2, 10) for _ in range(3)] == [True, True, False]
     assert buckets.take("bob", 0, 2, 10)
     assert [buckets.take("ann", now, 2, 10) for now in (9, 10, 15, 20)] == [False, True, False, True]
@@ -23,7 +23,7 @@ def test_token_buckets_refill_and_are_separate_per_key() -> None:
 
 
 def test_the_buckets_of_past_keys_are_dropped_and_an_empty_one_is_kept():
-    buckets, allowed = Buckets(), 0
+    buckets, allowed = TokenBuckets(), 0
     for now in range(1_000):
         assert buckets.take(now, now, 2, 8)
         allowed += buckets.take("busy", now, 2, 8)

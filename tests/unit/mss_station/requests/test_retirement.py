@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from roamcast.mss_station.config.schema import LOST, RETIRED, StationRecord
-from roamcast.mss_station.requests.retirement import Contact, stranded
+from roamcast.mss_station.requests.retirement import Contact, hosts_with_few_stations
 
 S1, S2, S3, S4 = (StationRecord(f"s{n}", n, n, f"tcp://h:{n}", f"tcp://s:{n}", (f"key{n}",), ()) for n in (1, 2, 3, 4))
 SEEN = {"s1": 10, "s2": 20, "s3": 30, "s4": 40}
@@ -13,7 +13,7 @@ HOSTS = [Contact("first", 15, 1), Contact("sleeper", 25, 1), Contact("recent", 4
 
 
 def names(members, leaving, seen=SEEN):
-    return list(stranded(HOSTS, members, seen, leaving))
+    return list(hosts_with_few_stations(HOSTS, members, seen, leaving))
 
 
 def test_a_host_knows_the_stations_that_joined_before_its_last_contact():

@@ -11,7 +11,7 @@ from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.join_frames import Join, Joined
 from roamcast.mss_station.config.schema import LOST
 from roamcast.mss_station.setup.join import JoinError, check_answer
-from roamcast.mss_station.setup.join_files import Draft
+from roamcast.mss_station.setup.join_files import PendingStation
 from roamcast.transport.identity import curve
 from roamcast.transport.wire.invitation import Token
 
@@ -25,13 +25,13 @@ class Answer:
         self.group = group
         card = self.group.info
         keys = curve.generate()
-        self.draft = Draft("dale", HOSTS, STATIONS, 77, keys.public, keys.public, "bb" * 32)
+        self.joiner = PendingStation("dale", HOSTS, STATIONS, 77, keys.public, keys.public, "bb" * 32)
         asked = Join((1, 0), "dale", 77, HOSTS, STATIONS, keys.public, keys.public, "bb" * 32)
         self.own = self.group.add(asked, 4)
         self.token = Token("fleet", "hill", 4, card.stations, card.key, card.signing_key, curve.generate(), 1)
 
     def check(self, *entries: Entry, slot: int = 4, group: str = "fleet") -> None:
-        check_answer(self.token, self.draft, Joined(slot, group, entries or self.group.entries()))
+        check_answer(self.token, self.joiner, Joined(slot, group, entries or self.group.entries()))
 
     def with_own(self, **changes: object) -> tuple[Entry, ...]:
         self.group.records["dale"] = replace(self.own, **changes)  # type: ignore[arg-type]

@@ -15,7 +15,7 @@ from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.setup import join_files
 from roamcast.mss_station.setup.join_files import (
     STORE_FILES,
-    Draft,
+    PendingStation,
     complete,
     finish,
     has_begun,
@@ -36,7 +36,7 @@ class Stopped(Exception):
     """A simulated crash."""
 
 
-def begin(directory: Path) -> Draft:
+def begin(directory: Path) -> PendingStation:
     return prepare(directory, id="dale", hosts=HOSTS, stations=STATIONS)
 
 
@@ -50,15 +50,15 @@ def store_of(directory: Path) -> Callable[[StationInfo], None]:
 
 
 def test_keys_and_generation_are_stable_until_the_join_completes(tmp_path: Path) -> None:
-    draft = begin(tmp_path)
-    assert has_begun(tmp_path) and begin(tmp_path) == draft
-    assert draft.key == draft.host_key and not (tmp_path / "station.toml").exists()
+    joiner = begin(tmp_path)
+    assert has_begun(tmp_path) and begin(tmp_path) == joiner
+    assert joiner.key == joiner.host_key and not (tmp_path / "station.toml").exists()
     other = prepare(tmp_path, id="glen", hosts=HOSTS, stations=STATIONS)
-    assert replace(other, id="dale") == draft, "the sponsor identifies it by generation and key"
-    config = complete(tmp_path, draft, 4, "fleet", store_of(tmp_path))
+    assert replace(other, id="dale") == joiner, "the sponsor identifies it by generation and key"
+    config = complete(tmp_path, joiner, 4, "fleet", store_of(tmp_path))
     assert config == read_station(tmp_path) and not has_begun(tmp_path)
-    assert (config.info.slot, config.info.group, config.info.generation) == (4, "fleet", draft.generation)
-    assert (config.info.key, config.info.signing_key) == (draft.key, draft.signing_key)
+    assert (config.info.slot, config.info.group, config.info.generation) == (4, "fleet", joiner.generation)
+    assert (config.info.key, config.info.signing_key) == (joiner.key, joiner.signing_key)
     with pytest.raises(KeyFileError, match=r"already contains a station; .* use --rejoin"):
         begin(tmp_path)
 
@@ -74,16 +74,16 @@ def test_secrets_are_only_in_the_key_files(tmp_path: Path) -> None:
 
 
 def test_a_crash_before_station_toml_loses_nothing(tmp_path: Path) -> None:
-    draft = begin(tmp_path)
+    joiner = begin(tmp_path)
 
     def crash(info: StationInfo) -> None:
         store_of(tmp_path)(info)
         raise Stopped
 
     with pytest.raises(Stopped):
-        complete(tmp_path, draft, 4, "fleet", crash)
-    assert begin(tmp_path) == draft
-    assert complete(tmp_path, draft, 4, "fleet", store_of(tmp_path)).info.slot == 4
+        complete(tmp_path, joiner, 4, "fleet", crash)
+    assert begin(tmp_path) == joiner
+    assert complete(tmp_path, joiner, 4, "fleet", store_of(tmp_path)).info.slot == 4
 
 
 # ---- rejoining ----
@@ -101,27 +101,27 @@ def station(tmp_path: Path) -> StationConfig:
     return read_station(tmp_path)
 
 
-def begin_rejoin(directory: Path, wall: int = WALL) -> Draft:
+def begin_rejoin(directory: Path, wall: int = WALL) -> PendingStation:
     return prepare_rejoin(directory, None, wall)
 
 
 def test_a_rejoin_replaces_only_store_identity_and_link_keys(tmp_path: Path, station: StationConfig) -> None:
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "00000001.rclog").write_text("old")
-    draft = begin_rejoin(tmp_path)
-    assert begin_rejoin(tmp_path, WALL + 99 * SECOND) == draft, "the same identity, and the same folder"
-    assert (draft.id, draft.group, draft.aside, draft.host_key) == ("dale.2", "fleet", ASIDE, station.info.key)
+    joiner = begin_rejoin(tmp_path)
+    assert begin_rejoin(tmp_path, WALL + 99 * SECOND) == joiner, "the same identity, and the same folder"
+    assert (joiner.id, joiner.group, joiner.aside, joiner.host_key) == ("dale.2", "fleet", ASIDE, station.info.key)
     assert read_station(tmp_path) == station, "nothing has changed yet"
-    config = complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
+    config = complete(tmp_path, joiner, 7, "fleet", store_of(tmp_path))
     assert config.info == replace(
         station.info,
         id="dale.2",
         slot=7,
-        generation=draft.generation,
-        key=draft.key,
-        signing_key=draft.signing_key,
+        generation=joiner.generation,
+        key=joiner.key,
+        signing_key=joiner.signing_key,
     )
-    assert not {draft.generation, draft.key, draft.signing_key} & {
+    assert not {joiner.generation, joiner.key, joiner.signing_key} & {
         station.info.generation,
         station.info.key,
         station.info.signing_key,
@@ -131,7 +131,7 @@ def test_a_rejoin_replaces_only_store_identity_and_link_keys(tmp_path: Path, sta
     assert "slot = 7\nbind-hosts" in (tmp_path / "station.toml").read_text()
     texts = content(tmp_path)
     for name in STORE_FILES:
-        assert (texts[f"{ASIDE}/{name}"], texts[name]) == ("old", f"new {draft.generation}")
+        assert (texts[f"{ASIDE}/{name}"], texts[name]) == ("old", f"new {joiner.generation}")
     assert (tmp_path / ASIDE / "logs" / "00000001.rclog").exists() and not (tmp_path / "logs").exists()
     assert not has_begun(tmp_path) and not (tmp_path / "joining").exists()
 
@@ -153,9 +153,9 @@ def test_a_store_that_was_destroyed_leaves_nothing_to_move(tmp_path: Path, stati
 def test_a_rejoin_cancels_a_key_rotation(tmp_path: Path, station: StationConfig) -> None:
     record = StationRecord("dale", 4, 1, HOSTS, STATIONS, (station.info.key,), (station.info.signing_key,))
     keys.begin(tmp_path, record)
-    draft = begin_rejoin(tmp_path)
-    complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
-    assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == draft.key
+    joiner = begin_rejoin(tmp_path)
+    complete(tmp_path, joiner, 7, "fleet", store_of(tmp_path))
+    assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == joiner.key
 
 
 STEPS = 14
@@ -176,37 +176,37 @@ def test_a_crash_at_any_step_keeps_the_old_store_and_can_be_resumed(
 
         return first
 
-    draft = begin_rejoin(tmp_path)
+    joiner = begin_rejoin(tmp_path)
     with monkeypatch.context() as patch:
         patch.setattr("os.replace", crashing(join_files.os.replace))
         for name in ("keep_host_keys", "sync_folder", "_forget"):
             patch.setattr(join_files, name, crashing(getattr(join_files, name)))
         patch.setattr("pathlib.Path.rmdir", crashing(Path.rmdir))
         with pytest.raises(Stopped):
-            complete(tmp_path, draft, 7, "fleet", store_of(tmp_path))
+            complete(tmp_path, joiner, 7, "fleet", store_of(tmp_path))
     slot = tomllib.loads((tmp_path / "station.toml").read_text())["slot"]
     assert (slot == 7) == (nth == STEPS), "the new identity comes last but one"
     if slot == 7:
         assert finish(tmp_path) == read_station(tmp_path)
     else:
         assert finish(tmp_path) is None
-        assert begin_rejoin(tmp_path, WALL + 60 * SECOND) == draft
-        assert complete(tmp_path, draft, 7, "fleet", store_of(tmp_path)).info.slot == 7
+        assert begin_rejoin(tmp_path, WALL + 60 * SECOND) == joiner
+        assert complete(tmp_path, joiner, 7, "fleet", store_of(tmp_path)).info.slot == 7
     assert not has_begun(tmp_path)
     info = read_station(tmp_path).info
-    assert (info.key, info.signing_key) == (draft.key, draft.signing_key)
-    assert read_signing_key(tmp_path).public_key().public_bytes_raw().hex() == draft.signing_key
+    assert (info.key, info.signing_key) == (joiner.key, joiner.signing_key)
+    assert read_signing_key(tmp_path).public_key().public_bytes_raw().hex() == joiner.signing_key
     assert keys.read_host_keys(tmp_path) == station.keys
     texts = content(tmp_path)
     for name in STORE_FILES:
-        assert (texts[f"{ASIDE}/{name}"], texts[name]) == ("old", f"new {draft.generation}")
+        assert (texts[f"{ASIDE}/{name}"], texts[name]) == ("old", f"new {joiner.generation}")
 
 
 def test_a_leftover_joining_toml_is_ignored(tmp_path: Path, station: StationConfig) -> None:
     (tmp_path / "joining.toml").write_text("format = 1\ngeneration = 77\n")
     assert finish(tmp_path) is None
-    draft = begin_rejoin(tmp_path)
-    assert draft.generation != 77 and draft.aside == ASIDE
+    joiner = begin_rejoin(tmp_path)
+    assert joiner.generation != 77 and joiner.aside == ASIDE
 
 
 def test_a_station_toml_that_cannot_be_changed_line_by_line_is_left_as_it_is(

@@ -57,16 +57,16 @@ def test_join_only_never_founds():
 
 
 @pytest.mark.parametrize(
-    ("known", "id", "is_spent"),
+    ("known", "id", "needs_new_keys"),
     [
         ([("s1", "active", "7")], "s1", False),  # admitted before a crash
         ([("s1", "lost", "7")], "s1.2", True),  # and declared lost before it had finished
         ([("s1", "lost", "1"), ("s1.2", "retired", "2")], "s1.3", False),
     ],
 )
-def test_the_id_of_a_joining_station(known, id, is_spent):
+def test_the_id_of_a_joining_station(known, id, needs_new_keys):
     found = decision(EMPTY[0], EMPTY[0], "does not answer", member(*known), generation=7)
-    assert (found.id, found.is_spent) == (id, is_spent)
+    assert (found.id, found.needs_new_keys) == (id, needs_new_keys)
 
 
 @pytest.mark.parametrize("trace", ["founded", "went-back", "station.toml"])

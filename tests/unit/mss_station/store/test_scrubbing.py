@@ -1,4 +1,4 @@
-"""Deleted payloads leave the files: by scrubs once a host has been erased, and by compaction."""
+"""Deleted payloads leave the files: by secure deletion once a host has been erased, and by compaction."""
 
 from __future__ import annotations
 
@@ -53,29 +53,29 @@ def test_a_small_store_is_rebuilt_but_only_after_an_erasure(store, directory):
     before = content(store)
     housekeep(store, 0, 60 * SECOND)
     assert marks_in(directory) == BOTH
-    store.scrub_soon(DAY)
+    store.start_secure_deletion(DAY)
     housekeep(store, DAY, SOON)
     assert marks_in(directory) == {"bob"} and content(store) == before
 
 
 @pytest.mark.parametrize("cause", ["large store", "nearly full disk"])
-def test_a_scrub_takes_short_steps(store, directory, cause, monkeypatch):
+def test_a_pass_takes_short_steps(store, directory, cause, monkeypatch):
     if cause == "large store":
         monkeypatch.setattr(scrubbing, "REBUILD_BYTES_MAX", 0)
     else:
         monkeypatch.setattr(space, "free_bytes", lambda _: 3 * MIB)
     delete(store)
     before = content(store)
-    store.scrub_soon(0)
+    store.start_secure_deletion(0)
     assert max(housekeep(store, 0, SOON)) <= MIB
     assert marks_in(directory) == {"bob"} and content(store) == before
 
 
 @pytest.mark.parametrize("table", ["message", "backlog", "spool_item"])
-def test_a_deletion_long_after_the_erasure_is_scrubbed_too(store, directory, make_row, large, table):
+def test_a_deletion_long_after_the_erasure_is_removed_too(store, directory, make_row, large, table):
     kept = SpoolItem(1, 1, marked("retained"), len(marked("retained")))
     store.commit([PutRow(make_row(201, item=marked("logged")), 201), PutItems((kept,))])
-    store.scrub_soon(0)
+    store.start_secure_deletion(0)
     housekeep(store, DAY, SOON)
     write, label = {
         "message": (DropRows(1, 201), "logged"),
@@ -87,37 +87,37 @@ def test_a_deletion_long_after_the_erasure_is_scrubbed_too(store, directory, mak
     assert marks_in(directory) == {*BOTH, "logged", "retained"} - {label}
 
 
-def test_frequent_erasures_neither_delay_a_scrub_nor_repeat_it_without_a_deletion(store):
+def test_frequent_erasures_neither_delay_a_pass_nor_repeat_it_without_a_deletion(store):
     statements = []
     store._connection.set_trace_callback(statements.append)
     for now in range(0, 60 * SECOND, SECOND):
-        store.scrub_soon(now)
+        store.start_secure_deletion(now)
         store.housekeep(now)
     assert statements.count("VACUUM") == 1
 
 
-def test_a_scrub_waits_for_a_reader(store, directory):
+def test_a_pass_waits_for_a_reader(store, directory):
     with opening.reading(directory / opening.STORE_NAME) as reader:
         delete(store)
-        store.scrub_soon(0)
+        store.start_secure_deletion(0)
         housekeep(store, 0, 30 * SECOND)
         assert reader.execute("SELECT count(*) FROM backlog").fetchone() == (200,)
     store.housekeep(30 * SECOND)
     assert marks_in(directory) == {"bob"}
 
 
-def test_closing_the_store_scrubs_it(tmp_path, identity, make_row, large):
+def test_closing_the_store_runs_a_pass(tmp_path, identity, make_row, large):
     Store.create(tmp_path, identity)
     with Store.open(tmp_path, identity) as store:
         store.commit([PutRow(make_row(1, item=marked("ada", 2 * MIB)), 1)])
-        store.scrub_soon(0)
+        store.start_secure_deletion(0)
         store.commit([DropRows(1, 1)])
     assert not marks_in(tmp_path)
 
 
 def test_compaction_removes_what_an_older_release_has_left_in_a_large_store(store, directory, large):
     delete_as_released(store)
-    store.scrub_soon(0)
+    store.start_secure_deletion(0)
     housekeep(store, 0, SOON)
     assert marks_in(directory) == BOTH
     before, files = content(store), {path: path.stat().st_ino for path in directory.iterdir()}

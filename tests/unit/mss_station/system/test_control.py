@@ -19,7 +19,14 @@ import pytest
 
 from roamcast.mss_station.system import control
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.control import CLIENTS_MAX, REQUEST_BYTES_MAX, ControlError, Crowded, NotRunning, ask
+from roamcast.mss_station.system.control import (
+    CLIENTS_MAX,
+    REQUEST_BYTES_MAX,
+    ControlError,
+    NotRunning,
+    TooManyClients,
+    ask,
+)
 from roamcast.mss_station.system.control_server import IDLE_S, Client, ControlServer
 from roamcast.mss_station.system.loop import EventLoop
 
@@ -99,7 +106,7 @@ def served_again(directory: Path) -> bool:
     """Return whether a request succeeds once the server has noticed a disconnection."""
     end = time.monotonic() + 10
     while time.monotonic() < end:
-        with contextlib.suppress(ControlError, Crowded):
+        with contextlib.suppress(ControlError, TooManyClients):
             return bool(ask(directory, {})["ok"])
     return False
 
@@ -110,7 +117,7 @@ def test_clients_beyond_the_limit_are_refused(loop: Loop, tmp_path: Path) -> Non
         connect(client, tmp_path)
         client.sendall(b"{}\n")
         client.recv(1_000)
-    with pytest.raises(Crowded, match=f"{CLIENTS_MAX} commands are connected to this station"):
+    with pytest.raises(TooManyClients, match=f"{CLIENTS_MAX} commands are connected to this station"):
         ask(tmp_path, {})
     clients.pop().close()
     assert served_again(tmp_path)
@@ -128,7 +135,7 @@ def test_a_full_listen_backlog_is_reported(tmp_path: Path) -> None:
                 client = clients.enter_context(socket.socket(socket.AF_UNIX))
                 client.setblocking(False)
                 connect(client, tmp_path)
-        with pytest.raises(Crowded, match="too many commands wait"):
+        with pytest.raises(TooManyClients, match="too many commands wait"):
             ask(tmp_path, {})
 
 

@@ -14,7 +14,7 @@ STEP_EVENTS: Final = 256
 STEP_PAUSE: Final = 10 * MS
 
 
-class Restater:
+class RestatementWriter:
     """Writes restatements in steps between ticks. Nothing about them is stored: a start always begins a new one."""
 
     def __init__(self, *, engine: Engine, log: DeliveryLog, mail: MailService) -> None:

@@ -55,10 +55,10 @@ class ReportingConnection(psycopg.Connection[tuple[Any, ...]]):
             with self.watchdog.phase(expects_answer=True):
                 yield
         except psycopg.OperationalError:
-            if self.watchdog.verdict is None:
+            if self.watchdog.hang_reason is None:
                 raise
             self.close()
-            raise NoAnswer(self.watchdog.verdict) from None
+            raise NoAnswer(self.watchdog.hang_reason) from None
 
     @contextmanager
     def transaction(self, *arguments: Any, **options: Any) -> Iterator[psycopg.Transaction]:

@@ -12,7 +12,7 @@ from contextlib import closing
 import psycopg
 import pytest
 
-from roamcast.mss_station.backend.bridge import deadline, watchdog
+from roamcast.mss_station.backend.bridge import hang_probe, watchdog
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.support.waiting import until
@@ -35,7 +35,7 @@ def test_a_slow_statement_ends_normally_even_if_no_connection_is_left(db, connec
 def test_a_session_that_never_gets_its_statement_is_given_up(db, database):
     pid = db.info.backend_pid
     with psycopg.connect(database, autocommit=True) as other:
-        until(lambda: not other.execute(deadline.IS_WORKING, [pid]).rowcount, "the session is idle")
+        until(lambda: not other.execute(hang_probe.IS_WORKING, [pid]).rowcount, "the session is idle")
     os.kill(pid, signal.SIGSTOP)
     try:
         with pytest.raises(psycopg.OperationalError, match="has not answered"), db.transaction():

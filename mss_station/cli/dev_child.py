@@ -20,16 +20,16 @@ from roamcast.mss_station import cli
 from roamcast.transport.plain_text import printable
 
 STOP_S: Final = 6.0
-"""The wait for an orderly stop. A part can end at any point without loss."""
+"""The wait for an orderly stop. A child can end at any point without loss."""
 
 _log = logging.getLogger("roamcast.dev")
 
 
-class Part:
+class Child:
     """A running command, whose log becomes part of this process's log.
 
     Args:
-        name: The part's name in messages.
+        name: The child's name in messages.
         arguments: The command line of `mss-station`, without the options for its log.
         ready_event: The event that the command logs when it is ready.
         variables: Additions to the environment.
@@ -50,13 +50,13 @@ class Part:
             stderr=subprocess.STDOUT,
             env={**os.environ, **variables},
             errors="replace",
-            start_new_session=True,  # Ctrl-C reaches only the parent, which stops the parts in order
+            start_new_session=True,  # Ctrl-C reaches only the parent, which stops the children in order
         )
         self._reader = threading.Thread(target=self._read, name="roamcast-dev-log", daemon=True)
         self._reader.start()
 
     def failure(self) -> str | None:
-        """Return how and why the part has ended, or None while it runs."""
+        """Return how and why the child has ended, or None while it runs."""
         if (code := self._process.poll()) is None:
             return None
         self._reader.join()
@@ -65,7 +65,7 @@ class Part:
         return f"the {self.name} has ended {how}" + (f": {cause}" if cause else "; run the command again")
 
     def close(self) -> None:
-        """Stop the part, and wait for its end."""
+        """Stop the child, and wait for its end."""
         with self._process as process:
             process.terminate()
             try:

@@ -25,7 +25,7 @@ ROUNDS: Final = 3
 
 
 @dataclass(slots=True)
-class Leftover:
+class EndedQueue:
     """The queue of one connection. `tcp` is the connection if the station has closed it."""
 
     user: str
@@ -33,15 +33,15 @@ class Leftover:
     tcp: Accepted | None = None
     is_long: bool = False
     seen_at: int = 0
-    """The value of `Leftovers.messages` at its latest frame."""
+    """The value of `EndedQueues.messages` at its latest frame."""
     read: int = 0
 
 
-class Leftovers:
+class EndedQueues:
     """The queues of one socket's ended connections."""
 
     def __init__(self) -> None:
-        self.by_channel: dict[bytes, Leftover] = {}
+        self.by_channel: dict[bytes, EndedQueue] = {}
         self.messages = 0
         """The messages that were read from the socket. The guard counts them."""
         self.users: set[str] = set()
@@ -49,25 +49,25 @@ class Leftovers:
         self.size = 0
         """The memory of all queues at the last `retire`."""
 
-    def add(self, channel: bytes, leftover: Leftover) -> None:
+    def add(self, channel: bytes, ended_queue: EndedQueue) -> None:
         """Follow the queue of a connection that has ended."""
-        leftover.seen_at = self.messages
-        self.by_channel[channel] = leftover
-        self.size += int(leftover.size)
-        if leftover.is_long:
-            self.users.add(leftover.user)
+        ended_queue.seen_at = self.messages
+        self.by_channel[channel] = ended_queue
+        self.size += int(ended_queue.size)
+        if ended_queue.is_long:
+            self.users.add(ended_queue.user)
 
     def take(self, channel: bytes, size: int) -> bool:
         """Account for a frame of `size` bytes on the wire. Return whether it is to be served."""
-        leftover = self.by_channel[channel]
-        leftover.seen_at = self.messages
-        leftover.size -= MEMORY_PER_BYTE * size
-        leftover.read += size if size > FRAGMENT_BYTES else FRAGMENT_BYTES
-        if leftover.read <= (SERVED_BYTES if leftover.tcp is None else SERVED_BYTES_WHEN_CLOSED):
+        ended_queue = self.by_channel[channel]
+        ended_queue.seen_at = self.messages
+        ended_queue.size -= MEMORY_PER_BYTE * size
+        ended_queue.read += size if size > FRAGMENT_BYTES else FRAGMENT_BYTES
+        if ended_queue.read <= (SERVED_BYTES if ended_queue.tcp is None else SERVED_BYTES_WHEN_CLOSED):
             return True
-        if not leftover.is_long:
-            leftover.is_long = True
-            self.users.add(leftover.user)
+        if not ended_queue.is_long:
+            ended_queue.is_long = True
+            self.users.add(ended_queue.user)
         return False
 
     def rounds_ago(self, connections: int) -> int:

@@ -96,7 +96,7 @@ def _digest(secret: str) -> bytes:
     return hashlib.sha256(secret.encode()).digest()
 
 
-class Gate:
+class Authentication:
     """ASGI middleware. It leaves the caller's token in the request's state, and logs the state's `subject`."""
 
     def __init__(self, app: ASGIApp, keyring: Keyring) -> None:
