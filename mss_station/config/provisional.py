@@ -31,7 +31,7 @@ IsPartial = Callable[[str], bool]
 
 
 class ProvisionalPermissions:
-    """The `IsProvisional` of a station.
+    """The callback `IsProvisional`, through which the core asks about a permission.
 
     After a restart, it is unknown which entries were partial. All of them then count as such for a subscription, which
     could disclose messages, and none for sending, which would otherwise stop.

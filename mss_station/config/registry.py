@@ -669,7 +669,7 @@ class ConfigRegistry:
         return sorted([*self.lasting_faults(), *self.early_faults()])
 
     def lasting_faults(self) -> list[str]:
-        """Return the faults that no missing entry can explain."""
+        """Return the faults that remain whichever entries are still to arrive."""
         return sorted([*self._faults.values(), *self._shadowed.values(), *self._hosts.shadowed.values()])
 
     def _shared_addresses(self) -> list[str]:

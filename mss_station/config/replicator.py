@@ -77,7 +77,11 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
 
 
 def assumes_absence(key: str, value: bytes | None) -> bool:
-    """Return whether an entry is a host's record or the empty list of a new group, and must not replace one unseen."""
+    """Return whether an entry is written on the assumption that its key does not exist yet.
+
+    That is true of a host's record, and of the empty list of a new group. Such an entry must not replace one that this
+    station has not seen.
+    """
     return key.startswith(schema.HOSTS) or (key.startswith(GROUPS) and value == names_value(()))
 
 

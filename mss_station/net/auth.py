@@ -46,11 +46,12 @@ Without it, a client could exhaust the file descriptors, or advance libzmq's rou
 
 
 class AuthState(Enum):
-    """The standing of an open connection's User-Id under the current configuration."""
+    """The treatment that an open connection's User-Id gets under the current configuration."""
 
     TRUSTED = auto()
     """An active peer."""
     LIMITED = auto()
+    """Any other client, such as a valid host or a joining station. The guard's limits apply to it."""
     INVALID = auto()
     """A host whose key was revoked or replaced."""
     BANNED = auto()
@@ -143,7 +144,7 @@ class Authenticator:
         return None if record is None else record.slot
 
     def auth_state(self, user: str) -> AuthState:
-        """Return the standing of a whole User-Id."""
+        """Return the state of a User-Id, given with its prefix."""
         kind, _, name = user.partition(":")
         if kind == "host" and self.number_of(name) is None:
             return AuthState.INVALID

@@ -21,12 +21,14 @@ class Connection:
 
     tcp: Accepted
     since: int
+    """The time at which it was accepted, in monotonic microseconds."""
     channel: bytes = b""
     user: str = ""
     read: int = 0
     """The size on the wire of the frames that the station has read."""
     handshake: int = UP_FRAME_BYTES_MAX
-    """The most by which its handshake can have exceeded the usual size: the least input that was ever unread."""
+    """An upper bound of the bytes by which its handshake exceeded the usual size. The station never reads those bytes,
+    so the bound is the least input that was ever unread."""
     size: int = 0
     """Its memory at the last measurement."""
     is_too_large: bool = False
@@ -36,9 +38,10 @@ class Connection:
     is_stuck: bool = False
     """Whether its unread input is known to be an unfinished multipart message, which no agent sends."""
     backed_up: tuple[int, int] | None = None
-    """`read`, and the socket's count of messages, since when it has had more than one largest frame unread."""
+    """The values of `read` and of the socket's count of messages at the time when more than one largest frame became
+    unread; None while less is unread."""
     displaced: dict[bytes, int] | None = None
-    """`read` of the other channels whose frames have named its descriptor."""
+    """By channel, the `read` of earlier connections whose late frames have arrived under this descriptor."""
 
     @property
     def client(self) -> str:

@@ -21,7 +21,7 @@ SERVED_BYTES_WHEN_CLOSED: Final = MIB
 UNMEASURED_BYTES: Final = 8 * MIB
 """The least size of a long queue. Its connection may have begun and ended between two measurements."""
 ROUNDS: Final = 3
-"""libzmq yields one message of each queue per round, so a queue that has missed this many rounds is empty."""
+"""libzmq takes one message from each queue in turn. A queue from which none has come in this many rounds is empty."""
 
 
 @dataclass(slots=True)

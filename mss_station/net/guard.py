@@ -40,7 +40,7 @@ CONNECTIONS_PER_KEY_MAX: Final = 4
 FIRST_FRAME_WAIT: Final = 60 * SECOND
 """Twice the time for a handshake. Until its first frame, the station cannot tell whose connection it is."""
 CLOSE_GRACE: Final = 5 * SECOND
-"""The time for the station's last frames to reach a host that it shuts out."""
+"""The delay before the connection of a revoked or banned host is closed, so that the station's last frames reach it."""
 
 LAST_FRAMES: Final = SECOND
 """The time after the end of a connection in which its last frames are read and served."""
@@ -83,7 +83,7 @@ class PortGuard:
 
     Args:
         domain: The socket's ZAP domain.
-        auth_state: Returns the present standing of a User-Id.
+        auth_state: Returns the present state of a User-Id.
         budget: The bound on the sum of the connections, if there is one.
     """
 
@@ -107,7 +107,7 @@ class PortGuard:
         self._metrics = metrics
         self._now = now
         self._open: dict[int, Connection] = {}
-        """By descriptor, in the order of the patrol."""
+        """By descriptor, in the order in which `measure` visits them."""
         self._unidentified: dict[Connection, None] = {}
         """Oldest first."""
         self._in_handshake: set[Connection] = set()
@@ -117,7 +117,8 @@ class PortGuard:
         """The connections that are to be ended, earliest first."""
         self._have_keys_changed = False
         self._unexplained = self._unexplained_before = 0
-        """See `report_other_protocols`: the difference that is accounted for, and the one at its last call."""
+        """The number of connections without a handshake outcome that has been reported, and that number at the last
+        call of `report_other_protocols`."""
         self._lost: dict[bytes, int] = {}
         """The channels whose connections have ended, with the time, oldest first."""
         self.on_lost: Callable[[bytes], None] = lambda channel: None
@@ -255,7 +256,11 @@ class PortGuard:
                 self._nonempty.pop(connection, None)
 
     def _check_stuck(self, connection: Connection, unread: int) -> None:
-        """Notice more than a frame of input that yields no message. It must not get a busy agent closed instead."""
+        """Mark a connection as stuck if it has more than one frame of unread input, and still yields no message.
+
+        It is then sending an unfinished multipart message. Without the mark, the budget could close a busy agent in its
+        place.
+        """
         if unread <= UP_FRAME_BYTES_MAX + HANDSHAKE_BYTES_MAX:
             connection.is_stuck, connection.backed_up = False, None
             return
@@ -327,7 +332,10 @@ class PortGuard:
                 del self._by_user[connection.user]
 
     def _identify(self, connection: Connection, channel: bytes, user: str) -> None:
-        """Record whose connection this is. A late frame of its descriptor's previous one misleads until the next."""
+        """Record whose connection this is.
+
+        A late frame of the descriptor's previous connection can cause a wrong identity, which the next frame corrects.
+        """
         self._unlist(connection)
         connection.channel, connection.user = channel, user
         connection.is_exempt = self.budget is not None and self.budget.is_exempt(user)

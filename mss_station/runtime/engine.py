@@ -122,7 +122,8 @@ class Engine:
         self._live = LiveStep(hosts, peers)
         self._turned_away = TurnedAwayHosts(hosts, committer, current.slot)
         self._move = Move(())
-        """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
+        """The MOVE frame for hosts with a resume token while the store is closed. It is saved at each reload, because
+        the new core has no list of stations until its first tick."""
         self._budget = ItemBudget()
         self._on_first_tick: list[Callback] = []
         self._before_timers: list[Callback] = []
@@ -133,14 +134,16 @@ class Engine:
         self._is_routine = True
         """Whether the open tick leaves out the participants and the timers so far."""
         self._opened_at = self._wall = 0
+        """The monotonic and the UTC time at which the tick began. The cores use these throughout the tick."""
         self._inputs = 0
+        """The number of frames in the open tick. At `INPUTS_MAX`, the tick closes."""
         self._acks = 0
         """The number of ACK frames among the inputs."""
         self._after_commit: list[Callable[[bool], None]] = []
         self._timer_at: int | None = 0
         """The next deadline of the core and the participants. Only a tick changes it."""
         self._participants_at: int | None = 0
-        """That of the participants alone. A routine tick does not change it."""
+        """The next deadline of the participants alone. A routine tick does not change it."""
         self._primed = False
         """Whether the current core has received the configuration."""
         self._reload_requested = False
@@ -506,7 +509,7 @@ class Engine:
             participant.after_timers(self.peers)
 
     def _commit(self, tick: TickResult) -> bool:
-        """Write the batch and its delivery log events in one transaction. Return False if that is rolled back."""
+        """Store the tick's writes and delivery log events in one transaction. Return False after a rollback."""
         has_writes = bool(tick.writes)
         log_writes = self._log.stage(tick.effects, has_writes, self._current.core.host_name)
         committed = not has_writes or self.committer.commit([*tick.writes, *log_writes], self.clock.now())
@@ -517,7 +520,7 @@ class Engine:
         return committed
 
     def _send(self, tick: TickResult) -> bool:
-        """Perform the effects of a durable batch. Return False if a payload could not be read back from the store."""
+        """Perform the effects of a durable tick. Return False if a payload could not be read back from the store."""
         for participant in tick.participants:
             participant.committed(self.peers)
         try:

@@ -31,9 +31,12 @@ class TickSpacing:
         self._per_host = per_host
         self._closed_at = 0
         self._wait = 0
+        """The least time from the end of the last tick to the end of the next."""
         self._ack_wait = 0
+        """The same for a tick that has only ACK frames. A smaller delivery replaces it after `_ack_wait_until`."""
         self._ack_wait_until = 0
         self._busy_until = 0
+        """The time until which a further delivery shows that the station is busy."""
 
     def tick_closed(self, now: int, hosts: int) -> None:
         """Start the wait for the next tick. `hosts` is the number of hosts to which this one delivers."""

@@ -46,7 +46,10 @@ class AbsentHosts:
         return [name for name, last in seen.items() if last.known_at == self._slot and last.at <= since]
 
     def _check_clock(self) -> None:
-        """Wait as an expiry does. A clock that is months ahead makes every host without a session look absent."""
+        """Raise NotNow until the clock has settled after a start or a jump, which the expiry of hosts awaits too.
+
+        A clock that is months ahead would make every host without a session look absent.
+        """
         engine = self._engine
         engine.open_tick()  # only a tick notices a jump
         if (left := engine.core.clock_jumped_at + engine.settings.clock_settle - engine.clock.now()) > 0:
@@ -68,7 +71,11 @@ class AbsentHosts:
         return engine.clock.wall() - duration
 
     def _last_seen(self, host: HostRecord) -> LastSeen:
-        """Count a new key as a sign of life, and assume that the hosts of lost stations stayed until the last loss."""
+        """Return the last evidence of a host's presence.
+
+        A new key counts as evidence. A host whose station was lost is assumed to have stayed until the latest loss of a
+        station.
+        """
         last = self._engine.core.absences().last_seen(host.number, self._engine.clock.wall())
         keys = [schema.host_key(host.name)]
         if last.is_orphan:

@@ -1,4 +1,7 @@
-"""The station while its configuration catches up: whom it waits for, and what waits (docs/internals/catching-up.md)."""
+"""Catching up with the configuration: which peers the station waits for, and which requests wait meanwhile.
+
+See docs/internals/catching-up.md.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,8 @@ class CatchUpMonitor:
         self._is_steady = False
         """True while all peers are up and nothing is awaited, so that ticks need not look at the links."""
         self._check: int | None = None
-        """The ticket of the check of the core's denials."""
+        """The ticket of the round with the peers that must end before the core's denials become final; None if no round
+        is open."""
         self._has_warned = False
         engine.on_first_tick(self._start)
         engine.before_timers(self._watch_links)

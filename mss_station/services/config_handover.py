@@ -23,8 +23,10 @@ class ConfigHandover:
         self._offer: int | None = None
         """The ticket of the last offer."""
         self._offered: object = None
-        """This station's number of writes and its peers at that time. A removed peer may have left entries here."""
+        """This station's number of writes, and its peers, at the last offer. If either has changed, the offer is
+        repeated. A peer that has been removed may have left entries that only this station has."""
         self._is_closed = False
+        """Whether the peers have confirmed an offer, so that this station refuses further changes."""
         engine.on_first_tick(self._start)
         engine.before_timers(self._advance)
 

@@ -1,8 +1,8 @@
 """The part of an erasure that each station carries out by itself (docs/operations/erasure.md).
 
 The host's revocation ends its sessions and its backlog. This service deletes its presence and retained messages, undoes
-what stations did for the name before they knew of the erasure, and has the store scrubbed. Every step can be repeated,
-and each new core starts all of them again, so no progress is stored.
+what stations did for the name before they knew of the erasure, and starts the store's secure deletion. Every step can
+be repeated, and each new core starts all of them again, so no progress is stored.
 """
 
 from __future__ import annotations
@@ -59,7 +59,11 @@ class Eraser:
         self._erase(sorted({*self._registry.erased, *forgotten}))
 
     def _is_erased(self, name: str) -> bool:
-        """Count a deleted mark too. A station that was down can get it soon after the erasure, during its search."""
+        """Return whether a host has an erasure entry, even a deleted one.
+
+        A station that was down can receive the erasure and its deletion in quick succession, while it is still
+        searching for the host's retained messages.
+        """
         return schema.erasure_key(name) in self._engine.replicator.entries
 
     def _apply(self, changes: list[Change], rolled_back: bool) -> None:

@@ -48,6 +48,7 @@ class Forgetter:
         self._lists = Updates(registry, lambda: self._replicator.entries, self._amend, tuple)
         self._steps: Iterator[None] | None = None
         self._ended_at = 0
+        """The end of the last pass, in monotonic microseconds."""
         engine.on_first_tick(self._abandon)
         engine.replicator.subscribe(self._apply)
         engine.every_second(self._step)

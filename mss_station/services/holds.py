@@ -80,7 +80,11 @@ class Holds:
                 engine.put_config(hold_key(number), None)
 
     def _may_delete(self, number: int, overdue: int) -> bool:
-        """Leave a hold to its author for one more length, and spare one that the open tick has changed."""
+        """Return whether this station may delete an expired hold.
+
+        Its author deletes it at once. Any other station waits for the hold's length again. A hold that the open tick
+        has changed stays.
+        """
         entry = self._engine.replicator.entries.get(hold_key(number))
         if entry is None or not self._registry.has_applied(entry):
             return False

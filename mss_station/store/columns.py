@@ -198,7 +198,7 @@ def record_columns(image: RecordImage) -> tuple[Any, ...]:
 
 
 class Interned(dict[Any, Any]):
-    """Maps a value to the first equal one that was looked up, so that the rows about one host share their objects."""
+    """An intern table: it maps a value to the first equal one, so that the rows about one host share their objects."""
 
     def __missing__(self, value: Any) -> Any:
         self[value] = value

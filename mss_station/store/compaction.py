@@ -1,4 +1,4 @@
-"""Rebuilding the database of a stopped station, whatever its size. scrubbing.py says what only this removes."""
+"""Rebuilding the database of a stopped station, whatever its size. scrubbing.py explains the need."""
 
 from __future__ import annotations
 

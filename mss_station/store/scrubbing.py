@@ -1,14 +1,14 @@
-"""Scrubbing: the removal of deleted payloads from the files, in a group that has erased a host.
+"""Secure deletion: the removal of deleted payloads from the files, in a group that has erased a host.
 
-SQLite leaves deleted content in three places:
+It runs in *passes*, each of which takes several short steps. SQLite leaves deleted content in three places:
 
 - **Pages in use.** `secure_delete = FAST` overwrites a deleted row there, which costs no write.
-- **Free pages.** A scrub returns all of them to the volume, in short steps. `secure_delete = ON` would overwrite them
+- **Free pages.** A pass returns all of them to the volume, in short steps. `secure_delete = ON` would overwrite them
   instead, but that writes every payload twice, and needs room in the write-ahead log to delete on a full disk.
-- **The write-ahead log.** A scrub ends by truncating it.
+- **The write-ahead log.** A pass ends by truncating it.
 
 No mode of `secure_delete` reaches the copy that a row leaves behind when it moves to another page. Only rebuilding the
-database does. A scrub rebuilds a store that is small enough not to stall the station, and compaction.py any other.
+database does. A pass rebuilds a store that is small enough not to stall the station, and compaction.py any other.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from roamcast.mss_station.store.space import STEP_PAGES, Space
 
 FIRST_PAUSE: Final = 5 * SECOND
 LONGEST_PAUSE: Final = 300 * SECOND
-"""The pause before a scrub grows with the time since the last erasure, between these limits."""
+"""The pause before a pass grows with the time since the last erasure, between these limits."""
 REBUILD_BYTES_MAX: Final = 8 << 20
 CLOSING_STEPS_MAX: Final = 128
-"""The most steps for which a scrub delays the closing of the store."""
+"""The most steps for which a pass delays the closing of the store."""
 
 
 class _Phase(Enum):
@@ -37,9 +37,9 @@ class _Phase(Enum):
 
 
 class SecureDeletion:
-    """The scrubs of one open store. Methods raise sqlite3.Error, and are called outside transactions.
+    """The passes over one open store. Methods raise sqlite3.Error, and are called outside transactions.
 
-    Nothing about scrubs is stored: after a start, the files count as holding deleted payloads. Times are monotonic
+    Nothing about passes is stored: after a start, the files count as holding deleted payloads. Times are monotonic
     microseconds.
     """
 
@@ -49,8 +49,9 @@ class SecureDeletion:
         self._phase = _Phase.WAITING
         self._has_deleted_data = True
         self._erased_at = 0
+        """The time of the last erasure."""
         self._due_at: int | None = None
-        """The earliest time of the next scrub; None while no host has been erased."""
+        """The earliest time of the next pass; None while no host has been erased."""
 
     def note_erasure(self, now: int) -> None:
         """Note an erasure. The collections that follow it delete the host's payloads."""
@@ -62,7 +63,7 @@ class SecureDeletion:
         self._has_deleted_data = True
 
     def step(self, now: int) -> bool:
-        """Take one short step if a scrub is due or under way. Return whether another one should follow at once."""
+        """Take one short step if a pass is due or under way. Return whether another one should follow at once."""
         if (
             self._phase is _Phase.WAITING
             and self._has_deleted_data
@@ -74,7 +75,7 @@ class SecureDeletion:
         return self._advance()
 
     def finish(self) -> None:
-        """Scrub before the store is closed, as far as that is quick."""
+        """Run a last pass before the store is closed, as far as that is quick."""
         if self._has_deleted_data and self._due_at is not None:
             self._phase = _Phase.DUE
         for _ in range(CLOSING_STEPS_MAX):
@@ -83,7 +84,7 @@ class SecureDeletion:
 
     def _advance(self) -> bool:
         space = self._space
-        if self._phase is _Phase.DUE and space.truncate_wal():  # behind a reader, a scrub would only lengthen the log
+        if self._phase is _Phase.DUE and space.truncate_wal():  # behind a reader, a pass would only lengthen the log
             self._phase = _Phase.PAGES
             if space.used_bytes() <= REBUILD_BYTES_MAX and not space.needs_limit():
                 with suppress(sqlite3.OperationalError):  # the steps below need less room

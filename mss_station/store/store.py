@@ -237,7 +237,7 @@ class Store:
         return self._collector.is_behind()
 
     def housekeep(self, now: int) -> int:
-        """Take one short step of deleting garbage-collected rows, of scrubbing, or of shrinking the file.
+        """Take one short step of deleting garbage-collected rows, of secure deletion, or of shrinking the file.
 
         Call this between ticks. A step that cannot be committed is left for a later call. A joining station also
         reads the hosts that it has stored since the last call.
@@ -397,7 +397,7 @@ class Store:
     def close(self) -> None:
         """Checkpoint and close the database. Committed writes are durable even without this call."""
         if self._unusable is None:
-            with suppress(sqlite3.Error):  # the next start scrubs again
+            with suppress(sqlite3.Error):  # the next start repeats it
                 self._secure_deletion.finish()
         with self._files.released():
             self._connection.close()

@@ -36,7 +36,7 @@ async def _is_alive() -> str:
 async def _is_ready(directory: Directory, response: Response) -> str:
     reason = (await health_of(directory)).reason
     response.status_code = 200 if reason is None else 503
-    return "ready\n" if reason is None else f"not ready ({reason})\n"  # the text would tell strangers too much
+    return "ready\n" if reason is None else f"not ready ({reason})\n"  # the text tells too much without a token
 
 
 async def _report(request: Request, error: Exception) -> Response:

@@ -137,7 +137,7 @@ class Authentication:
         scheme, _, secret = Headers(scope=scope).get("authorization", "").partition(" ")
         if scheme.lower() == "bearer" and (token := self._keyring.find(secret.strip())) is not None:
             return token
-        if time.monotonic() >= self._warned_at + 1:  # strangers must not be able to fill the log
+        if time.monotonic() >= self._warned_at + 1:  # anonymous clients must not be able to fill the log
             self._warned_at = time.monotonic()
             _log.warning("api_unauthorized: a request from %s has no valid token", _client(scope))
         raise Refusal("unauthorized", "send a token of the API's token file in the header Authorization: Bearer TOKEN")

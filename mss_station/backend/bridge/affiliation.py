@@ -36,7 +36,7 @@ _log = logging.getLogger("roamcast.bridge")
 
 
 class GroupCheck:
-    """The checks of one bridge. They change nothing in the schema or at a station."""
+    """The check that the schema belongs to the credential's group. It changes nothing in the schema or at a station."""
 
     def __init__(self, options: Options) -> None:
         self._options = options

@@ -1,9 +1,11 @@
 """Keep the inbox's waiting rows within `--inbox-max` and `--inbox-bytes-max`.
 
-Workers only make room, so the bridge subtracts what it inserts, and counts the rows again when the room gets short.
+Counting the rows is slow, so the bridge does it rarely. Workers can only make room. The bridge can therefore subtract
+each insertion from the room that it found last, and count again when that gets short.
 
-With holds, a sender counts only up to its share. The stations may have stored more before the hold began, and other
-senders' messages wait behind that, so the excess goes into a reserve. Whatever exceeds the reserve counts again.
+With holds, a sender's rows count only up to its share. The stations may have stored more of its messages before the
+hold began, and other senders' messages wait behind those. The excess therefore goes into a reserve, outside the limits.
+Whatever does not fit into the reserve counts against the limits again.
 """
 
 from __future__ import annotations
@@ -51,6 +53,7 @@ class Capacity:
         self._rows_max = options.inbox_max or math.inf
         self._bytes_max = options.inbox_bytes_max or math.inf
         self._rows_left = self._bytes_left = 0 if options.inbox_max or options.inbox_bytes_max else math.inf
+        """A lower bound of the room: the result of the last count, less the insertions since."""
         self._share = options.share
         self._full: set[str] = set()
         """The senders that had filled their share at the last count."""

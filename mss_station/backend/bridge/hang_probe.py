@@ -33,7 +33,7 @@ class NoAnswer(psycopg.OperationalError):
 
 
 class ReportingConnection(psycopg.Connection[tuple[Any, ...]]):
-    """A connection that tells its watchdog when it expects an answer, and raises the verdict as NoAnswer."""
+    """A connection that tells its watchdog when it expects an answer, and raises NoAnswer if the server hangs."""
 
     watchdog: Watchdog
 

@@ -23,7 +23,8 @@ from roamcast.mss_station.backend.bridge.session import DatabaseSession, Session
 
 LIMITS: Final = AgentSettings()
 BATCH: Final = LIMITS.outbox_entries // 2
-"""The state remembers as many failures as the agent's outbox holds messages, so no pending row's is forgotten."""
+"""The most rows that are queued at once. The agent's state remembers as many failed messages as its outbox can hold, so
+it never forgets the failure of a pending row."""
 HEADER_BYTES_READ: Final = 64 << 10
 ROW_BYTES_MAX: Final = LIMITS.message_bytes_max + HEADER_BYTES_READ + 1_024
 RESTORED: Final = "the database was restored or another state had replaced this one, so this row may have been sent"
@@ -92,7 +93,7 @@ class Outbox:
 
     def __init__(self, session: DatabaseSession, agent: TransactionalAgent, outcomes: Counter[str]) -> None:
         self.taken_at = 0.0
-        """The last time at which there were rows to send."""
+        """The last time at which there were rows to send, in monotonic seconds."""
         self.taken = 0
         """The number of those rows."""
         self._session = session
@@ -102,7 +103,7 @@ class Outbox:
         """The receipts of the pending rows, by id."""
         self._revised: set[MessageKey] = set()
         self._last_id_at_start = session.run("SELECT coalesce(max(id), 0) FROM roamcast.outbox")[0][0]
-        """The rows up to this id may come from a backup."""
+        """The highest id in the outbox when this session began. The rows up to it may come from a backup."""
         agent.on_rollback(self.mark_restored_unknown)
 
     def record_origin(self) -> None:
@@ -116,9 +117,10 @@ class Outbox:
             self._session.may_have_rows = True
 
     def mark_restored_unknown(self, keep_newer: bool = True) -> None:
-        """Give up the unsent rows that were there when the session began: another copy may have sent them.
+        """Mark the unsent rows from before this session as `unknown`, so that they are not sent.
 
-        `keep_newer` excepts those that were written after the failover or restore.
+        The database has turned out to be an older copy, and a bridge on the newer one may have sent them already. With
+        `keep_newer`, the rows that were written after the failover or restore are still sent.
         """
         with suppress(SessionOver):  # the agent's next write fails too
             values = {"reason": RESTORED, "last": self._last_id_at_start, "keep_newer": keep_newer}
@@ -166,7 +168,7 @@ class Outbox:
         return change
 
     def record_receipts(self) -> None:
-        """Record the receipts that have arrived. `review` catches up on the rows that are locked."""
+        """Write the receipts that have arrived to their rows. A locked row is left for the next `review`."""
         done = {id: receipt for id, receipt in self._pending.items() if receipt.state != "pending"}
         if not done:
             return
@@ -186,7 +188,7 @@ class Outbox:
             self._session.run(RECORD, [json.dumps(others)])
 
     def review(self) -> None:
-        """Follow the pending rows of earlier sessions, and revise the stored rows that have failed since."""
+        """Find the receipts of pending rows that have none in this session, and correct `stored` rows that failed."""
         for id, text in self._session.run("SELECT id, left(key, 200) FROM roamcast.outbox WHERE state = 'pending'"):
             if id not in self._pending:
                 self._pending[id] = self._receipt_of(text)

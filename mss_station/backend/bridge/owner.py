@@ -27,10 +27,11 @@ BATCH: Final = 500
 POLL_S_MIN: Final = 0.003
 POLL_S_MAX: Final = 0.05
 POLL_SHARE: Final = 0.1
-"""The pause between two looks at the outbox, as a part of the time since the last message in either direction. The
-looks also show the server that the owner is alive."""
+"""The pause between two polls of the outbox, as a part of the time since the last message in either direction. The
+polls also show the server that the owner is alive."""
 GATHER_S_PER_ROW: Final = 0.001
-"""After a large batch the next one gathers for longer, so that a busy database gets fewer commits from the bridge."""
+"""The pause after a batch, for each of its rows. More rows then share the next batch, so that a busy database gets
+fewer commits from the bridge."""
 CHECK_S: Final = 0.5
 REVIEW_S: Final = 5.0
 PING_S: Final = 5.0
@@ -44,12 +45,13 @@ _log = logging.getLogger("roamcast.bridge")
 
 
 def serve(connection: Connection, options: Options, progress: Progress) -> None:
-    """Run as the owner until `progress.stop` is set, or it yields to a standby. Raises SessionOver, Unusable."""
+    """Run as the owner until `progress.stop` is set or a standby takes over. Raises SessionOver, Unusable."""
     with ExitStack() as stack:
         wakeup = stack.enter_context(closing(Wakeup()))
         session = DatabaseSession(connection, options.database, wakeup.set)
-        # A state that has attached can replace another only as the new incarnation that follows its own rollback. The
-        # agent allows that anyway, but forgets the reason if this session ends before the new incarnation's first.
+        # After a rollback of its state, the agent starts a new incarnation, which may replace the old one. The agent
+        # forgets that permission if this database session ends before the new incarnation has attached. So any state
+        # that has attached before gets the permission. It has no other occasion to replace a state.
         [(has_attached,)] = session.run("SELECT has_attached FROM roamcast.bridge")
         try:
             agent = TransactionalAgent(
@@ -76,7 +78,7 @@ def _close(agent: TransactionalAgent) -> None:
 
 
 class Owner:
-    """The loop of one session. Each turn runs under the agent's lock, and ends with a commit."""
+    """The loop of one session. Each iteration runs under the agent's lock, and ends with a commit."""
 
     def __init__(
         self, session: DatabaseSession, agent: TransactionalAgent, options: Options, progress: Progress
@@ -89,18 +91,19 @@ class Owner:
         self._polled_at = self._review_at = self._check_at = self._received_at = 0.0
         self._capacity = Capacity(session, options, progress)
         self._added: dict[str, Usage] = {}
-        """The inbox rows of the current turn, by sender."""
+        """The inbox rows of the current iteration, by sender."""
         self._step_down = OwnerSide(session.run, options)
         self._must_step_down = False
         self._has_logged_refusal = False
         self._maybe_erased = agent.queued_numbers()
-        """The messages that were on their way when `erase` last ran, or may have run."""
+        """The numbers of the messages that the agent had queued when the SQL function `erase` last ran. A new session
+        assumes that it has just run."""
         with agent.lock, session.guard():
             self._outbox = Outbox(session, agent, progress.outcomes)
             self._subscriptions = Subscriptions(session, agent, options.subscribe)
 
     def run(self, wakeup: Wakeup) -> None:
-        """Take turns, and sleep until the agent or the database has something new."""
+        """Iterate, and sleep in between until the agent or the database has something new."""
         agent, session = self._agent, self._session
         agent.watchers.append(wakeup.set)
         agent.resume()
@@ -136,7 +139,7 @@ class Owner:
             self._review_at = now + REVIEW_S
             self._outbox.review()
             if self._progress.is_attached:
-                self._outbox.record_origin()  # VACUUM FULL begins a new one
+                self._outbox.record_origin()  # VACUUM FULL begins a new origin
         has_more = self._receive()
         self._outbox.record_receipts()
         # Only a station can tell whether the state is a restored backup, so nothing is queued without one.

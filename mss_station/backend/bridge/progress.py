@@ -53,7 +53,7 @@ class Progress:
     are_holds_failing: bool = False
     subscriptions_missing: int = 0
     alive_at: float = field(default_factory=time.monotonic)
-    """The last time at which the thread was not stuck."""
+    """The last time at which the bridge's main thread made progress, in monotonic seconds. `/healthz` reads it."""
     takeovers: int = 0
     yields: int = 0
     rollbacks: int = 0

@@ -3,12 +3,17 @@
 -- A worker that dies cannot report it, and its writes are rolled back. But PostgreSQL leaves the number of a transaction
 -- in the xmax of every row that it tried to change, and that trace costs a healthy worker nothing. It is read twice:
 --
--- 1. A waiting inbox row with an xmax was claimed in vain, perhaps through no fault of its own. It becomes a suspect.
--- 2. A suspect is handled alone, in a transaction that first deletes its row in `suspects`. An xmax there is a break:
---    that transaction did not commit.
+-- 1. If a waiting inbox row has an xmax, an earlier claim of it was rolled back. The row need not have been the cause.
+--    The next worker gives it a crash mark, which is a row in the table `suspects`.
+-- 2. A marked row is handled alone, in a transaction that first deletes its mark. If the mark has an xmax, such a
+--    transaction did not commit. That counts as a crash of this row.
 --
--- A lock also leaves an xmax, which at worst makes a suspect. VACUUM FREEZE removes one, which at worst hides a break.
+-- A lock also leaves an xmax, which at worst marks a healthy row. VACUUM FREEZE removes one, which at worst hides a crash.
+--
+-- The names below are released. In them, a "suspect" is a marked row, a "break" is a crash, and to "acquit" a row is to
+-- clear its mark.
 
+-- One row for each marked inbox row, with the number of its crashes since it was marked.
 -- It is unlogged, so that no publication includes it, and a crash of the server counts against no row.
 CREATE UNLOGGED TABLE roamcast.suspects (id bigint PRIMARY KEY, breaks integer NOT NULL DEFAULT 0);
 
@@ -92,7 +97,7 @@ BEGIN
     RETURN EXISTS (SELECT FROM roamcast.suspects WHERE id = wanted);
 END $$;
 
--- Make rows suspects, and forget those that have expired or that a worker in SQL has finished.
+-- Mark rows. Also delete the marks of rows that have expired, or that a worker in SQL has finished.
 CREATE FUNCTION roamcast.suspect(ids bigint[]) RETURNS void LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     DELETE FROM roamcast.suspects WHERE id IN (
@@ -103,7 +108,7 @@ SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     ON CONFLICT DO NOTHING;
 $$;
 
--- If a suspect has a break that is not yet counted, count it and return their number. Otherwise return NULL.
+-- If a marked row has a crash that is not yet counted, count it and return the row's total. Otherwise return NULL.
 CREATE FUNCTION roamcast.count_break(wanted bigint) RETURNS integer LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     UPDATE roamcast.suspects SET breaks = breaks + 1
@@ -111,7 +116,7 @@ SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     RETURNING breaks;
 $$;
 
--- End the suspicion if the caller's transaction commits, and otherwise leave the trace of a break.
+-- Clear a row's mark. If the caller's transaction does not commit, the mark stays, and its xmax shows the crash.
 CREATE FUNCTION roamcast.acquit(wanted bigint) RETURNS void LANGUAGE sql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     DELETE FROM roamcast.suspects WHERE id = wanted AND (SELECT done_at FROM roamcast.inbox WHERE id = wanted) = now();

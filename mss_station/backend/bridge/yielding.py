@@ -23,7 +23,7 @@ from roamcast.mss_station.backend.bridge.progress import Options
 OWNER_CUT_OFF: Final = 0x524D4353
 OFFER: Final = 0x524D434F
 DETACHED_S: Final = 5.0
-"""The time that an owner has for attaching before it tests its reach."""
+"""The time for which an owner may be detached before it tests whether it reaches any station."""
 PROBE_S: Final = 3.0
 """The time for a handshake, and between two of them."""
 PRECEDENCE_S: Final = 3.0
@@ -39,7 +39,7 @@ Run = Callable[[str, Sequence[Any]], list[tuple[Any, ...]]]
 
 
 class _Side:
-    """A bridge's test of its reach, and the lock by which it shows the result."""
+    """A bridge's test of whether it reaches a station, and the lock by which it shows the result."""
 
     def __init__(self, run: Run, options: Options, lock_class: int) -> None:
         self._run = run

@@ -39,7 +39,7 @@ class Connector(ABC):
         return nullcontext(self.db)
 
     async def flush(self, db: Any) -> None:  # noqa: B027
-        """Write what the handler's argument has kept back."""
+        """Write the changes that the handler's argument has buffered, such as the objects of an ORM session."""
 
     def after_commit(self) -> None:  # noqa: B027
         """Run what the handler has left for after the commit."""

@@ -59,7 +59,7 @@ class StoredCrashes:
         await driver.fetch(qualified("SELECT roamcast.acquit(%s::bigint)", self._schema), row.id)
 
     def committed(self) -> None:
-        """Do nothing, because the database knows."""
+        """Do nothing: the commit has already changed the marks in the database."""
 
 
 class RememberedCrashes:

@@ -1,4 +1,4 @@
-"""A worker's life: connect, run transactions, wait for rows, and connect again after an error."""
+"""A worker's main loop: connect, run transactions, wait for rows, and connect again after an error."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _log = logging.getLogger("roamcast.bridge.worker")
 
 
 class Loop:
-    """The base of all workers. `timeout` is None if the connector's connection brings its own watchdog."""
+    """The loop that every worker class runs. `timeout` is None if the connection brings its own watchdog."""
 
     def __init__(
         self,
@@ -145,7 +145,7 @@ class Loop:
                 await driver.wait(0 if has_more else POLL_S if is_direct else POOLED_POLL_S)
 
     async def _inspect_server(self, job: Job, driver: Driver, transactions: Transactions) -> bool:
-        """Follow a demotion or a migration, and return whether the session is the worker's alone."""
+        """Notice a demoted server or a migrated schema. Return whether the connection is direct, without a pooler."""
         [(pid, is_read_only, stores_crashes, can_be_fair)] = await driver.fetch(self._inspect)
         if is_read_only:  # `claim` would find no rows there, and so never fail
             raise Reconnect("the server is read-only; list all servers, with target_session_attrs=read-write")

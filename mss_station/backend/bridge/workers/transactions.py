@@ -24,7 +24,8 @@ from roamcast.mss_station.backend.bridge.workers.row import InboxRow
 from roamcast.mss_station.backend.bridge.workers.sending import requiring_await
 
 CRASHES_MAX: Final = 2
-"""From this crash of a marked row on, each counts as an attempt. Earlier ones may come from a deployment."""
+"""The number of crashes of a marked row from which each counts as a failed attempt. Earlier crashes may have been
+caused by a deployment that restarted the workers."""
 WORKER_DIED: Final = f"the worker died while it handled this row, or {TRANSACTION_ENDED}"
 # A commit evaluates the open cursors that are to outlive it, and this one fails. So a handler's COMMIT cannot mark the
 # row as done with only a part of its writes.
