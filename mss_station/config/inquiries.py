@@ -133,6 +133,11 @@ class Inquiries:
         """Note a packet from a peer."""
         self.heard(id)
         for _, question in self._questions_for(id):
+            # The first packet on a link never begins an answer (`_senders`). Otherwise:
+            # 1. This station starts, and asks a peer for a name that the peer has enrolled.
+            # 2. The peer acknowledges the question. It then sends a packet that it made before, which has this
+            #    station's record but not the name.
+            # 3. This station takes that packet for the answer, enrols the name again, and supersedes the peer's host.
             question.has_answer_begun |= question.is_acknowledged and has_own_record and id in self._senders
             question.is_answered |= question.has_answer_begun and not is_full
         self._senders.add(id)

@@ -182,12 +182,18 @@ class ConfigReplicator:
     def put(self, key: str, value: bytes | None, *, amends: bool = False) -> Version:
         """Write an entry in the open tick. None deletes it. With `amends`, any concurrent write wins.
 
-        An incomplete station, or one that peers do not answer, cannot know their hosts, so its enrolments yield to
-        theirs. A new key for such a host yields too, or it would bring back a number that has lost elsewhere.
+        A station whose configuration is incomplete, or that its peers do not answer, cannot know their hosts. Its
+        enrolments therefore get a *yielding* version, which loses against any ordinary one. A new key for such a host
+        yields too, or it would bring back a number that has lost elsewhere.
 
         Raises:
             LanRefused: The node accepts no local updates at present. Nothing has changed.
         """
+        # Of two ordinary versions, the later wins. Without yielding versions, a late enrolment would destroy a host:
+        # 1. s1 is cut off. s2 enrols ann, and stores a message for her host number.
+        # 2. s1, which does not know that, enrols ann under another number.
+        # 3. The partition heals. s1's record wins, so the first number is revoked and its message is discarded.
+        # Likewise, the empty list of a group that s1 takes for new would remove the members that s2 has listed.
         is_cut_off = self.inquiries.is_in_minority(self._node.peers()) or self.inquiries.has_stalled_peer
         is_doubtful = is_cut_off or self._registry.catch_up.is_incomplete
         yields = (is_doubtful and assumes_absence(key, value)) or (key.startswith(schema.HOSTS) and key in self.entries)
@@ -337,6 +343,10 @@ class ConfigReplicator:
 
     def committed(self, peers: PeerSender) -> None:
         """Send the tick's packets and acknowledgements."""
+        # An acknowledgement must not leave before the commit, because its receiver takes it for a second copy:
+        # 1. s1 sends a revocation, and s2 acknowledges it. s1 tells the operator that two stations have it.
+        # 2. s2's commit fails, and s2 forgets the revocation.
+        # 3. s1 is lost, and with it the only copy.
         self.confirmations.commit(self._node.peers())
         self.inquiries.commit()
         sends, self._sends = self._sends, []

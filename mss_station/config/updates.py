@@ -98,7 +98,12 @@ class Updates:
                     self._put(key, names_value(sorted(listed.difference(names))))
 
     def unlist_in_settings(self, names: Sequence[str]) -> None:
-        """Remove host names from the settings. This reads the entries, because the registry can lack this tick's."""
+        """Remove host names from the settings.
+
+        This reads the entries, because the registry gets a tick's changes only when the tick closes. Suppose that a
+        peer changes `may-broadcast` from "ann bob" to "ann cy", and that change arrives in the tick that removes ann.
+        The registry would still give the old list, and writing "bob" would undo the peer's change.
+        """
         for name in self._registry.host_lists:
             key = schema.setting_key(name)
             with suppress(SchemaError):  # a default names no host

@@ -85,6 +85,10 @@ def record_start(opened: OpenedStore, slot: int) -> int:
     the reserve file is released.
     """
     store, image = opened.store, opened.image
+    # If peers could see a count that is not durable, a healthy station would be stopped as an old copy:
+    # 1. The station links to a peer with the count 5, and crashes before it has stored that count.
+    # 2. It starts again, and presents the count 5 under a new boot number.
+    # 3. To the peer, two boots with one count mean that the store has been rolled back.
     starts = image.starts + 1
     writes: list[Write] = [PutStart(starts)]
     if image.view is None:

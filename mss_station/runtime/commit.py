@@ -102,6 +102,8 @@ class Committer:
             self._log_failure(now)
         before = self.state
         try:
+            # The probe must change a row. SQLite skips an update that changes nothing, so such a probe would succeed on
+            # an unwritable disk, and the station would report a recovery every second.
             for write in self._probe_writes:
                 self._store.commit((write,))
         except StoreNotCommitted as error:

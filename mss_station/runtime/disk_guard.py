@@ -68,6 +68,8 @@ class DiskGuard:
 
     def is_used_up(self, log_bytes: int, backlog_bytes: int) -> bool:
         """Return whether the log and the backlog have outgrown the room that the last `measure` found."""
+        # The backlog must count too. Between two measurements, messages move from the log to the backlog. With a limit
+        # on the log alone, their room would be given out again although they are still on the disk.
         return _footprint(log_bytes, backlog_bytes) > self._footprint_max
 
     def stop_intake(self) -> None:

@@ -176,8 +176,15 @@ class Engine:
             StoreWentBack, StationRetired, StoreUnusable, InvariantError: The station must stop.
         """
         while (tick := self._next_tick()) is not None:
-            self._dispatcher.confirm(tick.effects)  # of messages that were durable before this tick
-            committed = self._commit(tick)  # messages become durable here
+            # Only these confirmations leave before the commit, because two stations stored their messages in earlier
+            # ticks. The confirmation of a subscription is not among them. The commit gives the subscription its
+            # position, and a message that was published after an early confirmation could get an earlier one.
+            self._dispatcher.confirm(tick.effects)
+            # Everything else is sent after the commit. In the other order, a message could be lost:
+            # 1. The station confirms a host's message, and the host removes it from its outbox.
+            # 2. The commit fails, or the station is killed before it.
+            # 3. The core is rebuilt from a store without the message, and nobody sends it again.
+            committed = self._commit(tick)
             sent = committed and self._send(tick)
             for callback in tick.callbacks:
                 callback(committed)
@@ -248,6 +255,8 @@ class Engine:
     def _begin(self, *, is_routine: bool) -> None:
         self._tick_open = True
         core = self._current.core
+        # Both clocks are read at one instant. If the process were paused between two readings, the core would see a
+        # step of the wall clock, and would restart the live service with a quiet period.
         now, wall = self.clock.both()
         self._opened_at, self._wall = now, wall
         core.begin(now, wall)
@@ -411,6 +420,8 @@ class Engine:
     def feed_peer(self, slot: int, frame: PeerInput) -> None:
         """Route input from the linked peer `slot` to the core or a participant."""
         state = self.committer.state
+        # While the store is closed, no input may open a tick, not even a clock reading. That tick could never close,
+        # and the loop would spin at full CPU.
         if state == CLOSED or (state == RESERVE and isinstance(frame, DataBatch | MailBatch)):
             return  # unacknowledged, so the peer retransmits it
         if not self._tick_open:
@@ -447,6 +458,11 @@ class Engine:
 
     def _may_assign_numbers(self, now: int) -> bool:
         """Return whether the rollback check is over. With failover on, it does not wait for peers that are stopped."""
+        # A station cannot tell from its own store that the store is an old copy. Without this wait:
+        # 1. The directory of s1 is copied. s1 then creates the entries up to number 3, and s2 stores them.
+        # 2. s1 is started from the copy, and gives a new message one of those numbers.
+        # 3. s2 already has an entry with that id, so the two stations disagree about what it contains.
+        # With the wait, s2's answer reports number 3, and s1 stops before it has assigned any.
         if self.peers.links.may_number(now):
             return True
         slots = [info.slot for info in self._registry.stations()]
@@ -504,6 +520,8 @@ class Engine:
             core.peer_transferring(self.peers.transferring.pop())
         for participant in self._participants:
             participant.before_timers()
+        # The configuration's changes reach the core in `after_timers`, between its timers and its flush. A change and
+        # its consequences, such as a revocation and the end of that host's custody, are thus one transaction.
         core.expire()
         for participant in self._participants:
             participant.after_timers(self.peers)
@@ -577,6 +595,8 @@ class Engine:
 
     def _discard(self, *, rolled_back: bool) -> None:
         """Free the state that a reload replaces, so that its successor takes the same memory."""
+        # `Store.load` excludes all existing objects from garbage collection. A core that still existed then would never
+        # be freed, so each failed commit would leak one.
         self._current.reload(DurableState())
         if rolled_back:
             self.replicator.discard()
@@ -605,7 +625,9 @@ class Engine:
             self._turned_away.release()
 
     def _measure_disk(self) -> None:
-        """Take a due measurement, but only between ticks: the disk does not show the writes of an open one."""
+        """Measure the disk if that is due, but only between ticks."""
+        # In an open tick, the core already counts the new messages, but the disk does not hold them yet. A measurement
+        # would take them for stored, and would offer the space that they are about to fill once more.
         if self._is_measure_due and not self._tick_open and self.committer.state != CLOSED:
             self._is_measure_due = False
             self._disk.measure(self.core.stored_bytes, self.core.backlog_bytes)

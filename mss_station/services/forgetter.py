@@ -151,7 +151,10 @@ class Forgetter:
     # ---- deletion ----
 
     def _forget(self, marks: Marks) -> Iterator[None]:
-        yield from self._synchronise()  # from here on, no station accepts anything from these hosts
+        # First, every station must have the revocations. One that lacked them would go on serving these hosts.
+        yield from self._synchronise()
+        # Then the hosts' last log entries must be delivered everywhere. An entry that arrived after the deletion would
+        # create the host's state again, and a duplicate would not be recognised.
         if (barrier := self._engine.core.begin_barrier()) is None:
             return
         while not barrier.has_passed():
@@ -160,7 +163,9 @@ class Forgetter:
         for names in _slices(list(marks), HOSTS_PER_STEP):
             deleted += self._delete_records(self._forgettable(names, marks))
             yield
-        yield from self._synchronise()  # a record without its marks would be a valid host
+        # The marks are deleted last. Entries arrive in any order, so a station could otherwise get the deletion of a
+        # revocation before that of the record. It would then list the revoked host as valid.
+        yield from self._synchronise()
         for names in _slices(deleted, HOSTS_PER_STEP):
             for name in names:
                 if not self._has_record(name) and not self._is_listed(name):

@@ -192,6 +192,8 @@ class Batch:
         if self._items:
             self._write_items(connection)
         if self._trims:
+            # Trimming comes after the payloads are copied. One tick may archive an entry, spool its payload and trim
+            # the entry. With an earlier trim, the copy into `spool_item` could find no source.
             trim_queues(connection, self._trims)
         if self._forgotten:
             connection.executemany("DELETE FROM host WHERE number = ?", self._forgotten)
@@ -328,7 +330,10 @@ class Batch:
 
     def _put_backlog(self, write: PutBacklog) -> None:
         if write.entries:
-            before = write.entries[0].position - 1  # earlier trims run later, and must spare these entries
+            # All trims run after all insertions, so an earlier trim must be cut back to spare these entries. Take a
+            # tick that archives position 1, trims up to position 9, and then archives position 2. In that order,
+            # position 2 survives, but the unchanged trim would delete it.
+            before = write.entries[0].position - 1
             self._trims = {audience: min(upto, before) for audience, upto in self._trims.items()}
             self._archived += write.entries
 

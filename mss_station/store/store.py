@@ -278,7 +278,11 @@ class Store:
             if not (self.wal_bytes() and self.checkpoint()):
                 raise
             self._transact(parts)
-        self._check_files()  # only now is it certain that the next start finds this transaction
+        # The files are checked after the commit, and before anything is acknowledged. Without the check:
+        # 1. Another program deletes the write-ahead log.
+        # 2. SQLite still has the file open, so commits succeed, and the station acknowledges their messages.
+        # 3. The station crashes. Its next start finds no log, and those messages are lost.
+        self._check_files()
 
     def _check_files(self) -> None:
         """Raise StoreUnusable if the database or its log is no longer in the directory, after saving the log."""
