@@ -117,7 +117,7 @@ class PortGuard:
         """The connections that are to be ended, earliest first."""
         self._have_keys_changed = False
         self._unexplained = self._unexplained_before = 0
-        """The number of connections without a handshake outcome that has been reported, and that number at the last
+        """The number of connections that had no handshake outcome: as far as they have been logged, and at the last
         call of `report_other_protocols`."""
         self._lost: dict[bytes, int] = {}
         """The channels whose connections have ended, with the time, oldest first."""
