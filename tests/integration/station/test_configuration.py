@@ -21,7 +21,9 @@ from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.runtime.bootstrap import open_store
+from roamcast.mss_station.setup.init import entry_writes, signed_entry
 from roamcast.mss_station.store import read_history, read_lan
+from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.transport.identity.curve import generate
 
@@ -316,3 +318,17 @@ def test_a_full_store_refuses_changes_with_the_reason(
     until(lambda: running.status()["store"]["state"] == "open")
     assert main(["config", "set", str(group.path("s1")), "settings/attach-burst", "5"]) == 0
     assert read_configuration(group.path("s1"))[2].settings().attach_burst == 5
+
+
+def test_a_start_logs_each_stored_fault_once(make_group: MakeGroup, caplog: pytest.LogCaptureFixture) -> None:
+    """An entry that cannot be decoded is an error. A name that a later entry may explain is only a warning."""
+    group = make_group(1)
+    group.configure("may-broadcast", "stranger")
+    path, wall = group.path("s1"), Clock().wall()
+    config = read_station(path)
+    with open_store(path, config) as opened:
+        opened.store.commit(entry_writes((signed_entry(path, config.info, "hosts/broken", b"\xff", wall),), wall))
+    assert group.start("s1").status()["counters"]["notice.configuration_fault"] == 2
+    error, warning = (record for record in caplog.records if record.message.startswith("configuration_fault"))
+    assert (error.levelname, warning.levelname) == ("ERROR", "WARNING")
+    assert "hosts/broken" in error.message and "stranger" in warning.message
