@@ -5,10 +5,10 @@ The command only changes the station's record. The protocol that follows is desc
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.model.settings import AUTO_COPIES
@@ -17,12 +17,25 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, HostRecord, StationRecord
 from roamcast.mss_station.config.updates import Put
 from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.requests.stranded import Contact, stranded
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import read_past
 from roamcast.mss_station.system.control import Json
 
 EXAMPLES_MAX: Final = 5
+
+
+KNOWN_STATIONS_MIN: Final = 2
+"""With this many known stations, a host outlasts the failure of one."""
+
+
+class Contact(NamedTuple):
+    """The evidence of how recent a host's list of stations is."""
+
+    name: str
+    at: int
+    """The UTC microseconds of the last known contact, or of the credential."""
+    slot: int
+    """The highest slot of a station that has served or enrolled the host. Lower slots were given out earlier."""
 
 
 class Retirement:
@@ -58,7 +71,7 @@ class Retirement:
             successor = self._default_successor(id)
         elif successor not in candidates:
             raise UsageError(f"{successor!r} cannot be the successor of {id}; choose one of: {', '.join(candidates)}")
-        effects = self._copies(record) | self._stranded(id)
+        effects = self._copies(record) | self._count_hosts_with_few_stations(id)
         self._write(replace(record, state=RETIRING, heir=successor))
         linked = self._engine.is_reachable(record.slot)
         parts = self._is_last_gateway(record.slot)
@@ -97,7 +110,7 @@ class Retirement:
                 f"Start {id} or restore its backup, or run this command at another station. --force gives up the "
                 "missing hosts, and makes keys valid again whose revocation has not arrived"
             )
-        effects = self._copies(record) | self._stranded(id)
+        effects = self._copies(record) | self._count_hosts_with_few_stations(id)
         self._write(replace(record, state=LOST, heir=None, released=release or None))
         parts = self._is_last_gateway(record.slot)
         return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts, **effects}
@@ -111,7 +124,7 @@ class Retirement:
             after = 2 if len(remaining) >= STATIONS_FOR_TWO_COPIES else 1
         return {"copies_before": None if leaving.state == LOST else core.copies, "copies_after": after}
 
-    def _stranded(self, leaving: str) -> Json:
+    def _count_hosts_with_few_stations(self, leaving: str) -> Json:
         """Return the number of hosts that may know too few of the other stations, and some of their names."""
         entries, members = self._engine.replicator.entries, self._registry.members()
         seen = {record.id: entries[schema.station_key(record.id)].version.time for record in members}
@@ -119,8 +132,8 @@ class Retirement:
             id, time = line.entry.key.removeprefix(schema.STATIONS), line.entry.version.time
             seen[id] = min(seen.get(id, time), time)
         # A session only adds to what the credential lists, and looking it up costs several times as much.
-        suspects = stranded(map(self._credential, self._registry.hosts()), members, seen, leaving)
-        names = sorted(stranded(self._contacts(suspects), members, seen, leaving))
+        candidates = hosts_with_few_stations(map(self._credential, self._registry.hosts()), members, seen, leaving)
+        names = sorted(hosts_with_few_stations(self._contacts(candidates), members, seen, leaving))
         return {"stranded": len(names), "stranded_examples": names[:EXAMPLES_MAX]}
 
     def _credential(self, host: HostRecord) -> Contact:
@@ -146,3 +159,31 @@ class Retirement:
     def _write(self, record: StationRecord) -> None:
         key = schema.station_key(record.id)
         self._put(key, schema.station_value(record, self._engine.replicator.entries[key].value))
+
+
+def hosts_with_few_stations(
+    hosts: Iterable[Contact], members: Iterable[StationRecord], first_seen: Mapping[str, int], leaving: str
+) -> Iterator[str]:
+    """Yield the hosts that seem to know fewer than two of the remaining stations, or not the only one.
+
+    A host has the station list of its credential or of its last session. No station records that list, so it is
+    inferred from the time of the host's last contact and the times at which the stations joined. Changed addresses
+    are not noticed.
+
+    Args:
+        hosts: The hosts that may return.
+        members: The current and former stations.
+        first_seen: By station id, the UTC microseconds of the oldest known version of its record.
+        leaving: The id of the station that is being removed.
+    """
+    records = list(members)
+    remaining = []
+    for record in records:
+        if record.state == ACTIVE and record.id != leaving:
+            # To a host, a station that has taken another's address and key is that station.
+            slot = min(r.slot for r in records if (r.hosts, r.key_for_hosts) == (record.hosts, record.key_for_hosts))
+            remaining.append((slot, min(first_seen[r.id] for r in records if r.slot >= slot)))
+    if not remaining:
+        return
+    slot, joined = sorted(remaining)[:KNOWN_STATIONS_MIN][-1]
+    yield from (host.name for host in hosts if host.slot < slot and host.at < joined)

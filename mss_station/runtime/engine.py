@@ -58,7 +58,7 @@ FLUSH_MAX: Final = 2 * SECOND
 
 
 @dataclass(slots=True)
-class Batch:
+class TickResult:
     """The outcome of one tick."""
 
     writes: list[StoreWrite]
@@ -122,7 +122,8 @@ class Engine:
         self._live = LiveStep(hosts, peers)
         self._turned_away = TurnedAwayHosts(hosts, committer, current.slot)
         self._move = Move(())
-        """The answer to hosts with a token while the store is closed, when the reloaded core knows no stations."""
+        """The MOVE frame for hosts with a resume token while the store is closed. It is saved at each reload, because
+        the new core has no list of stations until its first tick."""
         self._budget = ItemBudget()
         self._on_first_tick: list[Callback] = []
         self._before_timers: list[Callback] = []
@@ -133,14 +134,16 @@ class Engine:
         self._is_routine = True
         """Whether the open tick leaves out the participants and the timers so far."""
         self._opened_at = self._wall = 0
+        """The monotonic and the UTC time at which the tick began. The cores use these throughout the tick."""
         self._inputs = 0
+        """The number of frames in the open tick. At `INPUTS_MAX`, the tick closes."""
         self._acks = 0
         """The number of ACK frames among the inputs."""
         self._after_commit: list[Callable[[bool], None]] = []
         self._timer_at: int | None = 0
         """The next deadline of the core and the participants. Only a tick changes it."""
         self._participants_at: int | None = 0
-        """That of the participants alone. A routine tick does not change it."""
+        """The next deadline of the participants alone. A routine tick does not change it."""
         self._primed = False
         """Whether the current core has received the configuration."""
         self._reload_requested = False
@@ -172,18 +175,25 @@ class Engine:
         Raises:
             StoreWentBack, StationRetired, StoreUnusable, InvariantError: The station must stop.
         """
-        while (batch := self._next_batch()) is not None:
-            self._dispatcher.confirm(batch.effects)  # of messages that were durable before this tick
-            committed = self._commit(batch)  # messages become durable here
-            sent = committed and self._send(batch)
-            for callback in batch.callbacks:
+        while (tick := self._next_tick()) is not None:
+            # Only these confirmations leave before the commit, because two stations stored their messages in earlier
+            # ticks. The confirmation of a subscription is not among them. The commit gives the subscription its
+            # position, and a message that was published after an early confirmation could get an earlier one.
+            self._dispatcher.confirm(tick.effects)
+            # Everything else is sent after the commit. In the other order, a message could be lost:
+            # 1. The station confirms a host's message, and the host removes it from its outbox.
+            # 2. The commit fails, or the station is killed before it.
+            # 3. The core is rebuilt from a store without the message, and nobody sends it again.
+            committed = self._commit(tick)
+            sent = committed and self._send(tick)
+            for callback in tick.callbacks:
                 callback(committed)
             if not sent or self._reload_requested:
                 self._reload(rolled_back=not sent)
-            if batch.participants:
+            if tick.participants:
                 self._participants_at = earliest(*[each.next_deadline() for each in self._participants])
             self._schedule_timers()
-            self._live.tick_ended(self.clock.now(), has_committed=bool(batch.writes))
+            self._live.tick_ended(self.clock.now(), has_committed=bool(tick.writes))
             if self._stop_at is not None and self._primed and self.core.has_flushed:
                 self.loop.stop()
 
@@ -209,7 +219,7 @@ class Engine:
         """Whether a stop with `flush` has been requested."""
         return self._stop_requested
 
-    def _next_batch(self) -> Batch | None:
+    def _next_tick(self) -> TickResult | None:
         """Read input and close the tick. Return None once stopped. A tick that cannot read the backlog is discarded."""
         while True:
             try:
@@ -245,6 +255,8 @@ class Engine:
     def _begin(self, *, is_routine: bool) -> None:
         self._tick_open = True
         core = self._current.core
+        # Both clocks are read at one instant. If the process were paused between two readings, the core would see a
+        # step of the wall clock, and would restart the live service with a quiet period.
         now, wall = self.clock.both()
         self._opened_at, self._wall = now, wall
         core.begin(now, wall)
@@ -384,7 +396,7 @@ class Engine:
             stored = self._current.core.stored_bytes
             count = self.hosts.drain(HOST_CHUNK, now, feed)
             self._inputs += count
-            if self.hosts.is_dominated and self._current.core.stored_bytes == stored:
+            if self.hosts.has_few_senders and self._current.core.stored_bytes == stored:
                 return  # a flood that stores nothing gains nothing from a long tick, and delays other hosts by it
             full = self._inputs >= INPUTS_MAX or self.hosts.is_flooded
             if count < HOST_CHUNK or full or self.clock.now() >= now + HOST_READ_MAX:
@@ -408,6 +420,8 @@ class Engine:
     def feed_peer(self, slot: int, frame: PeerInput) -> None:
         """Route input from the linked peer `slot` to the core or a participant."""
         state = self.committer.state
+        # While the store is closed, no input may open a tick, not even a clock reading. That tick could never close,
+        # and the loop would spin at full CPU.
         if state == CLOSED or (state == RESERVE and isinstance(frame, DataBatch | MailBatch)):
             return  # unacknowledged, so the peer retransmits it
         if not self._tick_open:
@@ -436,14 +450,19 @@ class Engine:
                 participant.peer_linked(slot, self.peers.links.ahead(slot))
             # The peer has missed earlier CLAIMS frames, so act as if it had asked for a full one.
             self.core.receive_peer(slot, claims_request(self._current.slot))
-        if not self.is_linked and self._may_number(now):
+        if not self.is_linked and self._may_assign_numbers(now):
             self.is_linked = True
             self.open_tick()
             self.core.set_linked()
             self.loop.wake()  # services may hold requests that waited for this
 
-    def _may_number(self, now: int) -> bool:
+    def _may_assign_numbers(self, now: int) -> bool:
         """Return whether the rollback check is over. With failover on, it does not wait for peers that are stopped."""
+        # A station cannot tell from its own store that the store is an old copy. Without this wait:
+        # 1. The directory of s1 is copied. s1 then creates the entries up to number 3, and s2 stores them.
+        # 2. s1 is started from the copy, and gives a new message one of those numbers.
+        # 3. s2 already has an entry with that id, so the two stations disagree about what it contains.
+        # With the wait, s2's answer reports number 3, and s1 stops before it has assigned any.
         if self.peers.links.may_number(now):
             return True
         slots = [info.slot for info in self._registry.stations()]
@@ -468,7 +487,7 @@ class Engine:
 
     # ---- decide, commit, send ----
 
-    def _decide(self) -> Batch:
+    def _decide(self) -> TickResult:
         """Close the tick: run the timers, and collect the writes and effects of the core and the participants."""
         core = self._current.core
         now = self.clock.now()
@@ -494,38 +513,40 @@ class Engine:
         self._spacing.tick_closed(now, sends and min(sends, len(core.attached_channels)))
         self._tick_open, self._is_routine = False, True
         self._inputs = self._acks = 0
-        return Batch(writes, effects, self._pop_callbacks(), participants)
+        return TickResult(writes, effects, self._pop_callbacks(), participants)
 
     def _run_timers(self, core: StationCore) -> None:
         while self.peers.transferring:
             core.peer_transferring(self.peers.transferring.pop())
         for participant in self._participants:
             participant.before_timers()
+        # The configuration's changes reach the core in `after_timers`, between its timers and its flush. A change and
+        # its consequences, such as a revocation and the end of that host's custody, are thus one transaction.
         core.expire()
         for participant in self._participants:
             participant.after_timers(self.peers)
 
-    def _commit(self, batch: Batch) -> bool:
-        """Write the batch and its delivery log events in one transaction. Return False if that is rolled back."""
-        has_writes = bool(batch.writes)
-        log_writes = self._log.stage(batch.effects, has_writes, self._current.core.host_name)
-        committed = not has_writes or self.committer.commit([*batch.writes, *log_writes], self.clock.now())
+    def _commit(self, tick: TickResult) -> bool:
+        """Store the tick's writes and delivery log events in one transaction. Return False after a rollback."""
+        has_writes = bool(tick.writes)
+        log_writes = self._log.stage(tick.effects, has_writes, self._current.core.host_name)
+        committed = not has_writes or self.committer.commit([*tick.writes, *log_writes], self.clock.now())
         self._log.end_tick(committed, has_writes)
         if committed and has_writes:
             for callback in self._on_commit:
-                callback(batch.writes)
+                callback(tick.writes)
         return committed
 
-    def _send(self, batch: Batch) -> bool:
-        """Perform the effects of a durable batch. Return False if a payload could not be read back from the store."""
-        for participant in batch.participants:
+    def _send(self, tick: TickResult) -> bool:
+        """Perform the effects of a durable tick. Return False if a payload could not be read back from the store."""
+        for participant in tick.participants:
             participant.committed(self.peers)
         try:
-            self._dispatcher.perform(batch.effects, bool(batch.writes), self._opened_at, self._wall)
+            self._dispatcher.perform(tick.effects, bool(tick.writes), self._opened_at, self._wall)
         except StoreNotCommitted as error:  # hosts and peers ask again for the frames that were not sent
             self.committer.read_failed(error, self.clock.now())
             return False
-        self._budget.committed(batch.writes)
+        self._budget.committed(tick.writes)
         if self._dispatcher.rollback_reason is not None:
             raise StoreWentBack(self._dispatcher.rollback_reason)
         return True
@@ -574,6 +595,8 @@ class Engine:
 
     def _discard(self, *, rolled_back: bool) -> None:
         """Free the state that a reload replaces, so that its successor takes the same memory."""
+        # `Store.load` excludes all existing objects from garbage collection. A core that still existed then would never
+        # be freed, so each failed commit would leak one.
         self._current.reload(DurableState())
         if rolled_back:
             self.replicator.discard()
@@ -602,7 +625,9 @@ class Engine:
             self._turned_away.release()
 
     def _measure_disk(self) -> None:
-        """Take a due measurement, but only between ticks: the disk does not show the writes of an open one."""
+        """Measure the disk if that is due, but only between ticks."""
+        # In an open tick, the core already counts the new messages, but the disk does not hold them yet. A measurement
+        # would take them for stored, and would offer the space that they are about to fill once more.
         if self._is_measure_due and not self._tick_open and self.committer.state != CLOSED:
             self._is_measure_due = False
             self._disk.measure(self.core.stored_bytes, self.core.backlog_bytes)

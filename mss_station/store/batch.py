@@ -168,9 +168,9 @@ class Batch:
         self._values: dict[int, LastValue | None] = {}
         self._lists: dict[Callable[[sqlite3.Connection, Any], None], list[Any]] = {}
         """Writes that keep their relative order, by the function that executes them."""
-        gather = GATHER
+        add = ADD_WRITE
         for write in writes:
-            gather[type(write)](self, write)
+            add[type(write)](self, write)
 
     def execute(self, connection: sqlite3.Connection) -> None:
         """Execute the writes inside the caller's transaction.
@@ -192,6 +192,8 @@ class Batch:
         if self._items:
             self._write_items(connection)
         if self._trims:
+            # Trimming comes after the payloads are copied. One tick may archive an entry, spool its payload and trim
+            # the entry. With an earlier trim, the copy into `spool_item` could find no source.
             trim_queues(connection, self._trims)
         if self._forgotten:
             connection.executemany("DELETE FROM host WHERE number = ?", self._forgotten)
@@ -328,7 +330,10 @@ class Batch:
 
     def _put_backlog(self, write: PutBacklog) -> None:
         if write.entries:
-            before = write.entries[0].position - 1  # earlier trims run later, and must spare these entries
+            # All trims run after all insertions, so an earlier trim must be cut back to spare these entries. Take a
+            # tick that archives position 1, trims up to position 9, and then archives position 2. In that order,
+            # position 2 survives, but the unchanged trim would delete it.
+            before = write.entries[0].position - 1
             self._trims = {audience: min(upto, before) for audience, upto in self._trims.items()}
             self._archived += write.entries
 
@@ -415,7 +420,7 @@ class Batch:
 
 
 # A write that changes the table `host` or `host_state` also needs a case in `LoadedHosts.invalidate`.
-GATHER: Final[dict[type, Callable[[Batch, Any], None]]] = {
+ADD_WRITE: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutRow: Batch._put_row,
     PutBody: Batch._put_body,
     PlaceRow: Batch._place_row,

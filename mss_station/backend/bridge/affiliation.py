@@ -35,8 +35,8 @@ UNKNOWN_SESSION: Final = (
 _log = logging.getLogger("roamcast.bridge")
 
 
-class Affiliation:
-    """The checks of one bridge. They change nothing in the schema or at a station."""
+class GroupCheck:
+    """The check that the schema belongs to the credential's group. It changes nothing in the schema or at a station."""
 
     def __init__(self, options: Options) -> None:
         self._options = options

@@ -23,7 +23,8 @@ from roamcast.mss_station.backend.bridge.session import DatabaseSession, Session
 
 LIMITS: Final = AgentSettings()
 BATCH: Final = LIMITS.outbox_entries // 2
-"""The state remembers as many failures as the agent's outbox holds messages, so no pending row's is forgotten."""
+"""The most rows that are queued at once. The agent's state remembers as many failed messages as its outbox can hold, so
+it never forgets the failure of a pending row."""
 HEADER_BYTES_READ: Final = 64 << 10
 ROW_BYTES_MAX: Final = LIMITS.message_bytes_max + HEADER_BYTES_READ + 1_024
 RESTORED: Final = "the database was restored or another state had replaced this one, so this row may have been sent"
@@ -69,9 +70,9 @@ SELECT (SELECT count(*) FROM revised), count(*) = (SELECT count(*) FROM free) FR
 """
 ANY_NEW: Final = "SELECT 1 FROM roamcast.outbox WHERE state = 'new' ORDER BY id + 0 LIMIT 1"
 # schema_2.sql explains the origins. If a bridge has attached from this one before, the later copy descends from it.
-DOUBT: Final = """
+MARK_UNKNOWN: Final = """
 WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), fresh AS MATERIALIZED (
-    SELECT * FROM here WHERE %(spares_fresh)s AND NOT EXISTS (SELECT FROM here WHERE first_id IS NULL)
+    SELECT * FROM here WHERE %(keep_newer)s AND NOT EXISTS (SELECT FROM here WHERE first_id IS NULL)
 ), marked AS (
     UPDATE roamcast.outbox SET state = 'unknown', reason = %(reason)s, done_at = now()
     WHERE state = 'new' AND id + 0 <= %(last)s
@@ -79,8 +80,8 @@ WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), 
     RETURNING id)
 SELECT count(*) FROM marked
 """
-IS_ADOPTED: Final = "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin() AND first_id IS NULL"
-ADOPT_ORIGIN: Final = """
+IS_ORIGIN_RECORDED: Final = "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin() AND first_id IS NULL"
+RECORD_ORIGIN: Final = """
 WITH cleared AS (DELETE FROM roamcast.origins) INSERT INTO roamcast.origins VALUES (roamcast.origin())
 """
 
@@ -92,7 +93,7 @@ class Outbox:
 
     def __init__(self, session: DatabaseSession, agent: TransactionalAgent, outcomes: Counter[str]) -> None:
         self.taken_at = 0.0
-        """The last time at which there were rows to send."""
+        """The last time at which there were rows to send, in monotonic seconds."""
         self.taken = 0
         """The number of those rows."""
         self._session = session
@@ -101,28 +102,29 @@ class Outbox:
         self._pending: dict[int, Receipt] = {}
         """The receipts of the pending rows, by id."""
         self._revised: set[MessageKey] = set()
-        self._inherited = session.run("SELECT coalesce(max(id), 0) FROM roamcast.outbox")[0][0]
-        """The rows up to this id may come from a backup."""
-        agent.on_rollback(self.doubt_inherited)
+        self._last_id_at_start = session.run("SELECT coalesce(max(id), 0) FROM roamcast.outbox")[0][0]
+        """The highest id in the outbox when this session began. The rows up to it may come from a backup."""
+        agent.on_rollback(self.mark_restored_unknown)
 
-    def adopt_origin(self) -> None:
+    def record_origin(self) -> None:
         """Record that a station has accepted the state in this copy of the database."""
-        if not self._session.run(IS_ADOPTED):
-            self._session.run(ADOPT_ORIGIN)
+        if not self._session.run(IS_ORIGIN_RECORDED):
+            self._session.run(RECORD_ORIGIN)
 
     def poll(self) -> None:
         """Look for new rows."""
         if self._session.peek(ANY_NEW):
             self._session.may_have_rows = True
 
-    def doubt_inherited(self, spares_fresh: bool = True) -> None:
-        """Give up the unsent rows that were there when the session began: another copy may have sent them.
+    def mark_restored_unknown(self, keep_newer: bool = True) -> None:
+        """Mark the unsent rows from before this session as `unknown`, so that they are not sent.
 
-        `spares_fresh` excepts those that were written after the failover or restore.
+        The database has turned out to be an older copy, and a bridge on the newer one may have sent them already. With
+        `keep_newer`, the rows that were written after the failover or restore are still sent.
         """
         with suppress(SessionOver):  # the agent's next write fails too
-            values = {"reason": RESTORED, "last": self._inherited, "spares_fresh": spares_fresh}
-            [(count,)] = self._session.run(DOUBT, values)
+            values = {"reason": RESTORED, "last": self._last_id_at_start, "keep_newer": keep_newer}
+            [(count,)] = self._session.run(MARK_UNKNOWN, values)
             self._outcomes["unknown"] += count
             _log.warning("restored: %d rows are now unknown, because another copy may have sent them", count)
 
@@ -165,8 +167,8 @@ class Outbox:
             change |= {"state": receipt.state, "reason": storable(receipt.reason) or None}
         return change
 
-    def settle(self) -> None:
-        """Record the receipts that have arrived. `review` catches up on the rows that are locked."""
+    def record_receipts(self) -> None:
+        """Write the receipts that have arrived to their rows. A locked row is left for the next `review`."""
         done = {id: receipt for id, receipt in self._pending.items() if receipt.state != "pending"}
         if not done:
             return
@@ -186,11 +188,11 @@ class Outbox:
             self._session.run(RECORD, [json.dumps(others)])
 
     def review(self) -> None:
-        """Follow the pending rows of earlier sessions, and revise the stored rows that have failed since."""
+        """Find the receipts of pending rows that have none in this session, and correct `stored` rows that failed."""
         for id, text in self._session.run("SELECT id, left(key, 200) FROM roamcast.outbox WHERE state = 'pending'"):
             if id not in self._pending:
                 self._pending[id] = self._receipt_of(text)
-        self.settle()
+        self.record_receipts()
         failures = {receipt.key: receipt for receipt in self._late_failures() if receipt.key is not None}
         self._revised &= failures.keys()
         for key, receipt in failures.items():

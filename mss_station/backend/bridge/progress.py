@@ -52,8 +52,8 @@ class Progress:
     senders_over_share: int = 0
     are_holds_failing: bool = False
     subscriptions_missing: int = 0
-    turned_at: float = field(default_factory=time.monotonic)
-    """The last time at which the thread was not stuck."""
+    alive_at: float = field(default_factory=time.monotonic)
+    """The last time at which the bridge's main thread made progress, in monotonic seconds. `/healthz` reads it."""
     takeovers: int = 0
     yields: int = 0
     rollbacks: int = 0

@@ -8,7 +8,7 @@ from examples.support.commands import station_command
 from roamcast.mss_station.backend.bridge import send
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.bridge.conftest import Backend, texts
-from tests.integration.test_discards import SHORT_ABSENCE
+from tests.integration.lifetimes import SHORT_ABSENCE
 from tests.support.waiting import until
 
 GONE = "SELECT recipient FROM roamcast.outbox WHERE reason LIKE 'host % is not enrolled, has left or was revoked'"
@@ -24,7 +24,7 @@ def outcomes(backend, names, body="line"):
     return [backend.sql(query, id)[0] for id in ids]
 
 
-def test_hosts_that_are_gone_are_told_from_those_that_are_absent_or_full(database, tmp_path):
+def test_hosts_that_are_gone_are_distinguished_from_those_that_are_absent_or_full(database, tmp_path):
     with LocalGroup(proxies=False) as group:
         directory = group.station("s1").directory
         station_command("config", "apply", directory, "open-signup")

@@ -33,7 +33,7 @@ class NoAnswer(psycopg.OperationalError):
 
 
 class ReportingConnection(psycopg.Connection[tuple[Any, ...]]):
-    """A connection that tells its watchdog when it expects an answer, and raises the verdict as NoAnswer."""
+    """A connection that tells its watchdog when it expects an answer, and raises NoAnswer if the server hangs."""
 
     watchdog: Watchdog
 
@@ -55,10 +55,10 @@ class ReportingConnection(psycopg.Connection[tuple[Any, ...]]):
             with self.watchdog.phase(expects_answer=True):
                 yield
         except psycopg.OperationalError:
-            if self.watchdog.verdict is None:
+            if self.watchdog.hang_reason is None:
                 raise
             self.close()
-            raise NoAnswer(self.watchdog.verdict) from None
+            raise NoAnswer(self.watchdog.hang_reason) from None
 
     @contextmanager
     def transaction(self, *arguments: Any, **options: Any) -> Iterator[psycopg.Transaction]:
