@@ -1,4 +1,4 @@
-"""The sources of segments: a folder of logs on any file system, or segments in memory.
+"""The source of segments: a folder of logs on any file system.
 
 The driver only lists a folder. Tasks read the files: through the engine if it has the file system, else through fsspec.
 """
@@ -11,7 +11,6 @@ import re
 import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO, Protocol
@@ -20,7 +19,6 @@ import pyarrow as pa
 
 from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
 from roamcast.analytics.ingest.decoding import SCHEMA, Decoder, unreadable
-from roamcast.analytics.model.evidence import Segment, rows
 from roamcast.analytics.storage.locations import Location
 from roamcast.analytics.storage.remote import open_remote
 from roamcast.transport.segment.keys import KEYS_NAME
@@ -43,28 +41,6 @@ class SegmentSource(Protocol):
 
     def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
         """Store the rows of some segments as the relation `name`."""
-
-
-@dataclass(frozen=True)
-class Segments:
-    """A `SegmentSource` of segments that are already decoded."""
-
-    segments: Sequence[Segment]
-
-    def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
-        """See `SegmentSource`. These segments have no names."""
-        return range(len(self.segments))
-
-    def events_in(self, files: Sequence[int]) -> int:
-        """See `SegmentSource`."""
-        return sum(rows(columns) for file in files for columns in self.segments[file].events.values())
-
-    def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
-        """See `SegmentSource`."""
-        sizes = [self.events_in([file]) * EVENT_BYTES for file in files]
-        engine.generate(
-            name, len(files), lambda i: decoder.of_segment(files[i], self.segments[files[i]]), SCHEMA, sizes
-        )
 
 
 class LogFolder:

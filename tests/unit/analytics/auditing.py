@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.engines.interface import Engine
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.workspace import ref
-from roamcast.analytics.ingest.folders import LogFolder, Segments
-from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.ingest.decoding import SCHEMA, Decoder
+from roamcast.analytics.ingest.folders import EVENT_BYTES, LogFolder
+from roamcast.analytics.model.evidence import Segment, rows
 from roamcast.analytics.model.options import Options, Sizes
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
@@ -25,6 +28,28 @@ OPEN_MAX = 12
 """The number of recent reports whose tables can still be read."""
 
 _open: deque[Report] = deque()
+
+
+@dataclass(frozen=True)
+class Segments:
+    """A `SegmentSource` of segments that are already decoded."""
+
+    segments: Sequence[Segment]
+
+    def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
+        """See `SegmentSource`. These segments have no names."""
+        return range(len(self.segments))
+
+    def events_in(self, files: Sequence[int]) -> int:
+        """See `SegmentSource`."""
+        return sum(rows(columns) for file in files for columns in self.segments[file].events.values())
+
+    def decode(self, engine: Engine, name: str, files: Sequence[int], decoder: Decoder) -> None:
+        """See `SegmentSource`."""
+        sizes = [self.events_in([file]) * EVENT_BYTES for file in files]
+        engine.generate(
+            name, len(files), lambda i: decoder.of_segment(files[i], self.segments[files[i]]), SCHEMA, sizes
+        )
 
 
 def _remembered(night: Night) -> Night:
