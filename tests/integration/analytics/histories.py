@@ -5,11 +5,9 @@ from __future__ import annotations
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import A, B, C
+from tests.unit.analytics.audit_world import A, B, C, positions, resume
 from tests.unit.analytics.live_world import LiveWorld
-from tests.unit.analytics.test_failover import resume
-from tests.unit.analytics.test_topics import again, positions
-from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld
+from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld, again
 
 DAYS = ("2027-01-15", "2027-01-16")
 

@@ -7,8 +7,7 @@ import json
 import subprocess
 import sys
 import uuid
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -22,17 +21,17 @@ from fsspec.implementations.memory import MemoryFileSystem
 from roamcast.analytics import cli
 from roamcast.analytics.nightly import carried
 from roamcast.analytics.storage import object_store
-from roamcast.analytics.storage.interface import Output, PublishError
+from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.outputs import open_output
 from roamcast.mss_station.cli import main as station
 from tests.compat.releases import RECORDED_AT, V0_1
-from tests.unit.analytics.test_files import DAY
-from tests.unit.analytics.test_keys import folder, upload
+from tests.integration.analytics.buckets import FILES, audit, contents, s3, seen_by_readers, start_a_run, write_day
+from tests.unit.analytics.reports import DAY
+from tests.unit.analytics.signed_logs import folder, upload
 
 FIRST_DAY = RECORDED_AT.date()
 SECOND_DAY = date.fromordinal(FIRST_DAY.toordinal() + 1)
 BOTH_DAYS = f"{FIRST_DAY}..{SECOND_DAY}"
-FILES = ["state.json", "report.json"]
 
 
 @pytest.fixture(autouse=True)
@@ -41,21 +40,6 @@ def elsewhere_and_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setattr(cli, "today", lambda: date.max)
     monkeypatch.setattr("roamcast.analytics.report.page._day_in_plots", lambda summary: "")
     monkeypatch.setattr("roamcast.analytics.overview.page._charts", lambda days: "")
-
-
-def s3() -> Any:
-    return fsspec.filesystem("s3", use_listings_cache=False)
-
-
-def contents(url: str) -> dict[str, bytes]:
-    root = url.removeprefix("s3://") + "/"
-    return {path.removeprefix(root): s3().cat_file(path) for path in s3().find(url)}
-
-
-def audit(bucket: str, day: object, *options: str) -> int:
-    return cli.main(
-        ["--logs", f"{bucket}/logs", "--out", f"{bucket}/audit", "--engine=local", f"--date={day}", *options]
-    )
 
 
 def test_two_nights_continue_from_the_state_in_the_bucket(
@@ -169,15 +153,6 @@ def test_a_killed_run_leaves_the_last_report_and_state(
         assert contents(bucket) == {f"day/{name}": data for name, data in expected.items()}
 
 
-def seen_by_readers(url: str, names: Iterable[str]) -> dict[str, bytes]:
-    """Return the files of the folder `day` that exist for a reader, which does not prepare the output."""
-    found = {}
-    for name in names:
-        with suppress(FileNotFoundError), open_output(url).open(f"day/{name}") as file:
-            found[name] = file.read()
-    return found
-
-
 @pytest.fixture
 def memory() -> Iterator[str]:
     """The URL of a folder in fsspec's memory file system, which is much faster than the server."""
@@ -185,20 +160,6 @@ def memory() -> Iterator[str]:
     fsspec.filesystem("memory").makedirs(url)
     yield url
     fsspec.filesystem("memory").rm(url, recursive=True)
-
-
-def write_day(output: Output, content: bytes, meanwhile: Callable[[], object] = lambda: None) -> None:
-    with output.replacing("day", content.decode()) as create:
-        with create("state.json") as file:
-            file.write(content)
-        meanwhile()
-        with create("report.json") as file:
-            file.write(content)
-
-
-def start_a_run(url: str) -> None:
-    with open_output(url).locked():
-        pass
 
 
 def test_readers_see_the_committed_run_if_the_copy_stops(

@@ -18,7 +18,7 @@ from roamcast.analytics.report.summary import summary
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.unit.analytics.auditing import engine, run_night
 from tests.unit.analytics.reports import about
-from tests.unit.analytics.test_keys import upload
+from tests.unit.analytics.signed_logs import upload
 
 
 @pytest.fixture

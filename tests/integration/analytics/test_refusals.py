@@ -12,19 +12,11 @@ from roamcast.analytics import cli
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.outputs import open_output
+from tests.integration.analytics.buckets import FILES, audit, contents, s3, seen_by_readers, start_a_run, write_day
 from tests.integration.analytics.s3_server import S3Server
-from tests.integration.analytics.test_object_store import (
-    FILES,
-    audit,
-    contents,
-    s3,
-    seen_by_readers,
-    start_a_run,
-    write_day,
-)
 from tests.unit.analytics import uploads
-from tests.unit.analytics.test_files import DAY
-from tests.unit.analytics.test_keys import upload
+from tests.unit.analytics.reports import DAY
+from tests.unit.analytics.signed_logs import upload
 
 ERRORS = {403: "ExpiredToken", 500: "InternalError", 503: "SlowDown"}
 

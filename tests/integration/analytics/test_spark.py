@@ -43,9 +43,9 @@ from tests.integration.analytics.histories import DAYS, eventful
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_night
-from tests.unit.analytics.reports import about
-from tests.unit.analytics.test_files import DAY, write
-from tests.unit.analytics.test_keys import upload
+from tests.unit.analytics.reports import DAY, about
+from tests.unit.analytics.signed_logs import upload
+from tests.unit.analytics.stored import write
 from tests.unit.analytics.uploads import TOPICS
 
 NUMBERS = pa.schema([("number", pa.int64())])

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.verdict import CLEAN
 from roamcast.middleware.model.delivery_log import EVENTS
 from tests.unit.analytics import audit_events
 
@@ -164,6 +166,22 @@ class World:
                 segment.status = "unsigned"
         return [segment for line in made.values() for segment in line]
 
+    def days(self, count: int) -> list[Segment]:
+        """The logs, one closed segment for each station and UTC day."""
+        made: list[Segment] = []
+        first = min(row[0] for log in self.logs.values() for row in log) // DAY
+        for slot, log in self.logs.items():
+            prev = b""
+            for day in range(count):
+                begin = (first + day) * DAY
+                rows = [(w, event, tuple(values)) for w, event, values in log if begin <= w < begin + DAY]
+                header = {"slot": slot, "id": f"station{slot}", "seq": day + 1, "prev": prev, "opened": begin}
+                segment = audit_events.segment(rows, header)
+                segment.closed = begin + DAY
+                prev = segment.end
+                made.append(segment)
+        return made
+
 
 def story(left_out: dict[int, tuple[int, int]] | None = None) -> World:
     """Ann and cid at station 1, bob at 2. Messages 1:3 (ann), 2:2 (bob, after it), 1:4 (mail ann to bob), 1:5 (ann).
@@ -199,3 +217,39 @@ def story(left_out: dict[int, tuple[int, int]] | None = None) -> World:
 
 def of_severity(report: Report, *severities: str) -> list[dict[str, object]]:
     return [row for row in report.findings.to_pylist() if row["severity"] in severities]
+
+
+def positions(world: World, station: int, first: tuple[int, int], second: tuple[int, int]) -> None:
+    """A station orders two messages the other way round."""
+    rows = [world.find(station, "order", slot=slot, n=n) for slot, n in (first, second)]
+    rows[0][2][0], rows[1][2][0] = rows[1][2][0], rows[0][2][0]
+
+
+def not_clean(report: Report) -> set[str]:
+    return {row["host"] for row in report.hosts.to_pylist() if row["verdict"] != CLEAN}
+
+
+def resume(world: World, host: int, station: int, given: list[int], acked: list[int], alone: bool = False) -> None:
+    """Start a session from a resume token, as a station of version 0.2.0 logs it."""
+    last, cursor, who = world.e[host], world.acked[host], (host, INCARNATION[host])
+    world.e[host], world.at[host], world.acked[host], world.base[host] = last + 1, station, -1, list(given)
+    world.log(station, "resumed", *who, last + 1, alone, list(acked))
+    world.log(station, "session", *who, last + 1, -1, last, cursor, False, list(given), [])
+    world.log(station, "ack", *who, last + 1, -1)
+
+
+def resent_broadcast() -> tuple[World, tuple[int, int], tuple[int, int]]:
+    """Return a world in which cid has sent one broadcast through both stations, and the two entries."""
+    world = story()
+    first = world.send(C)
+    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    world.number[C] -= 1
+    second = world.send(C)
+    world.spread()
+    for station, entry in ((1, second), (2, first)):
+        world.log(station, "duplicate", len(world.order[station]), *entry)
+    world.send(C)
+    world.spread()
+    for host in (A, B, C):
+        world.ack(host)
+    return world, first, second

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from roamcast.analytics.model.days import DAY, span
@@ -10,6 +10,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from tests.unit.analytics import audit_events
+from tests.unit.analytics.audit_world import INCARNATION, NAMES, World, of_severity
 from tests.unit.analytics.auditing import run_night
 
 DAYS = ("2027-01-15", "2027-01-16")
@@ -48,3 +49,18 @@ def redated(rows: Iterable[Sequence[Any]], midnight: int, clock: Clock, lag: int
 def both_nights(segments: list[Segment], **options: Any) -> tuple[Night, Night]:
     first = run_night(segments, DAYS[0], Carried(), **options)
     return first, run_night(segments, DAYS[1], first.state, **options)
+
+
+def nights(world: World, midnight: int, clocks: Mapping[int, Clock]) -> tuple[Night, Night]:
+    """Audit both days. `clocks` has the wrong clocks by slot, and by host for the hosts that keep a journal."""
+    segments = []
+    for slot, rows in world.logs.items():
+        segments += redated(rows, midnight, clocks.get(slot, lambda _: 0), slot=slot, id=f"station{slot}")
+    for host in NAMES.keys() & clocks.keys():
+        header = {"writer": "journal", "id": NAMES[host], "incarnation": INCARNATION[host]}
+        segments += redated(world.journal[host], midnight, clocks[host], **header)
+    return both_nights(segments)
+
+
+def doubts(both: tuple[Night, Night]) -> list[list[object]]:
+    return [[row["kind"] for row in of_severity(night.report, "violation", "undecided")] for night in both]

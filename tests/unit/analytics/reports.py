@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from prometheus_client.parser import text_string_to_metric_families
+
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import About, summary
@@ -36,3 +38,12 @@ def skipped(world: World) -> World:
 
 def told(world: World | None = None, **more: Any) -> dict[str, Any]:
     return summary(night(world or story(), **more), about())
+
+
+def samples(text: str) -> dict[tuple[str, ...], float]:
+    """Return the values by the end of their name and their labels other than the group."""
+    return {
+        (each.name.removeprefix("roamcast_audit_"), *(v for k, v in each.labels.items() if k != "group")): each.value
+        for family in text_string_to_metric_families(text)
+        for each in family.samples
+    }

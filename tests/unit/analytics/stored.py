@@ -12,6 +12,8 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.writer import SegmentEncoder
+from tests.unit.analytics.audit_world import World
+from tests.unit.analytics.midnight import MIDNIGHT
 
 
 def store(segments: list[Segment], directory: Path) -> list[Path]:
@@ -65,3 +67,44 @@ def _rows(event: str, columns: dict[str, Any]) -> list[tuple[Any, ...]]:
             values = [values[a : a + n] for a, n in zip(begin, length, strict=True)]
         made.append(values)
     return list(zip(*made, strict=True))
+
+
+def encode(log: list[list[Any]], header: SegmentHeader, closed: int | None, sign: Any = None) -> bytes:
+    """A file of these events, in blocks of four; closed None: without a trailer."""
+    encoder = SegmentEncoder(header)
+    made = encoder.head()
+    encoder.accept(made)
+    data = made
+    for at in range(0, len(log), 4):
+        rows: dict[str, list[tuple[Any, ...]]] = defaultdict(list)
+        for seq, (wall, event, values) in enumerate(log[at : at + 4], at):
+            rows[event].append((seq, wall, *values))
+        made = encoder.data(rows)
+        encoder.accept(made)
+        data += made
+    return data + (encoder.trailer(closed, sign) if closed is not None else b"")
+
+
+def write(world: World, directory: Path, group: str = "g") -> list[Path]:
+    """Two segments per station."""
+    paths = []
+    for slot, log in world.logs.items():
+        prev = b""
+        for seq, part in enumerate((log[: len(log) // 2], log[len(log) // 2 :]), 1):
+            header = SegmentHeader(
+                writer="station",
+                group=group,
+                id=f"s{slot}",
+                seq=seq,
+                prev=prev,
+                opened=part[0][0],
+                slot=slot,
+                generation=1,
+            )
+            closed = MIDNIGHT if seq == 2 else part[-1][0]
+            data = encode(part, header, closed)
+            prev = decode(data, "").end
+            path = directory / f"s{slot}-{seq}.rclog"
+            path.write_bytes(data)
+            paths.append(path)
+    return paths

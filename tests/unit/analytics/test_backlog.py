@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import date, timedelta
 from pathlib import Path
 
 import pyarrow as pa
@@ -17,53 +16,19 @@ from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, positions, resume
 from tests.unit.analytics.auditing import run_night, run_whole
+from tests.unit.analytics.backlog_world import AWAY, CAUSE, EFFECT, MAIL, ON_TOPIC, SUB, bob_sleeps, replay
+from tests.unit.analytics.night_series import day, delivered, found
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.states import as_of_0_3, load_before, save
 from tests.unit.analytics.stored import store
-from tests.unit.analytics.test_failover import resume
-from tests.unit.analytics.test_topics import positions
 from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
-
-AWAY = 20
-"""The day on which bob returns, counted from 0."""
-
-SUB, MAIL, CAUSE, EFFECT, ON_TOPIC = (2, 2), (1, 3), (1, 4), (2, 3), (1, 5)
-
-
-def day(number: int) -> str:
-    return str(date(2027, 1, 15) + timedelta(number))
-
-
-def bob_sleeps() -> TopicWorld:
-    """Bob subscribes and falls asleep. Cid writes to him and broadcasts, ann replies, and cid speaks on the topic."""
-    world = begun()
-    world.attach(A, 2)
-    assert world.say(B, Kind.SUB) == SUB
-    world.everybody()
-    assert (world.send(C, to=B), world.send(C)) == (MAIL, CAUSE)
-    world.spread()
-    world.ack(A)
-    assert (world.send(A), world.say(C, Kind.TOPIC)) == (EFFECT, ON_TOPIC)
-    world.spread()
-    for host in (A, C):
-        world.ack(host)
-    world.now += AWAY * DAY
-    return world
 
 
 def second_night(world: TopicWorld, first: Night, journals: tuple[int, ...] = ()) -> Night:
     journal = [segment for segment in world.segments(1000, journals) if not segment.is_station]
     return run_night(world.days(AWAY + 1) + journal, day(AWAY), first.state)
-
-
-def found(night: Night) -> list[tuple[str, str, tuple[int, int]]]:
-    return [(row["kind"], row["host"], (row["slot"], row["n"])) for row in night.report.findings.to_pylist()]
-
-
-def delivered(night: Night) -> int:
-    return sum(row["count"] for row in night.report.latencies.to_pylist() if row["of"] == "client")
 
 
 @pytest.fixture(scope="module")
@@ -108,14 +73,6 @@ def test_a_token_may_report_the_backlog_as_received(first: Night) -> None:
     resume(world, B, 1, world.vector[2], world.vector[2])
     night = second_night(world, run_night(segments, day(1), first.state))
     assert (found(night), delivered(night), night.state.backlog) == ([], 4, None)
-
-
-def replay(world: TopicWorld, *messages: tuple[int, int]) -> None:
-    """Bob attaches, and his session replays a spool."""
-    world.attach(B, 1)
-    world.base[B] = list(world.vector[1])
-    spool = [number for message in messages for number in message]
-    world.change(1, "session", {"host": B}, base=world.base[B], spool=spool, at=-1 - len(messages))
 
 
 def test_a_spool_that_waits_overnight_stays_in_the_backlog(first: Night) -> None:

@@ -15,7 +15,8 @@ import pytest
 
 from roamcast.analytics import cli, command
 from tests.unit.analytics.audit_world import A, story
-from tests.unit.analytics.test_files import DAY, write
+from tests.unit.analytics.reports import DAY
+from tests.unit.analytics.stored import write
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 

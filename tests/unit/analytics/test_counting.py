@@ -12,10 +12,8 @@ from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import NAMES, STEP, A, B, C, World, story
-from tests.unit.analytics.midnight import Clock, both_nights, redated
-from tests.unit.analytics.test_failover import resume
-from tests.unit.analytics.test_midnight import doubts, nights
+from tests.unit.analytics.audit_world import NAMES, STEP, A, B, C, World, resume, story
+from tests.unit.analytics.midnight import Clock, both_nights, doubts, nights, redated
 
 
 def busy() -> tuple[World, int]:

@@ -16,11 +16,9 @@ from roamcast.middleware.model.delivery_log import EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C
 from tests.unit.analytics.auditing import run_night, run_whole
-from tests.unit.analytics.test_backlog import day
-from tests.unit.analytics.test_doubts import nights, without
-from tests.unit.analytics.test_incarnations import reinstall, replace_device
-from tests.unit.analytics.test_unattended import samples
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
+from tests.unit.analytics.night_series import day, nights, without
+from tests.unit.analytics.reports import samples
+from tests.unit.analytics.topic_world import DAY, TopicWorld, begun, reinstall, replace_device
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, upload
 
 Told = list[tuple[str, str, int]]

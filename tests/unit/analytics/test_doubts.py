@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Any
 
 import pytest
@@ -14,28 +13,14 @@ from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C
-from tests.unit.analytics.auditing import run_night
+from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, resume
+from tests.unit.analytics.night_series import day, delivered, found, nights, violations, without
 from tests.unit.analytics.reports import about
+from tests.unit.analytics.restating_world import Days
 from tests.unit.analytics.states import as_of_0_3
-from tests.unit.analytics.test_backlog import day, delivered, found
-from tests.unit.analytics.test_failover import resume
-from tests.unit.analytics.test_restatements import Days
-from tests.unit.analytics.topic_world import DAY, FAMILY, TOPIC, TopicWorld, begun
+from tests.unit.analytics.topic_world import DAY, FAMILY, TOPIC, TopicWorld, begun, skip_ahead, talk
 
 pytestmark = pytest.mark.usefixtures("without_charts")
-
-
-def nights(segments: list[Segment], numbers: Iterable[int], state: Carried | None = None) -> list[Night]:
-    made = []
-    for number in numbers:
-        made.append(run_night(segments, day(number), state or Carried()))
-        state = Carried.parsed(made[-1].state.files().__getitem__)
-    return made
-
-
-def without(segments: list[Segment], *gone: tuple[int, int]) -> list[Segment]:
-    return [segment for segment in segments if (segment.station, segment.header["seq"]) not in gone]
 
 
 def told(night: Night) -> dict[str, Any]:
@@ -44,27 +29,6 @@ def told(night: Night) -> dict[str, Any]:
 
 def listed(report: dict[str, Any]) -> list[tuple[str, str, str, int]]:
     return [(row["host"], row["cause"], row["since"], row["deliveries"]) for row in report["coverage"]["doubts"]]
-
-
-def violations(night: Night) -> set[tuple[str, str, tuple[int, int]]]:
-    rows = night.report.findings.to_pylist()
-    return {each for each, row in zip(found(night), rows, strict=True) if row["severity"] == "violation"}
-
-
-def talk(world: TopicWorld, number: int, *hosts: int) -> tuple[int, int]:
-    """At noon of a day, cid broadcasts and the hosts acknowledge."""
-    world.now = max(world.now, NOON + number * DAY)
-    message = world.send(C)
-    world.spread()
-    for host in hosts:
-        world.ack(host)
-    return message
-
-
-def skip_ahead(world: TopicWorld, host: int, station: int) -> None:
-    """Begin a session that skips everything that the host awaits."""
-    world.base[host] = list(world.vector[station])
-    world.attach(host, station)
 
 
 # ---- a lost station ----

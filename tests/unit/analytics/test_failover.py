@@ -20,10 +20,11 @@ from roamcast.transport.wire.host_fast import encode_item
 from roamcast.transport.wire.properties import encode_properties
 from tests.tiers import sample_size
 from tests.unit.analytics import simulated
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, story
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, resent_broadcast, resume, story
 from tests.unit.analytics.auditing import audit, deliveries
 from tests.unit.analytics.live_world import lively
-from tests.unit.analytics.test_nights import DAYS, nights, nights_of_world
+from tests.unit.analytics.night_series import nights_of_world
+from tests.unit.analytics.simulated_nights import DAYS, nights
 
 NO_STATION_FAULTS: dict[str, Any] = {
     "outage": "",
@@ -45,15 +46,6 @@ NO_STATION_FAULTS: dict[str, Any] = {
 
 def kinds(report: Report, severity: str) -> set[object]:
     return {row["kind"] for row in of_severity(report, severity)}
-
-
-def resume(world: World, host: int, station: int, given: list[int], acked: list[int], alone: bool = False) -> None:
-    """Start a session from a resume token, as a station of version 0.2.0 logs it."""
-    last, cursor, who = world.e[host], world.acked[host], (host, INCARNATION[host])
-    world.e[host], world.at[host], world.acked[host], world.base[host] = last + 1, station, -1, list(given)
-    world.log(station, "resumed", *who, last + 1, alone, list(acked))
-    world.log(station, "session", *who, last + 1, -1, last, cursor, False, list(given), [])
-    world.log(station, "ack", *who, last + 1, -1)
 
 
 def moved_with_an_unacknowledged_message() -> tuple[World, list[int]]:
@@ -143,23 +135,6 @@ def test_latency_starts_before_the_origin_orders_a_message() -> None:
     world.ack(B)
     world.find(slot, "order", slot=slot, n=n)[0] = world.now = world.now + 1  # it has waited for the second copy
     assert NEGATIVE not in audit(world.segments()).latencies.column("bucket").to_pylist()
-
-
-def resent_broadcast() -> tuple[World, tuple[int, int], tuple[int, int]]:
-    """Return a world in which cid has sent one broadcast through both stations, and the two entries."""
-    world = story()
-    first = world.send(C)
-    resume(world, C, 2, world.had(C), world.had(C), alone=True)
-    world.number[C] -= 1
-    second = world.send(C)
-    world.spread()
-    for station, entry in ((1, second), (2, first)):
-        world.log(station, "duplicate", len(world.order[station]), *entry)
-    world.send(C)
-    world.spread()
-    for host in (A, B, C):
-        world.ack(host)
-    return world, first, second
 
 
 def test_a_resent_message_is_delivered_once() -> None:

@@ -15,9 +15,8 @@ from roamcast.middleware.model.delivery_log import EXPIRED, ORDER
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events, simulated
-from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, story
+from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, resume, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.test_failover import resume
 from tests.unit.analytics.topic_world import OTHER, TOPIC, begun
 
 

@@ -15,7 +15,7 @@ from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.test_restatements import Days, received, violations
+from tests.unit.analytics.restating_world import Days, received, violations
 from tests.unit.analytics.topic_world import OTHER
 
 

@@ -4,65 +4,21 @@ from __future__ import annotations
 
 import random
 import sys
-from collections import defaultdict
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from roamcast.analytics.engines.interface import EngineError
-from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.transport.segment.format import SegmentHeader
-from roamcast.transport.segment.writer import SegmentEncoder
 from tests.tiers import sample_size
-from tests.unit.analytics.audit_world import NAMES, A, World, story
+from tests.unit.analytics.audit_world import NAMES, A, story
 from tests.unit.analytics.auditing import audit, deliveries, run_night
+from tests.unit.analytics.reports import DAY
 from tests.unit.analytics.states import load_before, path_of, provisional_days, save
-
-DAY = "2027-01-15"
-MIDNIGHT = 1_800_057_600_000_000
-
-
-def encode(log: list[list[Any]], header: SegmentHeader, closed: int | None, sign: Any = None) -> bytes:
-    """A file of these events, in blocks of four; closed None: without a trailer."""
-    encoder = SegmentEncoder(header)
-    made = encoder.head()
-    encoder.accept(made)
-    data = made
-    for at in range(0, len(log), 4):
-        rows: dict[str, list[tuple[Any, ...]]] = defaultdict(list)
-        for seq, (wall, event, values) in enumerate(log[at : at + 4], at):
-            rows[event].append((seq, wall, *values))
-        made = encoder.data(rows)
-        encoder.accept(made)
-        data += made
-    return data + (encoder.trailer(closed, sign) if closed is not None else b"")
-
-
-def write(world: World, directory: Path, group: str = "g") -> list[Path]:
-    """Two segments per station."""
-    paths = []
-    for slot, log in world.logs.items():
-        prev = b""
-        for seq, part in enumerate((log[: len(log) // 2], log[len(log) // 2 :]), 1):
-            header = SegmentHeader(
-                writer="station",
-                group=group,
-                id=f"s{slot}",
-                seq=seq,
-                prev=prev,
-                opened=part[0][0],
-                slot=slot,
-                generation=1,
-            )
-            closed = MIDNIGHT if seq == 2 else part[-1][0]
-            data = encode(part, header, closed)
-            prev = decode(data, "").end
-            path = directory / f"s{slot}-{seq}.rclog"
-            path.write_bytes(data)
-            paths.append(path)
-    return paths
+from tests.unit.analytics.stored import (
+    encode,  # noqa: F401
+    write,
+)
 
 
 def test_files_say_what_rows_said(tmp_path: Path) -> None:

@@ -5,24 +5,11 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import run_night
-from tests.unit.analytics.test_backlog import day, delivered, found
-from tests.unit.analytics.test_doubts import nights, skip_ahead, talk, violations
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
-
-
-def replace_device(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, rank: int) -> None:
-    """Bob joins with a new incarnation. With `rank` 0 he never gets the WELCOME, so there is no JOIN entry."""
-    monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
-    world.e[B], world.acked[B], world.base[B] = 1, JOINED_AT, list(world.vector[2])
-    world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, True, list(world.base[B]), [])
-    if rank:
-        world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
-        world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
-        world.everybody()
+from tests.unit.analytics.night_series import day, delivered, found, nights, violations
+from tests.unit.analytics.topic_world import DAY, TopicWorld, begun, reinstall, replace_device, skip_ahead, talk
 
 
 @pytest.mark.parametrize("second_rank", [1, 0], ids=["settled join", "abandoned join"])
@@ -44,16 +31,6 @@ def test_the_third_incarnation_gets_the_backlog(second_rank: int, monkeypatch: p
         assert {kind for kind, _, _ in found(night)} <= {"discontinuity"}
         pending.append(night.report.table("pending").num_rows)
     assert (pending, delivered(night)) == ([0, 1, 0], 1)
-
-
-def reinstall(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, floor: list[int], rank: int = 1) -> None:
-    """Bob joins at station 2 with a new incarnation, which inherits `floor`."""
-    monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
-    world.at[B], world.e[B], world.acked[B], world.base[B] = 2, 1, JOINED_AT, list(floor)
-    world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, False, list(floor), [])
-    world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
-    world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
-    world.spread()
 
 
 def findings_by_night(world: TopicWorld, *numbers: int) -> list[list[tuple[str, str, tuple[int, int]]]]:

@@ -10,7 +10,8 @@ from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.carried import Carried
 from tests.unit.analytics.audit_world import A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.test_files import DAY, MIDNIGHT
+from tests.unit.analytics.midnight import MIDNIGHT
+from tests.unit.analytics.reports import DAY
 
 
 def test_what_a_journal_has_and_no_station_claims_is_told() -> None:

@@ -12,10 +12,9 @@ from roamcast.analytics.model.options import MARGIN
 from roamcast.analytics.report.figures import Figures
 from roamcast.middleware.model.delivery_log import EXPIRY, SKIPPED
 from tests.unit.analytics import simulated, uploads
-from tests.unit.analytics.audit_world import NOON, STEP, B, C, World, of_severity, story
+from tests.unit.analytics.audit_world import NOON, STEP, B, C, World, of_severity, resume, story
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.simulated_journals import journaled, names
-from tests.unit.analytics.test_failover import resume
 
 IN_STORY = 16
 """The deliveries of `story`."""

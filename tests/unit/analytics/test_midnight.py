@@ -2,34 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 import pytest
 
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.basis import basis
 from roamcast.analytics.report.figures import Figures
-from tests.unit.analytics.audit_world import INCARNATION, NAMES, STEP, A, B, C, World, of_severity, story
+from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, resume, story
 from tests.unit.analytics.auditing import run_night
-from tests.unit.analytics.midnight import DAYS, MIDNIGHT, Clock, both_nights, redated
-from tests.unit.analytics.test_failover import resume
-
-
-def nights(world: World, midnight: int, clocks: Mapping[int, Clock]) -> tuple[Night, Night]:
-    """Audit both days. `clocks` has the wrong clocks by slot, and by host for the hosts that keep a journal."""
-    segments = []
-    for slot, rows in world.logs.items():
-        segments += redated(rows, midnight, clocks.get(slot, lambda _: 0), slot=slot, id=f"station{slot}")
-    for host in NAMES.keys() & clocks.keys():
-        header = {"writer": "journal", "id": NAMES[host], "incarnation": INCARNATION[host]}
-        segments += redated(world.journal[host], midnight, clocks[host], **header)
-    return both_nights(segments)
-
-
-def doubts(both: tuple[Night, Night]) -> list[list[object]]:
-    return [[row["kind"] for row in of_severity(night.report, "violation", "undecided")] for night in both]
+from tests.unit.analytics.midnight import DAYS, MIDNIGHT, both_nights, doubts, nights, redated
 
 
 def failed_over(*, skips: bool) -> tuple[World, int]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
@@ -19,26 +18,9 @@ from tests.tiers import sample_size
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, A, B, C, story
 from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.night_series import nights_of_world
+from tests.unit.analytics.simulated_nights import DAYS, GRACE, MARGIN, days, nights
 from tests.unit.analytics.states import load_before, path_of, provisional_days, save
-
-FIRST = date(2027, 1, 16)
-DAYS = 4
-MARGIN = 4 * 3_600_000_000
-"""us; what takes milliseconds in the simulator takes an hour here."""
-GRACE = 100 * simulated.DAY
-
-
-def days(count: int) -> list[str]:
-    return [(FIRST + timedelta(days=i)).isoformat() for i in range(count)]
-
-
-def nights(segments: list[Segment], directory: Path, count: int) -> list[Night]:
-    made = []
-    for day in days(count):
-        night = run_night(segments, day, load_before(directory, day), margin=MARGIN, grace=GRACE)
-        save(directory, night.state)
-        made.append(night)
-    return made
 
 
 def findings(night: Night) -> set[str]:
@@ -108,23 +90,6 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         found += bool(whole)
     print(f"the cut moved in {moved} of {runs} runs; {found} had findings")
     assert moved > runs / 3 and found > runs / 10
-
-
-def nights_of_world(world, count, **more):
-    """Audit `count` days from 2027-01-15 on, with one segment per station and day."""
-    segments, made, ends = [], [], {}
-    for number in range(count):
-        day = (date(2027, 1, 15) + timedelta(days=number)).isoformat()
-        begin, end = span(day)
-        for slot, log in world.logs.items():
-            rows = [(wall, event, tuple(values)) for wall, event, values in log if begin <= wall < end]
-            header = {"slot": slot, "id": f"station{slot}", "seq": number + 1, "opened": begin}
-            segment = audit_events.segment(rows, header | {"prev": ends.get(slot, b"")})
-            segment.closed = end
-            ends[slot] = segment.end
-            segments.append(segment)
-        made.append(run_night(segments, day, made[-1].state if made else Carried(), **more))
-    return made
 
 
 def story_with_a_base_too_high():

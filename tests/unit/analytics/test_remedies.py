@@ -16,7 +16,7 @@ from roamcast.analytics.report.summary import summary
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.reports import DAY, about
-from tests.unit.analytics.test_keys import audited, folder, load, upload
+from tests.unit.analytics.signed_logs import audited, folder, load, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 

@@ -17,9 +17,10 @@ from roamcast.analytics import cli, command
 from roamcast.analytics.model.days import span
 from roamcast.transport.segment.format import SegmentHeader
 from tests.compat.releases import RECORDED_AT, V0_3
-from tests.unit.analytics import test_backlog as backlog
+from tests.unit.analytics import backlog_world as backlog
+from tests.unit.analytics import night_series
 from tests.unit.analytics.audit_world import INCARNATION, NOON, STEP, B
-from tests.unit.analytics.test_files import encode
+from tests.unit.analytics.stored import encode
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts", "days_are_over")
@@ -174,7 +175,7 @@ def test_a_violation_does_not_vanish_with_the_settled_logs_that_proved_it(
     tmp_path: Path, refused: Callable[..., str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cli, "today", lambda: date.max)
-    world, day = backlog.bob_sleeps(), backlog.day(backlog.AWAY)
+    world, day = backlog.bob_sleeps(), night_series.day(backlog.AWAY)
     backlog.replay(world, backlog.MAIL, backlog.EFFECT, backlog.CAUSE, backlog.ON_TOPIC)
     upload(world, tmp_path / "logs", backlog.AWAY + 1)
     assert [audit(tmp_path, each, "--tables=minimal") for each in (DAYS[1], day)] == [0, 1]

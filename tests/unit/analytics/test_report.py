@@ -22,11 +22,11 @@ from roamcast.analytics.report.plain import missing, text
 from roamcast.analytics.report.summary import EXAMPLES, summary
 from roamcast.analytics.report.words import duration, shown
 from tests.unit.analytics import simulated
+from tests.unit.analytics.anomalies import CASES, EVIDENCE
 from tests.unit.analytics.audit_world import A, B, C, story
 from tests.unit.analytics.auditing import audit, run_night, run_whole
 from tests.unit.analytics.reports import DAY, about, night, skipped, told
 from tests.unit.analytics.states import load_before, save
-from tests.unit.analytics.test_anomalies import CASES, EVIDENCE
 
 KEYS = {
     "schema", "day", "verdict", "sentence", "provisional", "published", "counts", "missing", "findings", "stations",

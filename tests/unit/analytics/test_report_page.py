@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from html.parser import HTMLParser
 from typing import Any
-from xml.etree import ElementTree
 
 import pytest
 
@@ -14,65 +11,15 @@ from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.leads import LEADS
-from roamcast.analytics.report.page import BYTES_MAX, page
+from roamcast.analytics.report.page import page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
 from tests.support.synthetic_logs import Group, Shape
 from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.html_pages import SVG, checked
 from tests.unit.analytics.reports import DAY, about, night, skipped, told
-
-VOID = {"meta", "br", "link", "img"}
-SVG = re.compile(r"<svg.*?</svg>", re.DOTALL)
-
-
-class Whole(HTMLParser):
-    """Fails if elements do not nest."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.open: list[str] = []
-        self.seen: set[str] = set()
-        self.attributes: set[str] = set()
-        self.words: list[str] = []
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.add(tag)
-        self.attributes |= {name for name, _ in attrs}
-        if tag not in VOID:
-            self.open.append(tag)
-
-    def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.add(tag)
-        self.attributes |= {name for name, _ in attrs}
-
-    def handle_endtag(self, tag: str) -> None:
-        assert self.open and self.open.pop() == tag, (tag, self.getpos())
-
-    def handle_data(self, data: str) -> None:
-        if not self.open or self.open[-1] != "style":
-            self.words.append(data)
-
-
-def checked(made: str) -> Whole:
-    """The page, if it is sound."""
-    assert len(made.encode()) < BYTES_MAX
-    parser = Whole()
-    parser.feed(made)
-    parser.close()
-    assert not parser.open
-    assert not parser.seen & {"script", "link", "img", "iframe", "object", "base", "form"}
-    assert not {name for name in parser.attributes if name.startswith("on")} | (parser.attributes & {"src", "href"})
-    assert "url(" not in made and "@import" not in made
-    for svg in SVG.findall(made):
-        tree = ElementTree.fromstring(svg)
-        for each in tree.iter():
-            numbers = [each.get(name) for name in ("x", "y", "width", "height", "x1", "cx", "cy")]
-            assert all(float(number) >= 0 for number in numbers if number is not None)
-    shown = "".join(parser.words)
-    assert "nan" not in made.lower().replace("tenance", "") and "None" not in re.sub(r"None of this", "", shown)
-    return parser
 
 
 def test_each_verdict_has_its_word_and_its_shape() -> None:

@@ -12,11 +12,11 @@ from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.report.summary import summary
 from roamcast.transport.segment.format import SegmentHeader
+from tests.unit.analytics.anomalies import CASES
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, C, story
 from tests.unit.analytics.auditing import run_whole
 from tests.unit.analytics.reports import about
-from tests.unit.analytics.test_anomalies import CASES
-from tests.unit.analytics.test_files import encode, write
+from tests.unit.analytics.stored import encode, write
 
 
 def event_at(file: str, row: int) -> tuple[str, dict[str, Any]]:

@@ -13,7 +13,7 @@ from roamcast.analytics.nightly import settling
 from roamcast.analytics.nightly.carried import Carried
 from tests.unit.analytics import simulated
 from tests.unit.analytics.auditing import run_night
-from tests.unit.analytics.test_backlog import day
+from tests.unit.analytics.night_series import day
 
 DAYS = 6
 GAPS = {

@@ -13,7 +13,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, wildcard_of
 from tests.unit.analytics import simulated, simulated_journals
 from tests.unit.analytics.auditing import audit
-from tests.unit.analytics.test_nights import DAYS, nights
+from tests.unit.analytics.simulated_nights import DAYS, nights
 
 MET = (
     162,  # the right went in a session that the host never saw

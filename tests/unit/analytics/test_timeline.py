@@ -15,10 +15,9 @@ from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish
 from roamcast.analytics.report.timeline import Timelines
 from roamcast.analytics.storage.directory import DirectoryOutput
-from tests.unit.analytics.audit_world import A, B, C, World, story
+from tests.unit.analytics.audit_world import A, B, C, World, resent_broadcast, story
 from tests.unit.analytics.auditing import engine, run_whole
 from tests.unit.analytics.reports import about, skipped
-from tests.unit.analytics.test_failover import resent_broadcast
 from tests.unit.analytics.topic_world import TOPIC, families, topics
 
 pytestmark = pytest.mark.usefixtures("without_charts")

@@ -18,10 +18,10 @@ from roamcast.middleware.model.rows import (
     PRESENCE,
     Kind,
 )
-from tests.unit.analytics.audit_world import A, B, C, of_severity
+from tests.unit.analytics.audit_world import A, B, C, not_clean, of_severity, positions
 from tests.unit.analytics.auditing import audit, deliveries, run_night
 from tests.unit.analytics.states import load_before, save
-from tests.unit.analytics.topic_world import DAY, OTHER, TOPIC, TopicWorld, begun, families, topics
+from tests.unit.analytics.topic_world import DAY, OTHER, TOPIC, TopicWorld, again, begun, families, topics
 
 UNDECIDED = "undecided"
 
@@ -45,21 +45,9 @@ def told(report: Report) -> list[dict[str, object]]:
     return found
 
 
-def not_clean(report: Report) -> set[str]:
-    return {row["host"] for row in report.hosts.to_pylist() if row["verdict"] != CLEAN}
-
-
 def base(world: TopicWorld, vector: list[int]) -> None:
     """What ann's second session counts as had."""
     world.change(2, "session", {"host": A, "e": 2}, base=vector)
-
-
-def again(world: TopicWorld, host: int, *pairs: int) -> None:
-    """The host attaches once more, and is given a spool."""
-    world.attach(host, world.at[host])
-    world.change(
-        world.at[host], "session", {"host": host, "e": world.e[host]}, spool=list(pairs), at=-len(pairs) // 2 - 1
-    )
 
 
 def lacks(world: TopicWorld, slot: int, n: int) -> None:
@@ -74,12 +62,6 @@ def gives(world: TopicWorld, host: int, message: tuple[int, int], e: int) -> Non
     row = [world.now, "given", [e, position, *message, facts[4] & 0xFFFFFFFF, facts[5]]]
     line = [i for i, old in enumerate(world.journal[host]) if old[1] == "given" and old[2][:2] < [e, position]]
     world.journal[host].insert(line[-1] + 1 if line else 0, row)
-
-
-def positions(world: TopicWorld, station: int, first: tuple[int, int], second: tuple[int, int]) -> None:
-    """A station orders two messages the other way round."""
-    rows = [world.find(station, "order", slot=slot, n=n) for slot, n in (first, second)]
-    rows[0][2][0], rows[1][2][0] = rows[1][2][0], rows[0][2][0]
 
 
 def ended_and_given(world: TopicWorld) -> None:

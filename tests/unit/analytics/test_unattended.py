@@ -10,7 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from roamcast.analytics import cli
 from roamcast.analytics.model.days import span
@@ -22,7 +21,8 @@ from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.directory import DirectoryOutput
 from tests.compat.releases import V0_1
 from tests.support.tools import run_tool
-from tests.unit.analytics.test_report_page import checked
+from tests.unit.analytics.html_pages import checked
+from tests.unit.analytics.reports import samples
 from tests.unit.analytics.uploads import DAYS, audit, report, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("days_are_over")
@@ -41,15 +41,6 @@ HISTORY = {
     "2027-01-11": Day(TOTALS, HOSTILE, 8_000_000, [Reopened("2027-01-10", "violated", 2)]),
     "2027-01-15": Day(replace(TOTALS, verdict="undecided", provisional=True, undecided=4), "", 9_000_000, []),
 }
-
-
-def samples(text: str) -> dict[tuple[str, ...], float]:
-    """Return the values by the end of their name and their labels other than the group."""
-    return {
-        (each.name.removeprefix("roamcast_audit_"), *(v for k, v in each.labels.items() if k != "group")): each.value
-        for family in text_string_to_metric_families(text)
-        for each in family.samples
-    }
 
 
 @pytest.mark.usefixtures("without_charts")

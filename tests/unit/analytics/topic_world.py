@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.model.evidence import Segment
+import pytest
+
+from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import FAMILIES_FROM, PRESENCE, Kind
-from tests.unit.analytics import audit_events
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World
+from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, World
 
 TOPIC, OTHER = 7, 9
 FAMILY = 3 * FAMILIES_FROM
@@ -60,22 +61,6 @@ class TopicWorld(World):
     def ended(self, host: int, sub: tuple[int, int], e: int, c: int, last: int, topic: int = TOPIC) -> None:
         """A right went, and with it the SUB (`0, 0`: all of them)."""
         self.log(self.at[host], "ended", host, INCARNATION[host], topic, *sub, e, c, last)
-
-    def days(self, count: int) -> list[Segment]:
-        """The logs, one closed segment for each station and UTC day."""
-        made: list[Segment] = []
-        first = min(row[0] for log in self.logs.values() for row in log) // DAY
-        for slot, log in self.logs.items():
-            prev = b""
-            for day in range(count):
-                begin = (first + day) * DAY
-                rows = [(w, event, tuple(values)) for w, event, values in log if begin <= w < begin + DAY]
-                header = {"slot": slot, "id": f"station{slot}", "seq": day + 1, "prev": prev, "opened": begin}
-                segment = audit_events.segment(rows, header)
-                segment.closed = begin + DAY
-                prev = segment.end
-                made.append(segment)
-        return made
 
 
 def topics() -> TopicWorld:
@@ -139,3 +124,48 @@ def begun() -> TopicWorld:
     for host, station in ((A, 1), (C, 1), (B, 2)):
         world.attach(host, station)
     return world
+
+
+def again(world: TopicWorld, host: int, *pairs: int) -> None:
+    """The host attaches once more, and is given a spool."""
+    world.attach(host, world.at[host])
+    world.change(
+        world.at[host], "session", {"host": host, "e": world.e[host]}, spool=list(pairs), at=-len(pairs) // 2 - 1
+    )
+
+
+def talk(world: TopicWorld, number: int, *hosts: int) -> tuple[int, int]:
+    """At noon of a day, cid broadcasts and the hosts acknowledge."""
+    world.now = max(world.now, NOON + number * DAY)
+    message = world.send(C)
+    world.spread()
+    for host in hosts:
+        world.ack(host)
+    return message
+
+
+def skip_ahead(world: TopicWorld, host: int, station: int) -> None:
+    """Begin a session that skips everything that the host awaits."""
+    world.base[host] = list(world.vector[station])
+    world.attach(host, station)
+
+
+def replace_device(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, rank: int) -> None:
+    """Bob joins with a new incarnation. With `rank` 0 he never gets the WELCOME, so there is no JOIN entry."""
+    monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
+    world.e[B], world.acked[B], world.base[B] = 1, JOINED_AT, list(world.vector[2])
+    world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, True, list(world.base[B]), [])
+    if rank:
+        world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
+        world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
+        world.everybody()
+
+
+def reinstall(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, floor: list[int], rank: int = 1) -> None:
+    """Bob joins at station 2 with a new incarnation, which inherits `floor`."""
+    monkeypatch.setitem(INCARNATION, B, INCARNATION[B] + 1)
+    world.at[B], world.e[B], world.acked[B], world.base[B] = 2, 1, JOINED_AT, list(floor)
+    world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, False, list(floor), [])
+    world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
+    world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
+    world.spread()

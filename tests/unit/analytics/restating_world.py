@@ -1,0 +1,90 @@
+"""A small group whose stations restate their hosts, sessions and subscriptions at each midnight."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from roamcast.analytics.model.days import DAY, HOUR, day_of
+from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.nights import Night
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity
+from tests.unit.analytics.auditing import run_night
+from tests.unit.analytics.topic_world import TOPIC, TopicWorld
+
+
+class Days(TopicWorld):
+    """Ann is at station 1 and subscribed, bob at station 2, and cid, if enrolled, at station 1."""
+
+    def __init__(self, hosts: Sequence[int] = (A, B, C)) -> None:
+        super().__init__()
+        self.subs: dict[int, dict[int, tuple[int, int]]] = {A: {}, B: {}, C: {}}
+        for host in hosts:
+            self.enrol(host)
+            self.spread()
+            self.attach(host, host >> 32)
+        self.subscribe(A)
+
+    def subscribe(self, host: int, topic: int = TOPIC) -> None:
+        self.subs[host][topic] = self.say(host, Kind.SUB, topic)
+        self.spread()
+        self.ack(host)
+
+    def traffic(self, *readers: int) -> list[tuple[int, int]]:
+        """Bob broadcasts and publishes."""
+        sent = [self.send(B), self.say(B, Kind.TOPIC)]
+        self.spread()
+        for host in readers:
+            self.ack(host)
+        return sent
+
+    def next_day(self, stations: Sequence[int] = (1, 2)) -> None:
+        self.now += DAY - self.now % DAY
+        for station in stations:
+            position, delivered = len(self.order[station]), list(self.vector[station])
+            self.log(station, "restating", position, delivered)
+            for host in self.base:
+                self._restate(station, host, position)
+            self.log(station, "restated", position, delivered, [])
+        self.now += HOUR
+
+    def _restate(self, station: int, host: int, position: int) -> None:
+        e, home = self.e[host], self.at.get(host, host >> 32)
+        who, passed = ((host, INCARNATION[host]), self.had(host)) if e else ((host, 0), self.base[host])
+        self.log(station, "host", host, NAMES[host])
+        self.log(station, "restated_host", *who, position, 0, 0, e, home, 0, self.number[host], passed)
+        for topic, sub in self.subs[host].items():
+            self.log(station, "restated_sub", *who, position, topic, *sub, 0)
+        if e and home == station:
+            self.log(station, "restated_session", *who, e, self.acked[host], 1, 0, passed, [])
+
+    def skip(self, host: int, station: int) -> None:
+        """The host's next session begins after everything that was pending."""
+        self.base[host] = list(self.vector[station])
+        self.attach(host, station)
+        self.ack(host)
+
+    def omit(self, station: int, event: str, **wanted: Any) -> None:
+        self.logs[station].remove(self.find(station, event, **wanted))
+
+    def nights(self, first: int = 0, without: Sequence[tuple[int, int]] = ()) -> list[Night]:
+        """Audit the days from `first` on, without older segments and without those of some (station, day)."""
+        count = self.now // DAY - NOON // DAY + 1
+        kept = [
+            s for s in self.days(count) if s.header["seq"] > first and (s.station, s.header["seq"] - 1) not in without
+        ]
+        made: list[Night] = []
+        for day in range(first, count):
+            made.append(run_night(kept, day_of(NOON + day * DAY), made[-1].state if made else Carried()))
+        return made
+
+
+def received(night: Night) -> list[tuple[str, str]]:
+    """Return the recipient and the topic or kind of each delivery that the night has counted."""
+    rows = night.report.workspace.rows("SELECT d.client, x.kind FROM ${new_claims} d JOIN ${all_entries} x USING (id)")
+    return sorted((night.report.roster.names[row["client"]], Kind(row["kind"]).name) for row in rows)
+
+
+def violations(night: Night) -> list[tuple[object, object]]:
+    return [(row["kind"], row["host"]) for row in of_severity(night.report, "violation")]
