@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 import secrets
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from typing import Any
 
 import pyarrow as pa
 
-from roamcast.analytics.engines.explain import StepRun
 from roamcast.analytics.engines.interface import Cluster, Engine, PartitionTask, Row, Say, silent
 from roamcast.analytics.engines.stages import stage_of
 from roamcast.analytics.engines.steps import Step, all_steps, macros
@@ -37,6 +37,24 @@ class Phase:
     def variables(self) -> dict[str, Any]:
         """Return the templates' variables."""
         return dict(vars(self))
+
+
+@dataclass
+class StepRun:
+    """One statement that an engine runs. Its time does not include that of the stored tables that it reads."""
+
+    title: str
+    sql: str
+    """Empty if Python produces the rows."""
+    rows: int | None = None
+    """None for a view."""
+    begun: float = field(default_factory=time.monotonic)
+
+    def text(self) -> str:
+        """Describe the statement, which has just ended."""
+        rows = "" if self.rows is None else f"{self.rows:,} row{'s' * (self.rows != 1)}, "
+        sql = re.sub(r"\s*\n", "\n", self.sql.strip())
+        return f"-- {self.title}: {rows}{time.monotonic() - self.begun:.2f} s\n" + (f"{sql};\n" if sql else "")
 
 
 class Workspace:

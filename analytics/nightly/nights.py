@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -17,26 +18,29 @@ from roamcast.analytics.checks.findings import FINGERPRINT
 from roamcast.analytics.checks.judging import judge
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.counting import counted_after
-from roamcast.analytics.engines.interface import Engine, Say, silent
-from roamcast.analytics.engines.workspace import Workspace
+from roamcast.analytics.engines.interface import Engine, Row, Say, silent
+from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import PEEK, READ, SKIP, Decoder
 from roamcast.analytics.ingest.folders import SegmentSource
 from roamcast.analytics.ingest.keys import Keys as TrustedKeys
 from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.ingest.reading import Keys
 from roamcast.analytics.model import tables
-from roamcast.analytics.model.days import DAY, WHOLE, span
+from roamcast.analytics.model.days import DAY, WHOLE, day_of, span
 from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
+from roamcast.analytics.model.ids import topic_text
 from roamcast.analytics.model.options import GRACE, MARGIN, Followed, Options, Sizes
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import Carried, Log
 from roamcast.analytics.nightly.overtaking import overtaken
-from roamcast.analytics.nightly.repairs import repaired
 from roamcast.analytics.nightly.settling import given_up, settled
 
 _RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs")
 """The findings that can occur again with the same host and message."""
+
+Entry = tuple[int, int]
+"""(slot, n)"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,3 +216,42 @@ def _about_state(report: Report, carried: Carried, day: str) -> Iterator[dict[st
             "witness": f"logs of stations {stations} have been missing since {carried.held_since}: they are not waited "
             "for any longer",
         }
+
+
+def repaired(report: Report, state_before: Callable[[str], Carried]) -> Iterator[dict[str, Any]]:
+    """Yield a finding for each host of which the night has recovered something, with the days to audit again."""
+    if not report.workspace.any("missing_from_state"):
+        return
+    sql = f"SELECT host, topic, slot, n FROM {ref('missing_from_state')} ORDER BY host, topic"
+    rows = report.workspace.rows(sql, "query repairs")
+    day = day_of(report.options.since)
+    first_days = _first_days({(row["slot"], row["n"]) for row in rows}, day, state_before)
+    oldest: dict[int, Row] = {}
+    for row in sorted(rows, key=lambda row: first_days[row["slot"], row["n"]]):
+        oldest.setdefault(row["host"], row)
+    clients = {host: client for client, (host, _) in enumerate(report.roster.clients)}
+    for host in sorted(oldest.keys() & clients.keys()):
+        row, name = oldest[host], report.roster.names[clients[host]]
+        what = f"the subscription of host {name} to {topic_text(row['topic'])}" if row["topic"] else f"host {name}"
+        yield {
+            "kind": "state_repaired",
+            "severity": UNDECIDED,
+            "client": clients[host],
+            "host": name,
+            "slot": row["slot"],
+            "n": row["n"],
+            "wall": report.options.since,
+            "witness": f"earlier nights have not checked {what}, which the stations restate; "
+            f"audit these days again with --date {first_days[row['slot'], row['n']]}..{day}",
+        }
+
+
+def _first_days(subs: set[Entry], day: str, state_before: Callable[[str], Carried]) -> dict[Entry, str]:
+    """Return the day whose night has settled each SUB. Failing that, it is the oldest day with a readable state."""
+    days = dict.fromkeys(subs, day)
+    with suppress(ValueError, OSError):
+        while subs and (state := state_before(day)).day:
+            day = state.day
+            subs = {(slot, n) for slot, n in subs if n < state.floor.get(slot, 1)}
+            days |= dict.fromkeys(subs, day)
+    return days

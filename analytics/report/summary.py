@@ -19,8 +19,7 @@ from roamcast.analytics.model.ids import split_place
 from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report import live, retention
-from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import coverage
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
@@ -30,6 +29,7 @@ from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
 from roamcast.analytics.report.reopened import Reopened, with_reopened
 from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
+from roamcast.middleware.model.delivery_log import CAUSES as MISS_CAUSES
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
 
@@ -39,6 +39,14 @@ EXAMPLES = 100
 
 WORST, SLOWEST = 100, 12
 """The lengths of the lists of the worst and the slowest hosts."""
+
+NAMES_MAX = 100
+
+PAST_DEADLINE = ("late", "behind", "expired")
+"""The causes that mean that a message missed its deadline."""
+
+NEVER_UNDER_WAY = ("unfounded", "refused", "duplicate")
+"""The causes that mean that a message was never on its way to the station's hosts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +117,7 @@ def summary(
         "findings": _groups(rows, report, remedies, names),
         "discards": [row | {"host": shown(row["host"])} for row in discards[:EXAMPLES]],
         "stations": stations,
-        "live": live.by_station(report),
+        "live": _live_by_station(report),
         "hosts": {name: value for name, value in hosts.items() if name not in ("active", "pending")},
         "latency": latency,
         "gaps": figures.gaps(),
@@ -281,3 +289,88 @@ def _why(made: Mapping[str, Any]) -> str:
     cause = missing["list"][0]
     others = undecided[cause["kind"]] - 1 if cause["kind"] in CAUSES else 0
     return shown(cause["witness"], 300) + (f", and {others:,} more like it" if others else "")
+
+
+# ---- the evidence ----
+
+
+def basis(report: Report) -> dict[str, Any]:
+    """Return the entry `evidence` of report.json."""
+    hosts = report.hosts.num_rows
+    journals = len({report.roster.names[row["client"]] for row in report.workspace.fetch("journaled_clients")})
+    unverified = sum(row["count"] for row in report.workspace.fetch("unlogged_tokens"))
+    text = (
+        f"The stations' logs; {journals:,} of {counted(hosts, 'host')} {'has' if journals == 1 else 'have'} a journal."
+    )
+    if journals < hosts:
+        text += " Only a journal shows a message that is lost, doubled or swapped between a station and an application."
+        if report.workspace.any("deadlines"):
+            text += " Without one, a message counts as expired if it was acknowledged after its lifetime."
+    text += " No log shows whether a station took a sender's ttl correctly."
+    if report.workspace.any("changes"):
+        text += " The retained messages that come with a subscription are in no log or journal."
+    if unverified:
+        text += (
+            f" For {counted(unverified, 'session')} without a journal, a station before version 0.3.0 has not logged "
+            "the host's resume token, so messages that it skipped at the start would count as delivered."
+        )
+    restarted = sorted({report.roster.names[row["client"]] for row in report.workspace.fetch("restarted_clients")})
+    if restarted:
+        who = listed([shown(name, NAME_MAX) for name in restarted]) if len(restarted) <= 3 else "see report.json"
+        text += (
+            f" {counted(len(restarted), 'host')} began anew with StateLost ({who}); no log shows whether the device "
+            "had lost its state or a station reset it wrongly."
+        )
+    since = report.options.since
+    lost = {row["slot"] for row in report.roster.closures if not row["heir"] and row["wall"] >= since}
+    gaps = sum(row["count"] for row in report.workspace.fetch("gaps_after_loss"))
+    if lost:
+        text += (
+            f" {counted(len(lost), 'station')} {'was' if len(lost) == 1 else 'were'} lost; no log shows whether "
+            "messages that were lost too had been acknowledged with two copies in force."
+        )
+    if gaps:
+        text += f" The loss of a station is taken as the cause of {counted(gaps, 'gap')}, which no log confirms."
+    return {
+        "hosts": hosts,
+        "journals": journals,
+        "sessions_unverified": unverified,
+        "state_lost": [shown(name) for name in restarted[:NAMES_MAX]],
+        "stations_lost": sorted(lost),
+        "gaps_after_loss": gaps,
+        "sentence": text,
+    }
+
+
+# ---- live messages ----
+
+
+def _live_by_station(report: Report) -> list[dict[str, Any]]:
+    """Return one row for each station that logged live messages, sorted by slot.
+
+    `taken` and `handed` count accepted and delivered messages, and `deliveries` counts the latter once per host.
+    `over_share` is the share of the messages for the station's hosts that missed their deadline. `untold` is the part
+    of `taken` and `handed` that the log only counts.
+    """
+    names = report.station_names
+    made: dict[int, dict[str, Any]] = defaultdict(_no_live_counts)
+    for row in report.workspace.fetch("live_counts"):
+        made[row.pop("station")].update(row)
+    for row in report.workspace.fetch("missed_counts"):
+        if row["cause"] < len(MISS_CAUSES):
+            made[row["station"]]["missed"][MISS_CAUSES[row["cause"]]] = row["count"]
+    return [
+        {"station": station, "id": names.get(station, ""), **row, "over_share": _over_share(row)}
+        for station, row in sorted(made.items())
+    ]
+
+
+def _no_live_counts() -> dict[str, Any]:
+    return {"taken": 0, "handed": 0, "deliveries": 0, "untold": 0, "missed": {}}
+
+
+def _over_share(row: dict[str, Any]) -> float | None:
+    """Return the share of messages that missed their deadline, or None if there were no messages."""
+    missed = {cause: count for cause, count in row["missed"].items() if cause not in NEVER_UNDER_WAY}
+    total = row["handed"] + sum(missed.values())
+    return round(sum(missed.get(cause, 0) for cause in PAST_DEADLINE) / total, 6) if total else None

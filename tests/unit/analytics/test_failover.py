@@ -13,7 +13,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.histograms import NEGATIVE
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN
-from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report.summary import basis
 from roamcast.middleware.model.payloads import join
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.transport.wire.host_fast import encode_item

@@ -10,7 +10,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import GRACE, Before, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report.summary import basis
 from roamcast.middleware.model.delivery_log import EXPIRED, ORDER
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind

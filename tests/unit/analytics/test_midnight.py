@@ -6,8 +6,8 @@ import pytest
 
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.nightly.carried import Carried
-from roamcast.analytics.report.basis import basis
 from roamcast.analytics.report.figures import Figures
+from roamcast.analytics.report.summary import basis
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, resume, story
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.midnight import DAYS, MIDNIGHT, both_nights, doubts, nights, redated

@@ -14,8 +14,8 @@ import pytest
 from roamcast.analytics import cli
 from roamcast.analytics.model.days import span
 from roamcast.analytics.overview.history import Day, History
-from roamcast.analytics.overview.metrics import exposition
 from roamcast.analytics.overview.page import page
+from roamcast.analytics.overview.publish import exposition
 from roamcast.analytics.report.reopened import Reopened
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.directory import DirectoryOutput
