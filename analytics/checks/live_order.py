@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import numpy as np
 import pyarrow as pa
 
-from roamcast.analytics.derived.vocabulary import ACCEPTED, HANDED, HEARD
+from roamcast.analytics.derived.constants import ACCEPTED, HANDED, HEARD
 from roamcast.analytics.model.ids import SLOT_BITS
 from roamcast.analytics.model.tables import Ints, column
 from roamcast.middleware.model.delivery_log import PLACE_SHIFT

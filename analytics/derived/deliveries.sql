@@ -11,7 +11,7 @@
 -- table ranges
 -- One row for each session and each audience that it belongs to; for a topic, one for each subscription that the
 -- session had. The session delivered that audience's entries at the positions `low` to `high`, except those that its
--- base covers. `lowest`, `highest` and `bits` let `claims` find the acknowledgement of a delivery, as strides.sql
+-- base covers. `lowest`, `highest` and `bits` let `claims` find the acknowledgement of a delivery, as intervals.sql
 -- explains.
 WITH session_bases AS (SELECT session, client, station, slot, base AS had FROM {{ ref('bases') }}),
 started AS (

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from roamcast.analytics.derived.vocabulary import CONSTANTS
+from roamcast.analytics.derived.constants import CONSTANTS
 from roamcast.analytics.engines.workspace import Phase
 from roamcast.analytics.model.options import Sizes
 

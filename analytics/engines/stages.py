@@ -7,7 +7,7 @@ from roamcast.analytics.engines.steps import Step
 _STAGES = {
     "finding the stations and hosts": ("roster",),
     "putting the messages in order": ("orders", "resends", "backlog", "deadlines"),
-    "following the hosts' sessions": ("sessions", "lifetimes", "strides"),
+    "following the hosts' sessions": ("sessions", "incarnations", "intervals"),
     "following the subscriptions": ("subscriptions",),
     "working out who received what": ("deliveries",),
     "checking that the logs are complete": ("evidence", "doubts", "below_window"),

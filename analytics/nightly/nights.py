@@ -15,8 +15,8 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.checks.findings import FINGERPRINT
-from roamcast.analytics.checks.judging import judge
 from roamcast.analytics.checks.report import Report, sorted_findings
+from roamcast.analytics.checks.run import judge
 from roamcast.analytics.derived.counting import counted_after
 from roamcast.analytics.engines.interface import Engine, Row, Say, silent
 from roamcast.analytics.engines.workspace import Workspace, ref

@@ -7,8 +7,8 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.doubts import Doubt
+from roamcast.analytics.report.formatting import count, counted, shown
 from roamcast.analytics.report.names import Names
-from roamcast.analytics.report.words import count, counted, shown
 
 LISTED_MAX = 100
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from jinja2 import Environment, FunctionLoader, StrictUndefined
 
-from roamcast.analytics.report import words
+from roamcast.analytics.report import formatting
 
 LATENCY_KEYS = {"p50": "p50 online", "p99": "p99 online", "offline": "p99 with time offline"}
 """The lines of a chart of latencies, by CSS class."""
@@ -47,10 +47,18 @@ def _templates() -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    formats = (words.count, words.counted, words.duration, words.instant, words.share, words.shown, words.sentence)
+    formats = (
+        formatting.count,
+        formatting.counted,
+        formatting.duration,
+        formatting.instant,
+        formatting.share,
+        formatting.shown,
+        formatting.sentence,
+    )
     templates.filters |= {format.__name__: format for format in formats}
     templates.filters |= {"around_code": _around_code, "around_names": _around_names}
-    templates.globals["NAME_MAX"] = words.NAME_MAX
+    templates.globals["NAME_MAX"] = formatting.NAME_MAX
     return templates
 
 

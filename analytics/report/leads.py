@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from roamcast.analytics.report.formatting import NAME_MAX, counted, instant, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions, Sending
-from roamcast.analytics.report.words import NAME_MAX, counted, instant, shown
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
 
 _OVERTAKEN = "{who} received {message} only after {other}"

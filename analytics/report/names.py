@@ -10,7 +10,7 @@ from functools import cached_property
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.ids import topic_text
-from roamcast.analytics.report.words import NAME_MAX, listed, shown
+from roamcast.analytics.report.formatting import NAME_MAX, listed, shown
 from roamcast.middleware.model.rows import HOST_BITS, PRESENCE, PRESENCE_PREFIX, WILDCARD
 from roamcast.middleware.model.topics import HOST_PLACEHOLDER
 

@@ -10,8 +10,8 @@ from tabulate import tabulate
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import describe
+from roamcast.analytics.report.formatting import counted, duration, sentence, share, shown
 from roamcast.analytics.report.kinds import kind_of
-from roamcast.analytics.report.words import counted, duration, sentence, share, shown
 
 HOSTS = 10
 NAME_MAX = 24

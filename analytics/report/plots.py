@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
-from roamcast.analytics.report.words import duration, shown
+from roamcast.analytics.report.formatting import duration, shown
 
 if TYPE_CHECKING:
     from matplotlib.artist import Artist

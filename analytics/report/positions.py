@@ -17,8 +17,8 @@ from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.model.evidence import FORGED, SegmentFile
 from roamcast.analytics.model.ids import id_text, place_text
 from roamcast.analytics.model.tables import NO_CLIENT
+from roamcast.analytics.report.formatting import NAME_MAX, shown
 from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, ORDER, SENT, SESSION, kind_of
-from roamcast.analytics.report.words import NAME_MAX, shown
 
 SPOTS_MAX = 12
 """The number of events shown per finding."""

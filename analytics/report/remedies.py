@@ -11,9 +11,9 @@ from typing import Any
 from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.report.formatting import listed, shown
 from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
 from roamcast.analytics.report.names import Names
-from roamcast.analytics.report.words import listed, shown
 from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import shown as redacted
 

@@ -11,7 +11,7 @@ from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.model.verdict import EXIT_CODES, VIOLATED
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night, key_of
-from roamcast.analytics.report.words import counted, listed
+from roamcast.analytics.report.formatting import counted, listed
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from typing import Any
 
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report.words import counted, instant
+from roamcast.analytics.report.formatting import counted, instant
 
 
 def settled(night: Night) -> dict[str, Any]:

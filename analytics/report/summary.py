@@ -22,13 +22,13 @@ from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import coverage
 from roamcast.analytics.report.figures import Figures
+from roamcast.analytics.report.formatting import NAME_MAX, counted, listed, shown
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.leads import lead
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
 from roamcast.analytics.report.reopened import Reopened, with_reopened
-from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
 from roamcast.middleware.model.delivery_log import CAUSES as MISS_CAUSES
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted

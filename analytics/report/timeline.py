@@ -17,10 +17,10 @@ from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text
 from roamcast.analytics.model.kept_tables import FOR_TIMELINES
+from roamcast.analytics.report.formatting import NAME_MAX, counted, instant, listed, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import JSON, TABLES
-from roamcast.analytics.report.words import NAME_MAX, counted, instant, listed, shown
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.soak.histories.judge import judge_on
+from tests.soak.histories.checker import judge_on
 
 
 @pytest.mark.long

@@ -44,8 +44,8 @@ from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_night
 from tests.unit.analytics.reports import DAY, about
+from tests.unit.analytics.segment_files import write
 from tests.unit.analytics.signed_logs import upload
-from tests.unit.analytics.stored import write
 from tests.unit.analytics.uploads import TOPICS
 
 NUMBERS = pa.schema([("number", pa.int64())])

@@ -11,7 +11,7 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from tests.soak.histories.judge import Outcome, judge_locally, judge_on
+from tests.soak.histories.checker import Outcome, judge_locally, judge_on
 
 
 def _judged(seed: int) -> Outcome:

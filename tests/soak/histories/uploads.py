@@ -10,7 +10,7 @@ from roamcast.analytics.ingest.reading import decode
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 from tests.soak.histories.history import History
-from tests.unit.analytics.stored import encoded
+from tests.unit.analytics.segment_files import encoded
 
 
 def upload(history: History, logs: Path) -> None:

@@ -15,7 +15,7 @@ from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_whole
 from tests.unit.analytics.midnight import MIDNIGHT
-from tests.unit.analytics.stored import encode
+from tests.unit.analytics.segment_files import encode
 
 SECRETS = {slot: Ed25519PrivateKey.from_private_bytes(bytes([slot]) * 32) for slot in (1, 2, 3)}
 PUBLICS = {slot: secret.public_key().public_bytes_raw().hex() for slot, secret in SECRETS.items()}

@@ -21,8 +21,8 @@ from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.backlog_world import AWAY, CAUSE, EFFECT, MAIL, ON_TOPIC, SUB, bob_sleeps, replay
 from tests.unit.analytics.night_series import day, delivered, found
 from tests.unit.analytics.reports import about
+from tests.unit.analytics.segment_files import store
 from tests.unit.analytics.states import as_of_0_3, load_before, save
-from tests.unit.analytics.stored import store
 from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
 
 

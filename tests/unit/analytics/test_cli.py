@@ -16,7 +16,7 @@ import pytest
 from roamcast.analytics import cli, command
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.reports import DAY
-from tests.unit.analytics.stored import write
+from tests.unit.analytics.segment_files import write
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 

@@ -14,11 +14,11 @@ from tests.tiers import sample_size
 from tests.unit.analytics.audit_world import NAMES, A, story
 from tests.unit.analytics.auditing import audit, deliveries, run_night
 from tests.unit.analytics.reports import DAY
-from tests.unit.analytics.states import load_before, path_of, provisional_days, save
-from tests.unit.analytics.stored import (
+from tests.unit.analytics.segment_files import (
     encode,  # noqa: F401
     write,
 )
+from tests.unit.analytics.states import load_before, path_of, provisional_days, save
 
 
 def test_files_say_what_rows_said(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.soak.histories.judge import judge_locally
+from tests.soak.histories.checker import judge_locally
 
 FOUND_FAULTS = {
     2: "a subscription that follows a gap",

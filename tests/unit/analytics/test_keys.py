@@ -23,8 +23,8 @@ from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_night
 from tests.unit.analytics.midnight import MIDNIGHT
 from tests.unit.analytics.reports import DAY
+from tests.unit.analytics.segment_files import encode
 from tests.unit.analytics.signed_logs import PUBLICS, SECRETS, audited, folder, load, tell, upload
-from tests.unit.analytics.stored import encode
 
 OTHER = "ab" * 32
 

@@ -20,7 +20,7 @@ from tests.compat.releases import RECORDED_AT, V0_3
 from tests.unit.analytics import backlog_world as backlog
 from tests.unit.analytics import night_series
 from tests.unit.analytics.audit_world import INCARNATION, NOON, STEP, B
-from tests.unit.analytics.stored import encode
+from tests.unit.analytics.segment_files import encode
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts", "days_are_over")

@@ -18,9 +18,9 @@ from roamcast.analytics.model.options import Sizes
 from roamcast.analytics.nightly.carried import Carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import figures, kinds, percentiles
+from roamcast.analytics.report.formatting import duration, shown
 from roamcast.analytics.report.plain import missing, text
 from roamcast.analytics.report.summary import EXAMPLES, summary
-from roamcast.analytics.report.words import duration, shown
 from tests.unit.analytics import simulated
 from tests.unit.analytics.anomalies import CASES, EVIDENCE
 from tests.unit.analytics.audit_world import A, B, C, story

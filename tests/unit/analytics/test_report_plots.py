@@ -6,7 +6,7 @@ import matplotlib
 import pytest
 
 from roamcast.analytics.report import plots
-from roamcast.analytics.report.words import count, duration
+from roamcast.analytics.report.formatting import count, duration
 
 
 def texts(svg: str, tag: str) -> list[str | None]:

@@ -16,7 +16,7 @@ from tests.unit.analytics.anomalies import CASES
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, C, story
 from tests.unit.analytics.auditing import run_whole
 from tests.unit.analytics.reports import about
-from tests.unit.analytics.stored import encode, write
+from tests.unit.analytics.segment_files import encode, write
 
 
 def event_at(file: str, row: int) -> tuple[str, dict[str, Any]]:

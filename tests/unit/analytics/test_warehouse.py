@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.report.words import duration
+from roamcast.analytics.report.formatting import duration
 from roamcast.analytics.warehouse import schemas
 from tests.unit.analytics.audit_world import STEP, A, C, story
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload

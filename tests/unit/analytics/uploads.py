@@ -16,8 +16,8 @@ from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
 from tests.unit.analytics.audit_world import NOON, A, B, C, World
+from tests.unit.analytics.segment_files import encode
 from tests.unit.analytics.signed_logs import PUBLICS, SECRETS
-from tests.unit.analytics.stored import encode
 from tests.unit.analytics.topic_world import DAY, FAMILY, TOPIC, TopicWorld
 
 DAYS = ("2027-01-15", "2027-01-16", "2027-01-17")
