@@ -29,7 +29,7 @@ from roamcast.transport.url_secrets import shown
 from roamcast.transport.values import choice_argument, tidy
 
 if TYPE_CHECKING:
-    from roamcast.analytics.engines.interface import Engine, Say
+    from roamcast.analytics.engines.interface import Engine, LineWriter
 
 USAGE_ERROR = 2
 COULD_NOT_RUN = 3
@@ -227,7 +227,7 @@ def _audit(options: argparse.Namespace) -> int:
     return EXIT_CODES[VIOLATED] if VIOLATED in verdicts else max(EXIT_CODES[verdict] for verdict in verdicts)
 
 
-def _engine(options: argparse.Namespace, say: Say) -> AbstractContextManager[Engine]:
+def _engine(options: argparse.Namespace, progress: LineWriter) -> AbstractContextManager[Engine]:
     out = Location(options.out).local_path
     scratch = tempfile.gettempdir() if out is None else os.path.join(out, ".staging")
     if options.staging:
@@ -239,7 +239,7 @@ def _engine(options: argparse.Namespace, say: Say) -> AbstractContextManager[Eng
     from roamcast.analytics.engines.spark.engine import SparkEngine
     from roamcast.analytics.overview.workload import events_ahead
 
-    say("starting Spark")
+    progress("starting Spark")
     events = events_ahead(options.logs, options.out, options.days[0])
     return SparkEngine.started(scratch, master=options.master, staging=options.staging, events=events)
 

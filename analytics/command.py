@@ -13,20 +13,20 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from roamcast.analytics.engines.interface import Engine, EngineError, Say, silent
+from roamcast.analytics.engines.interface import Engine, EngineError, LineWriter, silent
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model import kept_tables
 from roamcast.analytics.model.days import WHOLE, day_after, days_from
 from roamcast.analytics.nightly import carried
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
 from roamcast.analytics.overview.history import History, group_of
 from roamcast.analytics.overview.publish import publish_overview
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish, publish_deliveries
-from roamcast.analytics.report.reopened import Reopened
-from roamcast.analytics.report.summary import About, summary
+from roamcast.analytics.report.reopened import ReopenedDay
+from roamcast.analytics.report.summary import RunInfo, summary
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output, PublishError
 from roamcast.analytics.warehouse.partitions import Partitions
@@ -73,7 +73,7 @@ class Audit:
         UnsupportedLocation: Nothing serves the URL of the logs.
     """
 
-    def __init__(self, engine: Engine, output: Output, request: Request, say: Say = silent) -> None:
+    def __init__(self, engine: Engine, output: Output, request: Request, progress: LineWriter = silent) -> None:
         self._output = output
         self._request = request
         folder = LogFolder(engine, request.logs)
@@ -87,21 +87,23 @@ class Audit:
             keys=trusted,
             doubts=doubts,
             state_before=lambda day: carried.load_before(output, day),
-            say=say,
+            progress=progress,
         )
 
     def run(self, on_reopened: Callable[[str, str], None] = lambda day, verdict: None) -> dict[str, Any]:
         """Return the content of the last day's report.json. `on_reopened` gets each earlier day and its new verdict."""
         return deque(self.reports(on_reopened), maxlen=1)[0]
 
-    def reports(self, on_reopened: Callable[[str, str], None], on_kept: Say = _log.warning) -> Iterator[dict[str, Any]]:
+    def reports(
+        self, on_reopened: Callable[[str, str], None], on_kept: LineWriter = _log.warning
+    ) -> Iterator[dict[str, Any]]:
         """Audit the requested days in order, and yield the content of each report.json. See `run`.
 
         `on_kept` gets the reason if a day outside the request is due for another audit, but cannot be rebuilt.
         """
         request = self._request
         if request.day == WHOLE:
-            night, about = self._audit(WHOLE, Carried())
+            night, about = self._audit(WHOLE, CarriedState())
             with closing(night.report.workspace):
                 self._export(night, about)
                 content = publish(self._output, night, about, names=self._names(night), tables=request.tables)
@@ -130,7 +132,9 @@ class Audit:
             raise
         publish_overview(self._output, history, request.metrics)
 
-    def _reopen(self, history: History, on_reopened: Callable[[str, str], None], on_kept: Say) -> tuple[str, ...]:
+    def _reopen(
+        self, history: History, on_reopened: Callable[[str, str], None], on_kept: LineWriter
+    ) -> tuple[str, ...]:
         """Audit the provisional days before the request again, and return those that have changed."""
         days: list[str] = []
         still_missing = None
@@ -144,13 +148,15 @@ class Audit:
             still_missing = None if day in days else missing
         return tuple(days)
 
-    def _continue_from(self, day: str, history: History, on_reopened: Callable[[str, str], None], on_kept: Say) -> None:
+    def _continue_from(
+        self, day: str, history: History, on_reopened: Callable[[str, str], None], on_kept: LineWriter
+    ) -> None:
         """Audit the outdated days after a backfill again. An interrupted run may have updated the first of them."""
         while (day := day_after(day)) in history.days:
             if is_outdated(self._output, day) and not self._audit_again(history, day, on_reopened, on_kept):
                 return
 
-    def _start_of(self, day: str) -> Carried:
+    def _start_of(self, day: str) -> CarriedState:
         """Return the state from which a night begins.
 
         A provisional day that could not be rebuilt does not know the rows that earlier days have gained since. The
@@ -162,7 +168,9 @@ class Audit:
             return replace(start, counted=replace(start.counted, until=0))
         return start
 
-    def _audit_again(self, history: History, day: str, on_reopened: Callable[[str, str], None], on_kept: Say) -> bool:
+    def _audit_again(
+        self, history: History, day: str, on_reopened: Callable[[str, str], None], on_kept: LineWriter
+    ) -> bool:
         """Audit a published day outside the request, and return whether it was replaced."""
         start, previous = self._start_of(day), carried.load(self._output, day)
         night, about = self._audit(day, start)
@@ -171,18 +179,18 @@ class Audit:
                 return False
             violations = history.days[day].totals.violations if day in history.days else 0
             try:
-                self._publish(history, night, about, start, Reopened.of(night, previous, violations))
+                self._publish(history, night, about, start, ReopenedDay.of(night, previous, violations))
             except NotRebuildable as error:
                 on_kept(str(error))
                 return False
         on_reopened(day, night.report.verdict)
         return True
 
-    def _audit(self, day: str, start: Carried) -> tuple[Night, About]:
+    def _audit(self, day: str, start: CarriedState) -> tuple[Night, RunInfo]:
         begun = time.time_ns() // 1_000
         night = audit_whole(self._source) if day == WHOLE else audit_night(self._source, day, start)
         pinned = self._request.keys
-        return night, About(
+        return night, RunInfo(
             day=day,
             logs=self._request.logs,
             engine=self._source.engine.description,
@@ -203,7 +211,7 @@ class Audit:
             return False
         return night.state.day < min(history.days) if history.days else bool(night.report.loaded.first_later_day)
 
-    def _unpublished(self, history: History, night: Night, about: About) -> dict[str, Any]:
+    def _unpublished(self, history: History, night: Night, about: RunInfo) -> dict[str, Any]:
         """Return the report of a day that is not published, and will therefore not be audited again."""
         self._check_output(history, night)
         return summary(night, about, names=self._names(night)) | {"provisional": False, "published": False}
@@ -213,7 +221,7 @@ class Audit:
         check_replaceable(self._output, night)
 
     def _publish(
-        self, history: History, night: Night, about: About, start: Carried, again: Reopened | None = None
+        self, history: History, night: Night, about: RunInfo, start: CarriedState, again: ReopenedDay | None = None
     ) -> dict[str, Any]:
         """Publish a day that began from the state `start`. With `again`, a later day's report tells of it."""
         self._check_output(history, night)
@@ -228,15 +236,15 @@ class Audit:
             partitions.write_findings(night.report, names, start)
             partitions.write_daily(Totals.of(content))
 
-        told = history.told_by(about.day) if again else history.to_tell(about.day)
+        reported = history.reported_by(about.day) if again else history.to_report(about.day)
         history.begin(about.day, again if again and (again.new_violations or about.day < self._request.day) else None)
-        content = publish(self._output, night, about, told, names, write_tables, self._request.tables)
+        content = publish(self._output, night, about, reported, names, write_tables, self._request.tables)
         self._has_published = True
-        history.finish(content, has_told=again is None)
+        history.finish(content, has_reported=again is None)
         sources.write(self._output, about.day, about.run)
         return content
 
-    def _export(self, night: Night, about: About) -> None:
+    def _export(self, night: Night, about: RunInfo) -> None:
         if self._request.deliveries:
             publish_deliveries(self._output, night.report, about)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.engines.spark.session import failing
+from roamcast.analytics.engines.spark.session import engine_errors
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.ingest.decoding import EVENT_CODES, LAYOUTS, READ, SKIP, SUMMARY, Decoder, parse_summary
 from roamcast.analytics.ingest.folders import LogFolder
@@ -38,7 +38,7 @@ def event_frames(
         folder = LogFolder(engine, logs)
         folder.decode(engine, name, range(len(folder)), Decoder(wanted, keys.load(folder, pinned)[0]))
         rows = engine.frame(name)
-        with failing("reading failed"):
+        with engine_errors("reading failed"):
             summaries = rows.where(f"event = {SUMMARY}").select("file", "text").collect()
     files = without_copies(file for row in summaries if (file := parse_summary(*row)).status != FOREIGN)
     if len(groups := sorted({file.header["group"] for file in files if file.used and file.is_station})) > 1:

@@ -11,7 +11,7 @@ LEFT JOIN {{ ref('order_ends') }} x ON x.station = s.station
 LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client) oldest
     ON oldest.client = g.client
 WHERE if(s.epoch IS NULL, g.epoch > coalesce(oldest.epoch, 0), g.cursor > coalesce(x.highest, 0))
-    AND (g.wall >= {{ unjudged_from }} OR {{ weighed('g.wall', *gap_ends) }} <> 'earlier')
+    AND (g.wall >= {{ unaudited_from }} OR {{ severity_of('g.wall', *gap_ends) }} <> 'earlier')
 GROUP BY g.client
 
 -- check journal_ahead if any('clients_ahead')
@@ -19,7 +19,7 @@ GROUP BY g.client
 -- Finds a lack of evidence: a journal records deliveries beyond the end of the stations' logs. Just before midnight
 -- this is only information, because the host's clock may merely be behind the station's.
 -- Example: ada's journal has a delivery at position 9 of station 1, whose uploaded log ends at position 6.
-SELECT if(wall >= {{ edge }}, 'info', 'undecided') AS severity, client, place, wall
+SELECT if(wall >= {{ margin_start }}, 'info', 'undecided') AS severity, client, place, wall
 FROM {{ ref('clients_ahead') }}
 
 -- table sessions_with_unknown_past
@@ -33,7 +33,7 @@ WITH departures AS (SELECT client, station, max(epoch) AS epoch FROM {{ ref('han
 late_sessions
     AS (SELECT DISTINCT b.session
         FROM {{ ref('bases') }} b JOIN {{ ref('streams') }} t ON t.slot = b.slot WHERE b.base >= t.first_late)
-SELECT s.session, s.client, p.station AS former, s.wall >= {{ edge }} OR z.session IS NOT NULL AS is_late
+SELECT s.session, s.client, p.station AS former, s.wall >= {{ margin_start }} OR z.session IS NOT NULL AS is_late
 FROM {{ ref('logged_sessions') }} s
 LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch
 LEFT JOIN departures d ON d.client = p.client AND d.station = p.station

@@ -38,7 +38,7 @@ SELECT client, station, id AS message, place, wall,
     if({{ among(slot_of('id'), gaps_of_day | list + lost | list) }}
         OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), last_unknown, 0) }}, 'undecided', 'violation') AS severity
 FROM {{ ref('explicit_deliveries') }}
-WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ edge }}
+WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ margin_start }}
 
 -- check below_window if floor and any('explicit_deliveries', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
@@ -69,7 +69,7 @@ WITH published AS (
     FROM {{ with_via(ref('explicit_deliveries'), 'target') }} d
     JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
     WHERE d.scope = {{ TO_TOPIC }}
-        AND (d.wall < {{ edge }} OR d.position < 0 OR {{ pick('d.position', 's.station') }} > 0)),
+        AND (d.wall < {{ margin_start }} OR d.position < 0 OR {{ pick('d.position', 's.station') }} > 0)),
 in_order AS (
     SELECT d.client, d.place, d.id, d.via, {{ pick('d.position', 'd.session_station') }} <= v.allowed AS is_allowed
     FROM published d JOIN {{ ref('subscription_ranges') }} v
@@ -93,7 +93,7 @@ origins AS (
     SELECT d.client, d.place, d.id, d.message, d.epoch, d.via, max(s.session) AS session
     FROM published d
     ANTI JOIN in_spool w ON w.client = d.client AND w.place = d.place AND w.id = d.id AND w.via = d.via
-    JOIN {{ ref('passings') }} p ON p.client = d.client AND p.message = d.message
+    JOIN {{ ref('deciding_sessions') }} p ON p.client = d.client AND p.message = d.message
     JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.seen AND s.session < d.session
         AND s.session <= p.session
     WHERE d.position < 0
@@ -111,13 +111,13 @@ at_origin AS (
     AND x.change = v.change{% endif %}
     WHERE {{ pick('m.position', 'v.station') }} > v.low AND {{ pick('m.position', 'v.station') }} <= v.high),
 decisions AS (
-    SELECT client, place, id, bool_or(is_allowed) AS is_allowed, count(DISTINCT via) AS judged
+    SELECT client, place, id, bool_or(is_allowed) AS is_allowed, count(DISTINCT via) AS decided
     FROM (SELECT * FROM in_order UNION ALL SELECT * FROM in_spool UNION ALL SELECT * FROM at_origin)
     GROUP BY client, place, id),
 histories AS (SELECT client, min_by(previous_epoch, session) <> 0 AS begins_late
     FROM {{ ref('logged_sessions') }} GROUP BY client)
 SELECT d.client, d.station, d.id AS message, d.place, d.wall, d.target AS topic,
-    coalesce(r.judged, 0) < if({{ wildcard_of('d.target') }} IS NULL, 1, 2)
+    coalesce(r.decided, 0) < if({{ wildcard_of('d.target') }} IS NULL, 1, 2)
         AND {{ 'h.begins_late' if has_subscriptions else 'true' }} AS is_unknown
 FROM published d
 JOIN histories h ON h.client = d.client

@@ -38,7 +38,7 @@ SELECT DISTINCT s.client
 FROM {{ ref('logged_sessions') }} s
 JOIN {{ ref('clients') }} own ON own.client = s.client
 JOIN {{ ref('clients') }} other ON other.host = s.host AND other.client <> s.client
-JOIN {{ ref('carried_marks') }} m ON m.client = other.client AND {{ item('s.base', 'm.slot') }} < m.n
+JOIN {{ ref('carried_last_acks') }} m ON m.client = other.client AND {{ item('s.base', 'm.slot') }} < m.n
 ANTI JOIN {{ ref('session_events') }} k ON k.seg = 0 AND k.host = s.host AND k.incarnation = own.incarnation
     AND (k.epoch >= s.epoch OR {{ item('k.base', 'm.slot') }} <= {{ item('s.base', 'm.slot') }})
 WHERE {{ item('s.base', 'm.slot') }} > 0 OR NOT {{ among('m.slot', cuts) }}
@@ -66,7 +66,7 @@ GROUP BY l.client
 -- `doubt` is the carried doubt that says so, or null if this night has found the reason.
 SELECT client, doubt, station FROM {{ ref('doubts') }} WHERE cause = 'below_window'
 {% if floor %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('clients_after_expiry') }}{% endif %}
-{% if any('carried_marks') %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('repeating_clients') }}{% endif %}
+{% if any('carried_last_acks') %}UNION ALL SELECT client, NULL, 0 FROM {{ ref('repeating_clients') }}{% endif %}
 {% if gap_ends %}UNION ALL SELECT client, NULL, station FROM {{ ref('discovered_clients') }}{% endif %}
 {% if any('missing_from_state') %}
 UNION ALL
@@ -105,7 +105,7 @@ advances AS (
     FROM attended s ANTI JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),
 progress AS (
     SELECT affected_client, coalesce(min(if(is_past, wall, NULL)), {{ NEVER }}) AS ends_at,
-        min(if(wall >= {{ unjudged_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
+        min(if(wall >= {{ unaudited_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
     FROM advances GROUP BY affected_client)
 SELECT u.client, u.doubt, u.station, coalesce(p.first_of_day <= p.ends_at, false) AS affects_day,
     if(coalesce(l.is_active, true), coalesce(p.ends_at, {{ NEVER }}), 0) AS ends_at
@@ -116,7 +116,7 @@ LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('client_star
 {% if gap_ends %}
 UNION ALL
 SELECT s.client, NULL, min(k.slot), true, 0
-FROM {{ ref('sessions_passing_gaps') }} s
+FROM {{ ref('sessions_crossing_gaps') }} s
 JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
 GROUP BY s.client
 {% endif %}

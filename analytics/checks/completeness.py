@@ -15,7 +15,7 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES
-from roamcast.analytics.model.options import Before, Head
+from roamcast.analytics.model.options import Head, LogContext
 from roamcast.analytics.model.tables import UNDECIDED
 
 CLOSED_STATUS = "closed"
@@ -23,7 +23,7 @@ UNSIGNED_STATUS = "unsigned"
 """The status of a complete segment whose station has no known keys."""
 
 
-def with_ends(before: Before, closed: Sequence[Mapping[str, Any]], since: int) -> Before:
+def with_ends(before: LogContext, closed: Sequence[Mapping[str, Any]], since: int) -> LogContext:
     """Add the stations that the `closed` events end. A lost station's log counts as missing only on the day of loss."""
     lost = {row["slot"] for row in closed if row["heir"] == 0 and row["wall"] < since}
     return replace(
@@ -33,7 +33,7 @@ def with_ends(before: Before, closed: Sequence[Mapping[str, Any]], since: int) -
     )
 
 
-def segments(found: pa.Table, before: Before, until: int = 0) -> list[dict[str, Any]]:
+def segments(found: pa.Table, before: LogContext, until: int = 0) -> list[dict[str, Any]]:
     """Check the status, numbering and hash chains of the segments, and the log heads that other stations saw.
 
     Unless `until` is 0, every station's log must reach that time, in microseconds. The findings are `segment_STATUS`,
@@ -41,31 +41,31 @@ def segments(found: pa.Table, before: Before, until: int = 0) -> list[dict[str, 
     `log_ends_early`.
     """
     rows = [row for row in found.to_pylist() if row["writer"] != "journal"]
-    made = [_status(row) for row in rows if row["status"] not in (CLOSED_STATUS, UNSIGNED_STATUS)]
-    made += [
+    findings = [_status(row) for row in rows if row["status"] not in (CLOSED_STATUS, UNSIGNED_STATUS)]
+    findings += [
         _finding(
             "keys_missing", slot, f"the public keys of station {slot} ({id}) are missing, so its log is unverified"
         )
         for slot, id in sorted({(row["slot"], row["id"]) for row in rows if row["status"] == UNSIGNED_STATUS})
     ]
-    lines: dict[tuple[int, int], dict[int, list[dict[str, Any]]]] = defaultdict(lambda: defaultdict(list))
+    logs: dict[tuple[int, int], dict[int, list[dict[str, Any]]]] = defaultdict(lambda: defaultdict(list))
     for row in rows:
         if row["slot"] and row["status"] != "forged":
-            lines[row["slot"], row["generation"]][row["seq"]].append(row)
-    for (slot, generation), line in sorted(lines.items()):
-        made += _chain(slot, line, before.heads.get((slot, generation)))
-    made += _vanished(lines, before)
-    made += _heads(rows, lines, before)
-    return made + _early(lines, before, until) if until else made
+            logs[row["slot"], row["generation"]][row["seq"]].append(row)
+    for (slot, generation), by_seq in sorted(logs.items()):
+        findings += _chain(slot, by_seq, before.heads.get((slot, generation)))
+    findings += _vanished(logs, before)
+    findings += _heads(rows, logs, before)
+    return findings + _early(logs, before, until) if until else findings
 
 
 def _early(
-    lines: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: Before, until: int
+    logs: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: LogContext, until: int
 ) -> list[dict[str, Any]]:
     """Return a finding for each station whose log neither reaches `until` nor continues on a later day."""
     last: dict[int, int] = defaultdict(int)
-    for (slot, generation), line in lines.items():
-        for row in (row for same in line.values() for row in same):
+    for (slot, generation), by_seq in logs.items():
+        for row in (row for same in by_seq.values() for row in same):
             reached = until if (slot, generation, row["seq"], row["end"].hex()) in before.followed else 0
             last[slot] = max(last[slot], row["closed"], row["wall_last"], row["opened"], reached)
     return [
@@ -95,12 +95,12 @@ def _intact(row: Mapping[str, Any]) -> str:
     return f"{row['events']} of its events can be used" if row["events"] else "none of its events can be used"
 
 
-def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | None) -> Iterator[dict[str, Any]]:
+def _chain(slot: int, by_seq: Mapping[int, list[dict[str, Any]]], before: Head | None) -> Iterator[dict[str, Any]]:
     """Yield the forks, gaps and broken links in one generation of a station's log."""
     expected = before[0] + 1 if before else 1
     ends = {before[1]} if before else {""}
-    for seq in sorted(line):
-        same = line[seq]
+    for seq in sorted(by_seq):
+        same = by_seq[seq]
         if len({row["end"] for row in same}) > 1:
             yield _finding("segment_fork", slot, f"station {slot} has two different segments {seq}", place=seq)
         if before and seq <= before[0]:
@@ -115,11 +115,11 @@ def _chain(slot: int, line: Mapping[int, list[dict[str, Any]]], before: Head | N
         ends = {row["end"].hex() for row in same if row["status"] in (CLOSED_STATUS, UNSIGNED_STATUS)}
 
 
-def _vanished(lines: Mapping[tuple[int, int], Collection[int]], before: Before) -> Iterator[dict[str, Any]]:
+def _vanished(logs: Mapping[tuple[int, int], Collection[int]], before: LogContext) -> Iterator[dict[str, Any]]:
     """Yield a finding for the segments that an earlier night has read without settling them, and that are gone."""
     for log, (head, _) in sorted(before.heads.items()):
         expected = before.read_from.get(log, head + 1)
-        for seq in [*sorted(seq for seq in lines.get(log, ()) if expected <= seq <= head), head + 1]:
+        for seq in [*sorted(seq for seq in logs.get(log, ()) if expected <= seq <= head), head + 1]:
             if seq > expected:
                 yield _missing(log[0], expected, seq - 1, 0)
             expected = seq + 1
@@ -132,7 +132,7 @@ def _missing(slot: int, first: int, last: int, wall: int) -> dict[str, Any]:
 
 
 def _heads(
-    rows: list[dict[str, Any]], lines: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: Before
+    rows: list[dict[str, Any]], logs: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: LogContext
 ) -> Iterator[dict[str, Any]]:
     """Yield a finding for each closed segment that another station saw, and that is missing or has another hash."""
     vouched: dict[tuple[int, int, str], int] = {}
@@ -146,9 +146,9 @@ def _heads(
     for (slot, seq, end), witness in sorted(vouched.items()):
         ends = {
             row["end"].hex()
-            for (owner, _), line in lines.items()
+            for (owner, _), by_seq in logs.items()
             if owner == slot
-            for row in line.get(seq, [])
+            for row in by_seq.get(seq, [])
             if row["status"] in (CLOSED_STATUS, UNSIGNED_STATUS)
         }
         old = any(owner == slot and seq <= head[0] for (owner, _), head in before.heads.items())
@@ -160,7 +160,9 @@ def _heads(
         yield _finding(kind, slot, text, place=seq)
 
 
-def stations(found: pa.Table, mentioned: Iterable[int], before: Before, first_day: str = "") -> list[dict[str, Any]]:
+def stations(
+    found: pa.Table, mentioned: Iterable[int], before: LogContext, first_day: str = ""
+) -> list[dict[str, Any]]:
     """Return `station_log_missing` for each station that some log mentions and that has none, or `no_logs`.
 
     `first_day` is the later day on which the logs begin, if there is one.
@@ -179,15 +181,15 @@ def stations(found: pa.Table, mentioned: Iterable[int], before: Before, first_da
 
 def journals(found: pa.Table, broken: Iterable[int], names: Sequence[str]) -> list[dict[str, Any]]:
     """Return `journal_broken` for each client whose journal is not used, and `journal_damaged` for each bad file."""
-    made = []
+    findings = []
     for client in sorted(broken):
         text = (
             f"the journal of {names[client]} has missing, damaged or duplicate segments: it is not "
             "used, and the host is checked by the stations' logs"
         )
-        made.append(_finding("journal_broken", 0, text, client=client, host=names[client]))
+        findings.append(_finding("journal_broken", 0, text, client=client, host=names[client]))
     for row in found.to_pylist():
         if row["writer"] == "journal" and row["status"] not in JOURNAL_STATUSES:
             text = f"{row['path']}, a journal of {row['id']}, was changed or damaged; {_intact(row)}"
-            made.append(_finding("journal_damaged", 0, text, place=row["seq"]))
-    return made
+            findings.append(_finding("journal_damaged", 0, text, place=row["seq"]))
+    return findings

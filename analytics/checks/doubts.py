@@ -35,7 +35,7 @@ _SCHEMA = pa.schema(
 )
 
 
-def with_hosts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, options: Options) -> list[Doubt]:
+def with_host_doubts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, options: Options) -> list[Doubt]:
     """Define the relation `doubts`, and return the gaps together with all doubts about hosts."""
     clients = {client: number for number, client in enumerate(roster.clients)}
     known = [*gaps, *(old for old in options.doubts if old.is_final and (old.host, old.incarnation) in clients)]
@@ -105,7 +105,7 @@ def _merged(reasons: Sequence[Doubt]) -> Doubt:
     )
 
 
-def lasting(doubts: Iterable[Doubt]) -> Iterator[Doubt]:
+def doubts_to_carry(doubts: Iterable[Doubt]) -> Iterator[Doubt]:
     """Yield the doubts that a settled night passes on. The next night derives the others again, if they still hold."""
     for doubt in doubts:
         if doubt.cause == BELOW_WINDOW:
@@ -131,7 +131,7 @@ def unchecked_hosts(doubts: Iterable[Doubt], roster: Roster) -> Iterator[Finding
         }
 
 
-def weighed(
+def downgraded(
     findings: Iterable[Finding], doubts: Iterable[Doubt], roster: Roster, options: Options
 ) -> Iterator[Finding]:
     """Yield the findings. One that a doubt may explain is undecided, and is left out if it is of an earlier day."""
@@ -146,7 +146,7 @@ def weighed(
         causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin, open_logs)]
         if not causes:
             yield finding
-        elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.unjudged_from:
+        elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.unaudited_from:
             yield finding | {"severity": UNDECIDED}
 
 

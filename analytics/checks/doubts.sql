@@ -28,13 +28,13 @@ SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
     END AS horizon
 FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
 
--- table sessions_passing_gaps if any('doubts')
+-- table sessions_crossing_gaps if any('doubts')
 -- One row for each session that acknowledged positions during the day which may lie in or before a gap in its station's
 -- order. If its earlier acknowledgements are in that gap, a restatement may show how far it had come. `base` is then
 -- the restated one, and otherwise the session's own.
 WITH progress AS (
-    SELECT client, epoch, max(if(wall < {{ unjudged_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
-        min(if(wall >= {{ unjudged_from }}, cursor, NULL)) AS first_of_day
+    SELECT client, epoch, max(if(wall < {{ unaudited_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
+        min(if(wall >= {{ unaudited_from }}, cursor, NULL)) AS first_of_day
     FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation) GROUP BY client, epoch),
 restated AS (
     SELECT p.client, p.epoch, r.station, max(r.cursor) AS low, max_by(r.base, shiftleft(r.seg, 31) + r.off) AS base
@@ -67,18 +67,18 @@ JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.curs
 LEFT JOIN {{ ref('resumptions') }} r ON r.client = t.client AND r.epoch = t.epoch AND r.station = t.station
 WHERE NOT t.gap AND (s.given <= 0 OR s.previous_epoch <> {{ UNKNOWN_EPOCH }} OR a.wall > s.wall)
 
--- view unplaced_passings if any('passings')
+-- view unplaced_topic_messages if any('deciding_sessions')
 -- One row for each client and each topic message that it passes as a possible subscriber, if a gap in the log of its
 -- station hides the message's position. Without the position, the audit cannot tell whether the subscription applied.
 SELECT DISTINCT p.client, p.message
-FROM {{ ref('passings') }} p
+FROM {{ ref('deciding_sessions') }} p
 JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
 JOIN {{ ref('subscription_ranges') }} v
     ON v.session = p.session AND v.topic = m.via AND v.depth = 0 AND v.allowed > v.low
 WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.station') }} IS NULL
     AND {{ in_gap('v.station', 'm.first_wall') }} AND NOT {{ among('v.station', lost) }}
 
--- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_passings'))
+-- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_topic_messages'))
 -- One row for each client and each message that no log shows as delivered, but that the client may have received in a
 -- gap (`doubt`). Mostly, the log of the station that had to deliver it lacks its position, or a session covers it whose
 -- predecessor is in a gap. The sessions of the client's earlier devices count too. The row `affects_day` if the
@@ -87,19 +87,19 @@ WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.
 -- A gap does not excuse a message that the host's own report rules out (`is_denied`). A topic message stays in doubt
 -- even then, because the gap may also hide a change of the subscription.
 WITH unproved AS (
-    SELECT client, message, fate FROM {{ ref('undelivered') }} WHERE fate IN ('pending', 'missing', 'unverified')
+    SELECT client, message, outcome FROM {{ ref('undelivered') }} WHERE outcome IN ('pending', 'missing', 'unverified')
     UNION ALL
     SELECT client, message, 'unplaced'
-    FROM {{ ref('unplaced_passings') }} ANTI JOIN {{ ref('undelivered') }} USING (client, message)),
+    FROM {{ ref('unplaced_topic_messages') }} ANTI JOIN {{ ref('undelivered') }} USING (client, message)),
 placed AS (
-    SELECT u.client, u.message, u.fate, u.fate IN ('missing', 'unverified') AS is_passed,
+    SELECT u.client, u.message, u.outcome, u.outcome IN ('missing', 'unverified') AS is_passed,
         x.scope IN ({{ TO_ALL }}, {{ TO_HOST }}) AS is_unconditional,
         x.slot, x.n, least({{ each('x.wall#') }}, x.sent_at) AS sent_at,
         x.wall, {{ each('x.position#') }}
     FROM unproved u JOIN {{ ref('known_entries') }} x ON x.message = u.message),
 due AS (
     SELECT c.*, b.session, b.station, r.wall AS left_at,
-        coalesce(c.fate <> 'pending' AND c.sent_at > r.idle_from AND c.n > {{ item('r.token', 'c.slot') }}, false)
+        coalesce(c.outcome <> 'pending' AND c.sent_at > r.idle_from AND c.n > {{ item('r.token', 'c.slot') }}, false)
             AS is_denied,
         max(if(b.seen, b.session, 0)) OVER (PARTITION BY c.client, b.client, c.slot, c.n) AS last_seen
     FROM placed c
@@ -108,15 +108,15 @@ due AS (
     LEFT JOIN {{ ref('last_reports') }} r ON r.session = b.session),
 explained AS (
     SELECT d.client, d.message, g.doubt, g.affects_day OR t.session IS NOT NULL
-        OR (d.is_passed AND d.sent_at >= {{ unjudged_from }})
-        OR (d.is_denied AND d.left_at >= {{ unjudged_from }}) AS affects_day, d.fate, false AS is_fallback
+        OR (d.is_passed AND d.sent_at >= {{ unaudited_from }})
+        OR (d.is_denied AND d.left_at >= {{ unaudited_from }}) AS affects_day, d.outcome, false AS is_fallback
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
-    LEFT JOIN {{ ref('sessions_passing_gaps') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
+    LEFT JOIN {{ ref('sessions_crossing_gaps') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
         AND NOT (d.is_denied AND d.is_unconditional)
     UNION ALL
-    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unjudged_from }}, c.fate, false
+    SELECT c.client, c.message, k.doubt, k.affects_day OR c.sent_at >= {{ unaudited_from }}, c.outcome, false
     FROM placed c
     JOIN {{ ref('lineage') }} l ON l.client = c.client
     JOIN {{ ref('sessions_after_gaps') }} k ON k.client = l.ancestor AND c.sent_at <= k.horizon
@@ -125,7 +125,7 @@ explained AS (
     UNION ALL
     -- Until a restatement, a gap may hide the end of a subscription. Only its own night knows who was at that station.
     -- For a message from the time of the gap, any other explanation takes precedence.
-    SELECT c.client, c.message, g.doubt, true, c.fate, c.sent_at <= g.horizon
+    SELECT c.client, c.message, g.doubt, true, c.outcome, c.sent_at <= g.horizon
     FROM placed c
     JOIN {{ ref('log_gaps') }} g ON g.restated_at = 0
     LEFT JOIN (
@@ -136,14 +136,14 @@ explained AS (
         AND (v.client IS NOT NULL OR (NOT g.affects_day AND g.gap_end <= {{ since }}))
     UNION ALL
     -- A station that joins may log entries that were in no log on the day of their delivery.
-    SELECT c.client, c.message, g.doubt, g.affects_day, c.fate, false
+    SELECT c.client, c.message, g.doubt, g.affects_day, c.outcome, false
     FROM placed c JOIN {{ ref('log_gaps') }} g
         ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
     WHERE c.is_passed AND {{ pick('c.position', 'c.slot') }} IS NULL)
 SELECT client, message, doubt, affects_day
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, message ORDER BY is_fallback, NOT affects_day, doubt DESC) AS turn
-    FROM explained WHERE affects_day OR fate <> 'unplaced')
+    FROM explained WHERE affects_day OR outcome <> 'unplaced')
 WHERE turn = 1
 
 -- table unknown_sessions
@@ -152,7 +152,7 @@ WHERE turn = 1
 -- settled.
 WITH oldest AS (
     SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
-SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unjudged_from }}, greatest(a.cursor, 0), 0)) AS low,
+SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unaudited_from }}, greatest(a.cursor, 0), 0)) AS low,
     max(a.cursor) AS high, max(a.wall) AS wall
 FROM {{ ref('ack_events') }} a
 JOIN {{ ref('clients') }} c ON c.host = a.host AND c.incarnation = a.incarnation
@@ -211,13 +211,13 @@ LEFT JOIN {{ ref('unknown_deliveries') }} d ON d.client = u.client AND d.epoch =
 -- therefore have received the day's messages on any topic on which it has no known change.
 WITH used AS (
     SELECT DISTINCT target AS topic
-    FROM {{ ref('entries') }} WHERE scope = {{ TO_TOPIC }} AND wall >= {{ unjudged_from }}),
+    FROM {{ ref('entries') }} WHERE scope = {{ TO_TOPIC }} AND wall >= {{ unaudited_from }}),
 changed AS (
     SELECT client, count(DISTINCT topic) AS topics
     FROM {{ ref('changes') }} SEMI JOIN used USING (topic) GROUP BY client)
 SELECT c.client, min(g.station) AS station
 FROM {{ ref('clients') }} c
-SEMI JOIN {{ ref('acks') }} a ON a.client = c.client AND a.wall >= {{ unjudged_from }} AND a.cursor > 0
+SEMI JOIN {{ ref('acks') }} a ON a.client = c.client AND a.wall >= {{ unaudited_from }} AND a.cursor > 0
 JOIN {{ ref('log_gaps') }} g ON g.last_unknown > 0 AND g.restated_at = 0
 ANTI JOIN {{ ref('members') }} m ON m.host = c.host AND m.what = {{ ENROLLED }} AND m.wall > g.gap_end
 LEFT JOIN changed k ON k.client = c.client
@@ -229,7 +229,7 @@ GROUP BY c.client
 -- `ends_at`, and makes this night undecided if it `affects_day`. `doubt` identifies the row of `doubts` from which it
 -- follows, if any. `witness` is its text in the report, and `deliveries` counts the deliveries that it leaves
 -- unchecked.
-WITH signs_of_life AS (
+WITH host_activity AS (
     SELECT s.host, s.client, s.epoch, a.wall
     FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
     UNION ALL
@@ -242,7 +242,7 @@ SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
 FROM {{ ref('clients_touched_by_gaps') }} i
 JOIN {{ ref('clients') }} c ON c.client = i.client
-LEFT JOIN signs_of_life s ON s.host = c.host
+LEFT JOIN host_activity s ON s.host = c.host
     AND (s.wall > i.gap_end OR (s.client = i.client AND i.epoch > 0 AND s.epoch >= i.epoch))
 GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
 UNION ALL
@@ -267,7 +267,7 @@ UNION ALL
 SELECT client, NULL, station, 'subscription_unknown', 'it may have subscriptions that are in no log', 0, true, 0, 0
 FROM {{ ref('unknown_subscribers') }}
 UNION ALL
-SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, wall < {{ edge }}, 0, {{ NEVER }}
+SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, wall < {{ margin_start }}, 0, {{ NEVER }}
 FROM {{ ref('clients_ahead') }}
 UNION ALL
 SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',

@@ -34,7 +34,7 @@ SELECT k.slot AS station, coalesce(u.n, 0) AS last_unknown, coalesce({{ pick('x.
 FROM {{ all_slots('k') }}
 CROSS JOIN (
     SELECT {{ each('max(if(position# IS NULL, sent_at, NULL)) AS wall#') }}
-    FROM {{ ref('entries') }} WHERE wall < {{ edge }} AND is_within_cut) x
+    FROM {{ ref('entries') }} WHERE wall < {{ margin_start }} AND is_within_cut) x
 LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = k.slot
 
 -- query next_position
@@ -50,7 +50,7 @@ WHERE station = {{ station }} AND wall >= {{ time }}
 -- those.
 -- Example: a segment of station 1 was not uploaded, so its log goes from position 40 to position 61.
 WITH beginnings AS (SELECT station, min_by(wall, position) AS wall FROM {{ ref('orders') }} GROUP BY station)
-SELECT {{ weighed('low.wall', 'g.station', otherwise='undecided') }} AS severity,
+SELECT {{ severity_of('low.wall', 'g.station', otherwise='undecided') }} AS severity,
     g.station, g.low + 1 AS place, g.high - 1 AS other_place, high.wall,
     g.high - g.low - 1 AS count,
     if(g.high = g.low + 2, concat('position ', g.low + 1), concat('positions ', g.low + 1, ' to ', g.high - 1))
@@ -66,7 +66,7 @@ WHERE low.seg <> 1 OR low.wall <> b.wall
 -- Finds a lack of evidence: hosts have acknowledged positions beyond the end of their station's logged order. It runs
 -- only if no earlier night has settled anything.
 -- Example: bob has acknowledged position 12 at station 1, whose log has entries only up to position 9.
-SELECT {{ weighed('min(s.wall)', 's.station', otherwise='undecided') }} AS severity,
+SELECT {{ severity_of('min(s.wall)', 's.station', otherwise='undecided') }} AS severity,
     s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM {{ ref('logged_sessions') }} s LEFT JOIN {{ ref('order_extents') }} x ON x.station = s.station
 {% if until and any('clients_moved_at_midnight') %}

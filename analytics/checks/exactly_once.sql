@@ -3,7 +3,7 @@
 -- A message is missing if the host is past it, never acknowledged it and was not notified of a gap. The host is past it
 -- if a base covers it or the host acknowledged a later entry of its origin. Otherwise it is pending.
 
--- view owed
+-- view required_deliveries
 -- One row for each client and each message that it must receive: the broadcasts and direct messages after its starting
 -- point, those in its carried backlog, and what its subscriptions require. A message beyond the cut of a lost station
 -- has no row. Nor has a contested one, because some stations deliver it and others only its refusal.
@@ -15,7 +15,7 @@ required AS (SELECT * FROM {{ ref('messages') }} WHERE is_within_cut AND NOT is_
 SELECT a.client, m.message
 FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
 WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.start', slot_of('m.message')) }}
-{% if any('carried_owed') %}
+{% if any('carried_pending') %}
 UNION ALL
 SELECT {{ 'DISTINCT' if any('aliases') }} client, message FROM {{ ref('backlog') }} SEMI JOIN required USING (message)
 WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
@@ -25,11 +25,11 @@ UNION ALL
 SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN required USING (message)
 {% endif %}
 
--- view owed_and_acked
--- One row for each message that a client must receive (`is_owed`), and one for each acknowledged delivery. Summed by
--- client and message, `acks` and `claimed` both count the deliveries. They differ only for a client with a journal, for
--- which `acks` counts the journal's rows and `claimed` the stations' claims.
-SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_owed FROM {{ ref('owed') }}
+-- view required_and_acked
+-- One row for each message that a client must receive (`is_required`), and one for each acknowledged delivery. Summed
+-- by client and message, `acks` and `claimed` both count the deliveries. They differ only for a client with a journal,
+-- for which `acks` counts the journal's rows and `claimed` the stations' claims.
+SELECT client, message, 0 AS acks, 0 AS claimed, true AS is_required FROM {{ ref('required_deliveries') }}
 UNION ALL
 SELECT client, message, 1, if(station = 0, 0, 1), false FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
 {% if any('journals') %}
@@ -42,20 +42,20 @@ SELECT client, message, 0, 1, false FROM {{ ref('journal_claims') }} WHERE acked
 -- what it must receive. In all other stretches the counts and the salted hashes of both sides cancel out. Deliveries
 -- are thus summed up where they are stored, and only these stretches are matched message by message.
 SELECT client, shiftright(message, {{ bucket_bits }}) AS stretch
-FROM {{ ref('owed_and_acked') }}
+FROM {{ ref('required_and_acked') }}
 GROUP BY client, shiftright(message, {{ bucket_bits }})
-HAVING bool_or(acks <> claimed) OR sum(if(is_owed, 1, -1)) <> 0
+HAVING bool_or(acks <> claimed) OR sum(if(is_required, 1, -1)) <> 0
     OR bit_xor({{ hash_function }}({{ salt }}, message)) <> 0
 
 -- table mismatched_messages if any('mismatched_stretches')
 -- One row for each client and each message that it acknowledged more than once, or that it must receive and has not
 -- acknowledged. With a journal, a required message also has a row if only the journal or only the stations show it.
-SELECT g.client, g.message, sum(g.acks) AS acks, sum(g.claimed) AS claimed, bool_or(g.is_owed) AS is_owed
-FROM {{ ref('owed_and_acked') }} g
+SELECT g.client, g.message, sum(g.acks) AS acks, sum(g.claimed) AS claimed, bool_or(g.is_required) AS is_required
+FROM {{ ref('required_and_acked') }} g
 SEMI JOIN {{ ref('mismatched_stretches') }} u
     ON u.client = g.client AND u.stretch = shiftright(g.message, {{ bucket_bits }})
 GROUP BY g.client, g.message
-HAVING sum(g.acks) > 1 OR (bool_or(g.is_owed) AND (sum(g.acks) = 0 OR sum(g.claimed) = 0))
+HAVING sum(g.acks) > 1 OR (bool_or(g.is_required) AND (sum(g.acks) = 0 OR sum(g.claimed) = 0))
 
 -- check duplicate if any('mismatched_messages', 'acks > 1')
 -- says host {host} acknowledged {message} {acks} times: at {other_place:place} ({first_station:source}) and {place:place} ({station:source})
@@ -75,14 +75,14 @@ FROM (
 WHERE turn = 2
 
 -- table host_progress
--- One row for each client, origin (`slot`) and value of `given_up`. That value is the base of a session that notified
--- the client of a gap, or 0 for all its other sessions. The other columns are entry numbers of that origin too.
--- `passed` is the highest entry that the client is past, by a base or by an acknowledged delivery. `claimed` is the
--- same without the journal's evidence. `unverified` is the highest entry that is covered by the base of a session whose
--- predecessor is in no log.
+-- One row for each client, origin (`slot`) and value of `notice_base`. That value is the base of a session that
+-- notified the client of a gap, or 0 for all its other sessions. The other columns are entry numbers of that origin
+-- too. `passed` is the highest entry that the client is past, by a base or by an acknowledged delivery. `claimed` is
+-- the same without the journal's evidence. `unverified` is the highest entry that is covered by the base of a session
+-- whose predecessor is in no log.
 --
 -- `kept` is the highest entry that the client had passed before the notice, so the notice excuses only the entries in
--- (`kept`, `given_up`]. For example, if bob's session 2 skips m and he expires a week later, m is still lost.
+-- (`kept`, `notice_base`]. For example, if bob's session 2 skips m and he expires a week later, m is still lost.
 --
 -- A new device's first session is logged only once the device confirms it. If the host has expired in between, the
 -- session's base already covers what the expiry discarded. It delivers nothing, and the next one must bring the notice.
@@ -99,7 +99,7 @@ WITH expired_while_joining AS (
     GROUP BY s.session),
 sources AS (
     SELECT b.client, b.slot, b.epoch, b.final_base AS passed, b.final_base AS claimed,
-        if(b.gap, b.base, coalesce({{ pick('x.base', 'b.slot') }}, 0)) AS given_up,
+        if(b.gap, b.base, coalesce({{ pick('x.base', 'b.slot') }}, 0)) AS notice_base,
         if(b.previous_epoch <> 0 AND p.epoch IS NULL, b.final_base, 0) AS unverified
     FROM {{ ref('bases') }} b
     LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = b.client AND p.epoch = b.previous_epoch
@@ -118,15 +118,15 @@ sources AS (
     WHERE acked AND message IS NOT NULL
     {% endif %}),
 by_session AS (
-    SELECT client, slot, epoch, max(passed) AS passed, max(claimed) AS claimed, max(given_up) AS given_up,
+    SELECT client, slot, epoch, max(passed) AS passed, max(claimed) AS claimed, max(notice_base) AS notice_base,
         max(unverified) AS unverified
     FROM sources GROUP BY client, slot, epoch)
-SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(unverified) AS unverified, given_up,
+SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(unverified) AS unverified, notice_base,
     min(kept) AS kept
 FROM (
     SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept FROM by_session
     WINDOW earlier AS (PARTITION BY client, slot ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
-GROUP BY client, slot, given_up
+GROUP BY client, slot, notice_base
 
 -- view inherited_messages
 -- One row for each client and each acknowledged delivery to an earlier incarnation of its line. The client may receive
@@ -135,16 +135,16 @@ SELECT l.client, d.message
 FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
 WHERE l.client <> l.ancestor AND d.acked
 
--- table undelivered if any('mismatched_messages', 'is_owed AND (acks = 0 OR claimed = 0)')
+-- table undelivered if any('mismatched_messages', 'is_required AND (acks = 0 OR claimed = 0)')
 -- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks a
 -- message that the stations' logs do not show as delivered, although the client's journal has it or never records its
 -- kind, as with a refusal. A vector covers a resent message if it covers any of its entries.
 --
--- `fate` is one of:
+-- `outcome` is one of:
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed if it moved around
 --   midnight.
--- - 'void': the client is not past it, but has left, has expired or was replaced.
--- - 'given up': the client was notified of a gap that covers it.
+-- - 'inactive': the client is not past it, but has left, has expired or was replaced.
+-- - 'notified': the client was notified of a gap that covers it.
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
 -- - 'missing': the client is past it, and none of the above explains that.
 WITH unacknowledged AS (
@@ -163,12 +163,12 @@ WITH unacknowledged AS (
         FROM {{ ref('withheld') }} SEMI JOIN {{ ref('subscribed_messages') }} USING (client, session, message)
         {% endif %}) excused ON excused.client = b.client AND excused.message = b.message
     {% endif %}
-    WHERE b.is_owed AND (b.acks = 0 OR b.claimed = 0)),
+    WHERE b.is_required AND (b.acks = 0 OR b.claimed = 0)),
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
-        bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }}) AND x.n <= p.given_up)
-            AS is_given_up,
+        bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }}) AND x.n <= p.notice_base)
+            AS is_notified,
         bool_or(x.n <= p.unverified) AS is_unverified
     FROM unacknowledged u
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
@@ -187,12 +187,12 @@ covered AS (
 SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
     CASE
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
-            THEN if(c.is_active, 'pending', 'void')
-        WHEN c.is_given_up THEN 'given up'
+            THEN if(c.is_active, 'pending', 'inactive')
+        WHEN c.is_notified THEN 'notified'
         {% if any('clients_moved_at_midnight') %}WHEN z.client IS NOT NULL THEN 'pending'{% endif %}
         WHEN c.is_unverified THEN 'unverified'
         ELSE 'missing'
-    END AS fate
+    END AS outcome
 FROM covered c
 {% if any('clients_moved_at_midnight') %}
 LEFT JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = c.client
@@ -211,51 +211,51 @@ LEFT JOIN (
 
 -- view pending if any('undelivered')
 -- One row for each client and each message that it must receive and is still waiting for.
-SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE fate = 'pending' AND NOT by_journal
+SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE outcome = 'pending' AND NOT by_journal
 
--- table passed_undelivered if any('undelivered', "fate IN ('missing', 'unverified')")
+-- table skipped_undelivered if any('undelivered', "outcome IN ('missing', 'unverified')")
 -- One row for each client and each message that it went past without acknowledging it, with the first session whose
 -- base covers the message, if there is one. Here `place` is only that session's epoch, without a position.
 --
--- `fate` is 'unverified' if missing evidence may hide the delivery, and otherwise 'missing'. For example, a segment of
--- 09:00 is missing, and with it the only session of bob that no log has. A message of 15:00 that he passes is then
+-- `outcome` is 'unverified' if missing evidence may hide the delivery, and otherwise 'missing'. For example, a segment
+-- of 09:00 is missing, and with it the only session of bob that no log has. A message of 15:00 that he passes is then
 -- 'missing', because that segment cannot have held it. A message that an earlier day's missing logs explain has no row.
 WITH passed AS (
 {% if any('doubts') %}
     SELECT u.client, u.message, u.by_journal, u.wall,
-        if(d.client IS NOT NULL OR (u.fate = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing') AS fate
+        if(d.client IS NOT NULL OR (u.outcome = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing') AS outcome
     FROM {{ ref('undelivered') }} u
     LEFT JOIN {{ ref('doubtful_messages') }} d ON d.client = u.client AND d.message = u.message
     LEFT JOIN (
         SELECT DISTINCT o.client FROM {{ ref('sessions_with_unknown_past') }} o
         ANTI JOIN {{ ref('sessions_after_gaps') }} b ON b.session = o.session
         WHERE o.former IS NULL) k ON k.client = u.client
-    WHERE u.fate IN ('missing', 'unverified') AND coalesce(d.affects_day, true)
+    WHERE u.outcome IN ('missing', 'unverified') AND coalesce(d.affects_day, true)
 {% else %}
-    SELECT * FROM {{ ref('undelivered') }} WHERE fate IN ('missing', 'unverified')
+    SELECT * FROM {{ ref('undelivered') }} WHERE outcome IN ('missing', 'unverified')
 {% endif %}),
 covering AS (
-    SELECT u.client, u.message, u.fate, u.by_journal, u.wall, min(b.session) AS session
+    SELECT u.client, u.message, u.outcome, u.by_journal, u.wall, min(b.session) AS session
     FROM passed u
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
     LEFT JOIN {{ ref('bases') }} b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
-    GROUP BY u.client, u.message, u.fate, u.by_journal, u.wall)
-SELECT c.client, c.message, c.fate, c.by_journal, s.station, s.epoch AS place, s.previous_epoch,
+    GROUP BY u.client, u.message, u.outcome, u.by_journal, u.wall)
+SELECT c.client, c.message, c.outcome, c.by_journal, s.station, s.epoch AS place, s.previous_epoch,
     coalesce(s.wall, c.wall) AS wall,
     if(s.epoch IS NULL,
         concat('it has acknowledged later messages of station ', {{ slot_of('c.message') }}),
         concat('session ', s.epoch, ' at station ', s.station, ' marks it as delivered')) AS reason
 FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.session
 
--- check missing if any('passed_undelivered')
+-- check missing if any('skipped_undelivered')
 -- says host {host} never acknowledged {message}, and {reason}
 -- Finds a lost message: a host went past a message that it had to receive, never acknowledged it, and was not notified
 -- of a gap.
 -- Example: ada broadcasts m while bob is away. He returns at station 2, whose base for his session already covers m.
-SELECT client, message, station, place, wall, reason FROM {{ ref('passed_undelivered') }}
-WHERE fate = 'missing' AND NOT by_journal
+SELECT client, message, station, place, wall, reason FROM {{ ref('skipped_undelivered') }}
+WHERE outcome = 'missing' AND NOT by_journal
 
--- check unverified if any('passed_undelivered')
+-- check unverified if any('skipped_undelivered')
 -- says no log shows that host {host} acknowledged {message}, although {reason}; {lack}
 -- Finds a lack of evidence: a host is past a message that no log shows it to have acknowledged, but the log that would
 -- show the delivery is incomplete.
@@ -265,19 +265,19 @@ SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place
     if(k.previous_epoch > 0 AND k.previous_epoch < {{ E_LIMIT // 2 }} AND p.client IS NULL,
         concat('the log of its earlier session ', k.previous_epoch, ' is missing'),
         'the log of the session that had to deliver it is incomplete') AS lack
-FROM {{ ref('passed_undelivered') }} k
+FROM {{ ref('skipped_undelivered') }} k
 LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = k.client AND p.epoch = k.previous_epoch
-WHERE k.fate = 'unverified' AND NOT k.by_journal
+WHERE k.outcome = 'unverified' AND NOT k.by_journal
 
--- check given_unclaimed if any('journals') and any('passed_undelivered')
+-- check given_unclaimed if any('journals') and any('skipped_undelivered')
 -- says host {host} never acknowledged {message}, and {reason}; only the journal has it, and nobody has signed that
 -- Finds a message that the stations skipped according to their logs, but that the host's journal has. Journals are not
 -- signed, so this is undecided.
 -- Example: bob acknowledges nothing at station 1, and his next base at station 2 covers m. His journal has m.
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('passed_undelivered') }}
-WHERE fate = 'missing' AND by_journal
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped_undelivered') }}
+WHERE outcome = 'missing' AND by_journal
 
--- check base_too_low if any('carried_marks')
+-- check base_too_low if any('carried_last_acks')
 -- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
 -- Finds a session that begins before a settled message which the host had acknowledged on an earlier day, and so
 -- delivers it again. No deliveries are derived for settled entries, so only the base can show this. A base may leave
@@ -285,7 +285,7 @@ WHERE fate = 'missing' AND by_journal
 -- Example: bob acknowledges m on Monday. On Tuesday he acknowledges positions of a new session whose base is below m.
 SELECT s.client, min_by(s.station, s.session) AS station, min(s.epoch) AS place, min(s.wall) AS wall,
     {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
-FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_marks') }} m ON m.client = s.client AND m.epoch < s.epoch
+FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_last_acks') }} m ON m.client = s.client AND m.epoch < s.epoch
 WHERE s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }}
 GROUP BY s.client, m.slot, m.n, m.epoch
 
@@ -315,7 +315,7 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 
 -- table gap_notices if any('logged_sessions', 'gap AND seen')
 -- One row for each session in which the host was notified of a gap, with the `reason` that allows the notice, or null.
--- The valid reasons are an expiry, a new incarnation and the loss of a station. `given_up` counts the messages that
+-- The valid reasons are an expiry, a new incarnation and the loss of a station. `discarded` counts the messages that
 -- were discarded during that absence, or is null if an earlier version has not counted them.
 --
 -- - An expiry explains one absence. If bob expires on Monday and acknowledges a new session on Tuesday, it does not
@@ -338,12 +338,12 @@ after_expiry AS (
     JOIN {{ ref('members') }} m ON m.host = s.host AND m.what <> {{ ENROLLED }}
     ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch < s.epoch AND p.reported > 0
         AND p.wall > m.wall AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
-    {% if any('carried_marks') %}
-    -- A mark stands in for a session that is no longer carried. It says nothing about a notice of an earlier day,
-    -- because the session before that notice may have been running when another station expired the host.
-    ANTI JOIN (SELECT * FROM {{ ref('carried_marks') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client, epoch)) k
+    {% if any('carried_last_acks') %}
+    -- The last acknowledgement stands in for a session that is no longer carried. It says nothing about a notice of an
+    -- earlier day, because the session before that notice may have been running when another station expired the host.
+    ANTI JOIN (SELECT * FROM {{ ref('carried_last_acks') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client, epoch)) k
         ON k.client = s.client AND k.epoch < s.epoch AND k.slot = m.station
-        AND k.n > {{ item('m.base', 'm.station') }} AND s.wall >= {{ unjudged_from }}
+        AND k.n > {{ item('m.base', 'm.station') }} AND s.wall >= {{ unaudited_from }}
     {% endif %}
     WHERE s.gap),
 notices AS (
@@ -364,7 +364,7 @@ notices AS (
     {% endif %}
     WHERE s.gap AND s.seen)
 SELECT n.client, n.station, n.place, n.wall,
-    if(u.ended_at < {{ discards_from }}, NULL, coalesce(c.count, 0) + u.count) AS given_up,
+    if(u.ended_at < {{ discards_from }}, NULL, coalesce(c.count, 0) + u.count) AS discarded,
     CASE
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
@@ -385,8 +385,8 @@ LEFT JOIN (
 -- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {amount} discarded
 -- Finds, as information, the notice of a gap that has a valid reason.
 -- Example: bob stays away until station 1 expires him. When he returns, he is notified that messages were discarded.
-SELECT 'info' AS severity, *, greatest(given_up, 1) AS count,
-    concat(coalesce(CAST(given_up AS STRING), 'an unknown number of'), if(given_up = 1, ' message', ' messages'))
+SELECT 'info' AS severity, *, greatest(discarded, 1) AS count,
+    concat(coalesce(CAST(discarded AS STRING), 'an unknown number of'), if(discarded = 1, ' message', ' messages'))
         AS amount
 FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
@@ -397,4 +397,4 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- they may come at any later time.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT '{{ 'undecided' if lost else 'violation' }}' AS severity, client, station, place, wall
-FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ edge }}
+FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ margin_start }}

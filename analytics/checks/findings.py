@@ -1,6 +1,6 @@
 """The conversion of a check's rows into findings.
 
-A check may select the columns of `tables.VIOLATIONS`, and `message` and `other` as ids in place of (slot, n) and
+A check may select the columns of `tables.FINDINGS`, and `message` and `other` as ids in place of (slot, n) and
 (other_slot, other_n). Its `says` line is a format string over all its columns and `{host}`, `{receiver}`, `{message}`
 and `{other}`. The format `host` names a client, `message` an id, `place` a place, `topic` a topic, `source` a station
 or journal, and `at` a place of the receiver.
@@ -18,7 +18,7 @@ from roamcast.analytics.engines.stages import stage_of
 from roamcast.analytics.engines.steps import Step
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.ids import id_text, place_text, split_id, topic_text
-from roamcast.analytics.model.tables import VIOLATIONS
+from roamcast.analytics.model.tables import FINDINGS
 
 Finding = dict[str, Any]
 
@@ -60,7 +60,7 @@ def run_check(workspace: Workspace, check: Step, names: Sequence[str], since: in
     if not workspace.applies(check):
         return []
     sql = workspace.render(check)
-    workspace.say(stage_of(check))
+    workspace.progress(stage_of(check))
     ask = partial(workspace.rows, title=f"check {check.name}")
     rows = ask(f"SELECT * FROM ({sql}) LIMIT {ROWS_MAX + 1}")
     if len(rows) <= ROWS_MAX:
@@ -122,7 +122,7 @@ def _finding(check: Step, row: Row, names: Sequence[str]) -> Finding:
         values["host"] = names[values["client"]]
     values["receiver"] = f"host {values['host']}" if "host" in values else f"station {values.get('station')}"
     witness = _Witness(names, values).vformat(check.says, (), values)
-    finding = {name: values[name] for name in VIOLATIONS.names if name in values}
+    finding = {name: values[name] for name in FINDINGS.names if name in values}
     return finding | {"kind": check.name, "witness": witness}
 
 

@@ -75,7 +75,7 @@ WHERE turn > 1
 WITH probes AS (
     SELECT station, log, pair_slot AS slot, least(pair_value, {{ lookup('pair_slot', cuts, NEVER) }}) - 1 AS had
     FROM {{ pairs('(SELECT station, log, floor FROM ' ~ ref('handed') ~ ')', 'floor') }})
-SELECT {{ weighed('coalesce(x.sent_at, h.wall)', 'h.station') }} AS severity, h.station, h.slot, h.stamp AS n,
+SELECT {{ severity_of('coalesce(x.sent_at, h.wall)', 'h.station') }} AS severity, h.station, h.slot, h.stamp AS n,
     h.position AS place, h.wall, {{ id('b.slot', 'b.had + 1') }} AS other
 FROM {{ first_beyond('probes', 'station, log, slot, had') }} b
 JOIN {{ ref('handed') }} h ON h.log = b.log

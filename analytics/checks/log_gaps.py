@@ -9,7 +9,7 @@ from roamcast.analytics.checks.findings import Finding
 from roamcast.analytics.derived.restatements import Restatement
 from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.ingest.loading import LoadedFiles
 from roamcast.analytics.model.days import day_of
 from roamcast.analytics.model.doubts import LOG_LOST, Doubt
 from roamcast.analytics.model.evidence import OK, SegmentFile
@@ -34,7 +34,7 @@ class Gaps:
     """The restatements from which the night takes what the gaps have hidden."""
 
 
-def find_gaps(findings: Sequence[Finding], loaded: Loaded, roster: Roster, options: Options) -> Gaps:
+def find_gaps(findings: Sequence[Finding], loaded: LoadedFiles, roster: Roster, options: Options) -> Gaps:
     """Return the carried gaps, and one more for each station with findings about its files."""
     carried = [doubt for doubt in options.doubts if not doubt.host]
     begin = min(
@@ -55,7 +55,7 @@ def find_gaps(findings: Sequence[Finding], loaded: Loaded, roster: Roster, optio
     return gaps
 
 
-def measured(workspace: Workspace, gaps: Sequence[Doubt], options: Options) -> list[Doubt]:
+def with_extents(workspace: Workspace, gaps: Sequence[Doubt], options: Options) -> list[Doubt]:
     """Return the gaps with what the other logs show of their extent. Later nights do not widen a gap."""
     listed = {(gap.station, gap.last_segment) for gap in options.doubts}
 
@@ -127,7 +127,7 @@ class _Log:
     def _lost(self, findings: Sequence[Finding]) -> Doubt | None:
         """A lost station takes its open segment with it, even if no finding shows that."""
         listed = [gap for gap in self.listed if gap.cause == LOG_LOST]
-        declared = max(row["wall"] for row in self.roster.closures if row["slot"] == self.slot)
+        declared = max(row["wall"] for row in self.roster.station_ends if row["slot"] == self.slot)
         if any(gap.is_final for gap in listed):
             return None
         first = self._first_segment(findings)
@@ -169,7 +169,7 @@ class _Log:
         # If the audit itself starts after the beginning of the logs, it does not wait for that.
         is_start = not self.options.before.heads and len(after) == len(self.files)
         was_reported = any(old.first_segment == first and old.last_segment in (0, last) for old in self.listed)
-        is_over = gap.until <= self.options.unjudged_from and bool(self.repairs(gap)) and (is_start or was_reported)
+        is_over = gap.until <= self.options.unaudited_from and bool(self.repairs(gap)) and (is_start or was_reported)
         return replace(gap, affects_day=not is_over, is_awaited=not (is_over and is_start))
 
     def _untrusted(self, findings: Sequence[Finding]) -> Doubt:

@@ -55,7 +55,7 @@ SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s
         {% if lost %}
         WHEN y.wall <= (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
         {% endif %}
-        ELSE {{ weighed('y.sent_at', *last_unknown) }}
+        ELSE {{ severity_of('y.sent_at', *last_unknown) }}
     END AS severity
 FROM {{ ref('sends') }} s JOIN {{ ref('sends') }} b ON b.client = s.client AND b.number = s.previous
 JOIN {{ ref('entries') }} x ON x.id = s.id
@@ -76,7 +76,8 @@ SELECT
         {% if any('doubts') %}
         WHEN c.settled_at <= (SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown > 0 AND first_segment <> 1)
             THEN 'undecided'
-        -- While entries from before the audit's start are unsettled, `settled_numbers` takes the lowest restated number.
+        -- While entries from before the audit's start are unsettled, `settled_numbers` takes the lowest restated
+        -- number.
         WHEN c.settled_at <= (
             SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown >= {{ lookup('station', floor, 1) }})
             THEN 'undecided'

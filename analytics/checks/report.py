@@ -13,7 +13,7 @@ from roamcast.analytics.checks.findings import Finding
 from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.ingest.loading import LoadedFiles
 from roamcast.analytics.model import tables, verdict
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.options import Options
@@ -48,9 +48,9 @@ class Report:
     """The findings of a run. Everything else is computed on demand, until the workspace is closed."""
 
     findings: pa.Table
-    """`tables.VIOLATIONS`, sorted."""
+    """`tables.FINDINGS`, sorted."""
     workspace: Workspace
-    loaded: Loaded
+    loaded: LoadedFiles
     roster: Roster
     options: Options
     doubts: Sequence[Doubt]

@@ -1,5 +1,5 @@
--- Compares each restatement with what the logs and the carried state show. The audit goes on by the latter, so a
--- station cannot restate a loss away.
+-- Compares each restatement with what the logs and the carried state show. The audit keeps relying on the logs,
+-- so a station cannot hide a loss with a false restatement.
 
 -- check restatement_differs if restatements
 -- says the restatement of station {station} {difference}
@@ -10,14 +10,14 @@
 -- day's restatement. A difference in a host's replicated state is certain only if every gap in the logs had been
 -- repaired by then.
 -- Example: bob has acknowledged position 4 of his session at station 1, which restates that session at position 6.
-WITH compared AS (SELECT * FROM {{ ref('restatements') }} WHERE wall >= {{ since }} AND wall < {{ edge }}),
+WITH compared AS (SELECT * FROM {{ ref('restatements') }} WHERE wall >= {{ since }} AND wall < {{ margin_start }}),
 hosts AS (
     SELECT h.*, c.client
     FROM {{ ref('restated_hosts') }} h
     LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
 -- A host that only lost stations have seen may have vanished with them. One whose revocation is logged may have been
--- forgotten (`forget-after`); no message is owed to it. A new host's ENROL entry may still wait for its second copy.
--- If a host's enrolment is in a gap, its first incarnation may be too. Such a host is `below_window`.
+-- forgotten (`forget-after`); no message is pending for it. A new host's ENROL entry may still wait for its second
+-- copy. If a host's enrolment is in a gap, its first incarnation may be too. Such a host is `below_window`.
 histories AS (
     SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
         bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
@@ -119,13 +119,13 @@ SELECT d.station, d.client, d.message, min(d.wall) AS wall,
     {% if any('doubts') %}
     , CASE
         WHEN bool_or(d.known_at IS NULL AND d.wall <= g.repaired) THEN '{{ 'undecided' if gaps_of_day else 'earlier' }}'
-        WHEN d.message IS NULL THEN {{ weighed('min(d.known_at)', 'd.station') }}
-        ELSE {{ weighed('min(d.known_at)', *gap_ends) }}
+        WHEN d.message IS NULL THEN {{ severity_of('min(d.known_at)', 'd.station') }}
+        ELSE {{ severity_of('min(d.known_at)', *gap_ends) }}
     END AS severity
     {% endif %}
 FROM differences d LEFT JOIN {{ ref('clients') }} c ON c.client = d.client
 {% if any('doubts') %}
 CROSS JOIN (SELECT max(coalesce(nullif(restated_at, 0), {{ NEVER }})) AS repaired FROM {{ ref('log_gaps') }}) g
 {% endif %}
-WHERE d.wall >= {{ since }} AND d.wall < {{ edge }}
+WHERE d.wall >= {{ since }} AND d.wall < {{ margin_start }}
 GROUP BY d.station, d.client, d.message, d.text, c.name

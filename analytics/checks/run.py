@@ -7,17 +7,17 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
-from roamcast.analytics.checks.doubts import unchecked_hosts, weighed, with_hosts
+from roamcast.analytics.checks.doubts import downgraded, unchecked_hosts, with_host_doubts
 from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_checks
-from roamcast.analytics.checks.log_gaps import find_gaps, measured
+from roamcast.analytics.checks.log_gaps import find_gaps, with_extents
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
-from roamcast.analytics.derived.restatements import Restated, adopt
-from roamcast.analytics.derived.roster import Roster, enlist
+from roamcast.analytics.derived.restatements import Restatements, adopt
+from roamcast.analytics.derived.roster import Roster, build_roster
 from roamcast.analytics.engines.steps import all_steps
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest.loading import Loaded
+from roamcast.analytics.ingest.loading import LoadedFiles
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.doubts import EARLIER, Doubt
 from roamcast.analytics.model.evidence import FORGED
@@ -28,10 +28,10 @@ EVIDENCE_FILE = "evidence"
 """The SQL file whose checks decide which logs are incomplete. They run before all others."""
 
 
-def judge(
-    workspace: Workspace, loaded: Loaded, options: Options, about_keys: Sequence[Mapping[str, Any]] = ()
+def run_all_checks(
+    workspace: Workspace, loaded: LoadedFiles, options: Options, key_findings: Sequence[Mapping[str, Any]] = ()
 ) -> Report:
-    """Run all checks on the loaded segments. `about_keys` are the findings about the keys.
+    """Run all checks on the loaded segments. `key_findings` are the findings about the keys.
 
     Raises:
         EngineError: The engine failed.
@@ -39,17 +39,17 @@ def judge(
     workspace.group_tasks["live_inversions"] = (live_order.inversions, live_order.SCHEMA)
     workspace.enter(_period(workspace, options))
     begin_counting(workspace, options)
-    roster = _repaired(workspace, loaded, enlist(workspace, loaded, options), options)
+    roster = _repaired(workspace, loaded, build_roster(workspace, loaded, options), options)
     checks = [step for step in all_steps() if step.kind == "check"]
 
     about_logs, gaps = _check_logs(workspace, loaded, roster, options)
-    doubts = with_hosts(workspace, gaps, roster, options)
+    doubts = with_host_doubts(workspace, gaps, roster, options)
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
-    found = [*weighed(found, doubts, roster, options), *unchecked_hosts(doubts, roster)]
+    found = [*downgraded(found, doubts, roster, options), *unchecked_hosts(doubts, roster)]
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
-    findings = tables.violations([*about_keys, *loaded.findings, *about_logs, *journals, *found])
+    findings = tables.findings([*key_findings, *loaded.findings, *about_logs, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]
     return Report(sorted_findings(findings), workspace, loaded, roster, options, doubts, folded)
 
@@ -61,9 +61,9 @@ def _period(workspace: Workspace, options: Options) -> Period:
         hash_function=workspace.engine.hash_function,
         salt=secrets.randbits(62),
         since=options.since,
-        unjudged_from=options.unjudged_from,
+        unaudited_from=options.unaudited_from,
         until=options.until,
-        edge=options.until - options.margin if options.until else NEVER,
+        margin_start=options.until - options.margin if options.until else NEVER,
         margin=options.margin,
         grace=options.grace,
         floor=options.floor,
@@ -72,12 +72,12 @@ def _period(workspace: Workspace, options: Options) -> Period:
     )
 
 
-def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> Roster:
+def _repaired(workspace: Workspace, loaded: LoadedFiles, roster: Roster, options: Options) -> Roster:
     """Take what missing segments or the carried state lack from the restatements, and return the new roster."""
-    before = completeness.with_ends(options.before, roster.closures, options.since)
+    before = completeness.with_ends(options.before, roster.station_ends, options.since)
     gaps = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options)
     repairs = gaps.repairs
-    workspace.enter(Restated(roster.restatements, repairs))
+    workspace.enter(Restatements(roster.restatements, repairs))
     if workspace.any("missing_from_state") and not repairs:
         of_day = (each for each in reversed(roster.restatements) if each.wall >= options.since)
         repairs = list({each.station: each for each in of_day}.values())
@@ -87,12 +87,12 @@ def _repaired(workspace: Workspace, loaded: Loaded, roster: Roster, options: Opt
     intact = {each.station for each in roster.restatements} - {gap.station for gap in unrepaired}
     if any(gap.is_final for gap in unrepaired):  # the sessions of that time are no longer known
         intact = set()
-    adopt(workspace, Restated(roster.restatements, repairs, intact, repairs_only_state=not gaps.repairs))
-    return enlist(workspace, loaded, options, repairs)
+    adopt(workspace, Restatements(roster.restatements, repairs, intact, repairs_only_state=not gaps.repairs))
+    return build_roster(workspace, loaded, options, repairs)
 
 
 def _check_logs(
-    workspace: Workspace, loaded: Loaded, roster: Roster, options: Options
+    workspace: Workspace, loaded: LoadedFiles, roster: Roster, options: Options
 ) -> tuple[list[Finding], list[Doubt]]:
     """Return the day's findings about the stations' logs and all their gaps, and enter the phase `Evidence`."""
     about_files = _check_files(workspace, loaded, roster, options)
@@ -104,21 +104,21 @@ def _check_logs(
     consequences = [row for row in found if row["station"] in evidence.gaps_of_day]
     if causes := [row for row in found if row["station"] not in evidence.gaps_of_day]:
         gaps = find_gaps(about_files + causes, loaded, roster, options)
-    rows = measured(workspace, gaps.rows, options)
+    rows = with_extents(workspace, gaps.rows, options)
     workspace.enter(_evidence(loaded, roster, options, rows))
     return gaps.findings + consequences, rows
 
 
-def _check_files(workspace: Workspace, loaded: Loaded, roster: Roster, options: Options) -> list[Finding]:
-    before = completeness.with_ends(options.before, roster.closures, options.since)
+def _check_files(workspace: Workspace, loaded: LoadedFiles, roster: Roster, options: Options) -> list[Finding]:
+    before = completeness.with_ends(options.before, roster.station_ends, options.since)
     mentioned = {row["slot"] for row in workspace.fetch("mentioned_stations")}
-    mentioned |= {row[column] for row in roster.closures for column in ("slot", "heir")}
+    mentioned |= {row[column] for row in roster.station_ends for column in ("slot", "heir")}
     files = loaded.table()
     gaps = completeness.segments(files, before, options.until)
     return gaps + completeness.stations(files, mentioned, before, loaded.first_later_day)
 
 
-def _evidence(loaded: Loaded, roster: Roster, options: Options, gaps: Sequence[Doubt]) -> Evidence:
+def _evidence(loaded: LoadedFiles, roster: Roster, options: Options, gaps: Sequence[Doubt]) -> Evidence:
     reach: dict[int, int] = {}
     for file in loaded.segments:
         if file.station and file.status != FORGED:

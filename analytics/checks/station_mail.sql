@@ -77,12 +77,12 @@ arrived AS (
     SELECT id, min(position) AS position, min_by(wall, position) AS wall
     FROM {{ ref('arrivals') }} WHERE station = addressee
     GROUP BY id),
-fates AS (
+outcomes AS (
     SELECT p.*, a.position AS arrived_at, a.wall AS arrival_wall,
         if(s.successor < coalesce(a.position, {{ NEVER }}), s.successor, NULL) AS overtaken_at,
         {{ among('p.slot', lost) }} OR {{ among('p.addressee', lost) }} AS is_excused
     FROM {{ ref('posts') }} p JOIN successors s ON s.post = p.log LEFT JOIN arrived a ON a.id = p.id)
-SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT is_excused AS is_in_flight FROM fates
+SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT is_excused AS is_in_flight FROM outcomes
 
 -- check mail_numbers if any('posts') or any('arrivals')
 -- says station {station} has {what} {number} of station mail next to {previous} in its log
@@ -92,7 +92,7 @@ WITH numbered AS (
     SELECT slot AS station, 'number' AS what, n AS number, log, wall, is_carried FROM {{ ref('posts') }}
     UNION ALL
     SELECT station, 'inbox position', position, log, wall, is_carried FROM {{ ref('arrivals') }})
-SELECT {{ weighed('previous_wall', 'station') }} AS severity, station, what, number, previous, wall,
+SELECT {{ severity_of('previous_wall', 'station') }} AS severity, station, what, number, previous, wall,
     if(what = 'number', 0, number) AS place
 FROM {{ scan('numbered', 'station, what', 'number', ties='log',
              max={'previous': 'number', 'previous_log': 'log', 'previous_wall': 'wall'}, exclusive=true) }}
@@ -103,8 +103,8 @@ WHERE NOT is_carried AND (number <> previous + 1 OR log < previous_log)
 -- Finds mail that arrived although its sender did not post it, or posted it to another station. Mail that its sender's
 -- log lacks is undecided until that log continues with a higher number or for the grace period.
 -- Example: station 1 posts its mail 3 to itself, and that mail arrives at station 2.
-SELECT if(is_certain, {{ weighed('posted_after', 'slot') }},
-    {{ weighed('posted_after', 'slot', otherwise='undecided') }})
+SELECT if(is_certain, {{ severity_of('posted_after', 'slot') }},
+    {{ severity_of('posted_after', 'slot', otherwise='undecided') }})
         AS severity,
     station, id AS message, position AS place, wall,
     if(post IS NULL, 'has not logged it', concat('had posted it to station ', addressee)) AS reason
@@ -114,14 +114,14 @@ FROM (
     FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
     WHERE a.addressee <> a.station
         OR (a.post IS NULL AND a.n > greatest(o.lowest, o.settled) AND o.reach > 0 AND NOT {{ among('a.slot', lost) }}))
-WHERE is_certain OR wall <= {{ edge }}
+WHERE is_certain OR wall <= {{ margin_start }}
 
 -- check mail_twice if any('arrivals')
 -- says mail {message} arrived at station {station} again{remark}
 -- Finds mail that arrived at a station twice, or that arrived after an earlier night had settled it. The latter is
 -- undecided if the sender's log has had a gap, because mail that was posted in a gap may arrive at any later time.
 -- Example: mail 3 of station 1 enters the inbox of station 2 at position 5, and again at position 6.
-SELECT if(a.turn = 1 AND {{ among('a.slot', gap_ends) }}, 'undecided', {{ weighed(NEVER, 'a.station', 'a.slot') }})
+SELECT if(a.turn = 1 AND {{ among('a.slot', gap_ends) }}, 'undecided', {{ severity_of(NEVER, 'a.station', 'a.slot') }})
         AS severity,
     a.station, a.id AS message, a.position AS place, a.wall,
     if(a.turn > 1, '', ': an earlier night has seen it settled') AS remark
@@ -134,7 +134,7 @@ WHERE NOT a.is_carried AND (a.turn > 1 OR (
 -- table overtaken_mail if any('mail_outcomes', 'overtaken_at IS NOT NULL')
 -- One row for each mail (`message`) that was overtaken: mail that has it in its past (`other`) reached its addressee
 -- first. `place` is its own position in that inbox, or null if it never arrived.
-SELECT {{ weighed('p.wall', 'p.addressee', 'p.slot') }} AS severity,
+SELECT {{ severity_of('p.wall', 'p.addressee', 'p.slot') }} AS severity,
     p.addressee AS station, p.id AS message, a.id AS other,
     p.arrived_at AS place, p.overtaken_at AS other_place, coalesce(p.arrival_wall, a.wall) AS wall, p.is_excused
 FROM {{ ref('mail_outcomes') }} p
@@ -159,7 +159,7 @@ SELECT * FROM {{ ref('overtaken_mail') }} WHERE place IS NULL AND NOT is_excused
 -- It is undecided once both stations' logs continue for the grace period. Before that it is information, and only in a
 -- run without an end time.
 -- Example: station 1 posts mail to station 2 on Monday. Both logs reach Wednesday, and it has not arrived.
-SELECT if(is_overdue, {{ weighed('wall', 'addressee', otherwise='undecided') }}, 'info') AS severity,
+SELECT if(is_overdue, {{ severity_of('wall', 'addressee', otherwise='undecided') }}, 'info') AS severity,
     addressee AS station, id AS message, wall
 FROM (
     SELECT *, wall + {{ grace }} < least({{ lookup('slot', reach, 0) }}, {{ lookup('addressee', reach, 0) }})

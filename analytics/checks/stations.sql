@@ -85,7 +85,7 @@ graded AS (
             WHEN {{ among('x.slot', lost) }} THEN 'info'
             WHEN {{ among('x.slot', gaps_of_day) }} THEN 'undecided'
             WHEN {{ in_gap('x.slot', 'x.sent_at') }} THEN NULL
-            WHEN greatest(x.hlc, x.wall) >= {{ edge }} THEN NULL
+            WHEN greatest(x.hlc, x.wall) >= {{ margin_start }} THEN NULL
             WHEN greatest(x.hlc, x.wall) + {{ grace }} < {{ pick('r.wall', 'x.slot') }} THEN 'violation'
             ELSE 'undecided'
         END AS severity
@@ -123,7 +123,7 @@ FROM (
     SELECT t.slot, t.lowest, t.known, greatest(t.highest, b.claimed) AS highest
     FROM {{ ref('streams') }} t LEFT JOIN {{ ref('claimed_streams') }} b ON b.slot = t.slot
     {% if gap_ends %}
-    ANTI JOIN {{ ref('unknown_entries') }} u ON u.slot = t.slot AND {{ weighed(0, 'u.slot') }} = 'earlier'
+    ANTI JOIN {{ ref('unknown_entries') }} u ON u.slot = t.slot AND {{ severity_of(0, 'u.slot') }} = 'earlier'
         AND (u.n <= {{ lookup('u.slot', last_unknown, 0) }} OR {{ among('u.slot', lost) }})
     {% endif %})
 WHERE highest - lowest + 1 > known

@@ -52,7 +52,7 @@ known AS (
         AND y.n)
 SELECT y.client, y.slot AS station, y.id AS message, x.id AS other, s.place, min(x.place) AS other_place, y.wall,
     y.stamped, y.origin,
-    if({{ 'y.stamped = 0' if gaps_of_day else 'false' }}, 'undecided', {{ weighed('min(x.hlc)', 'y.slot') }})
+    if({{ 'y.stamped = 0' if gaps_of_day else 'false' }}, 'undecided', {{ severity_of('min(x.hlc)', 'y.slot') }})
         AS severity
 FROM known y
 JOIN {{ ref('sends') }} s ON s.client = y.client AND s.number = y.number

@@ -10,7 +10,7 @@
 -- names, which are expanded here.
 SELECT b.id, {{ slot_of('b.id') }} AS slot, {{ n_of('b.id') }} AS n, b.wall, b.has_origin,
     {% for fact, stored in FACTS.items() %}b.{{ stored }} AS {{ fact }}, {% endfor %}
-    coalesce(t.placings, 0) AS placings
+    coalesce(t.position_count, 0) AS position_count
     {% for slot in slots %}
     {% if slot in backlog_slots %}
     , coalesce(b.p{{ slot }}, t.position{{ slot }}) AS position{{ slot }},
@@ -22,7 +22,7 @@ SELECT b.id, {{ slot_of('b.id') }} AS slot, {{ n_of('b.id') }} AS n, b.wall, b.h
     {% endfor %}
 FROM {{ ref('carried_entries') }} b LEFT JOIN {{ ref('entry_positions') }} t ON t.id = b.id
 
--- view backlog if any('carried_owed')
+-- view backlog if any('carried_pending')
 -- One row for each carried entry and each client that may still receive it: the client for which it was carried, and
 -- the later incarnations of the same host, which may inherit it. As for any other message, the audience and a session's
 -- base decide whether it is delivered.
@@ -33,7 +33,7 @@ WITH later_incarnations AS (
     JOIN {{ ref('client_starts') }} l ON l.host = c.host AND l.turn >= coalesce(own.turn, 0))
 SELECT h.client, x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.sent_at, x.is_resent,
     {{ each('x.position#') }}
-FROM {{ ref('carried_owed') }} o
+FROM {{ ref('carried_pending') }} o
 JOIN later_incarnations h ON h.host = o.host AND h.incarnation = o.incarnation
 JOIN {{ ref('all_entries') }} x ON x.id = o.id AND x.is_backlog
 

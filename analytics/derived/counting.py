@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from roamcast.analytics.engines.workspace import Phase, Workspace
-from roamcast.analytics.model.backlog import Packed
-from roamcast.analytics.model.counted import SESSIONS, Counted, Stretch, joined
+from roamcast.analytics.model.backlog import PackedTable
+from roamcast.analytics.model.counted import SESSIONS, CountedPositions, SegmentRange, merge_ranges
 from roamcast.analytics.model.discards import CAUSES, COUNTS
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.options import Options
@@ -41,7 +41,7 @@ def begin_counting(workspace: Workspace, options: Options) -> None:
     counted_from = 1 if counted.until == options.since else options.since
     workspace.enter(Counting(counted.entries, counted_from, options.discards.since, CAUSES))
     workspace.put("carried_discards", options.discards.rows(), COUNTS)
-    table = counted.sessions or Packed.of([], SESSIONS)
+    table = counted.sessions or PackedTable.of([], SESSIONS)
     file = table.file
     workspace.offer(
         "counted_sessions",
@@ -50,22 +50,24 @@ def begin_counting(workspace: Workspace, options: Options) -> None:
     )
 
 
-def counted_after(workspace: Workspace, options: Options, files: Iterable[SegmentFile], *, is_settled: bool) -> Counted:
+def counted_after(
+    workspace: Workspace, options: Options, files: Iterable[SegmentFile], *, is_settled: bool
+) -> CountedPositions:
     """Return the positions at the end of a night. Unless it `is_settled`, the next one derives all its rows again."""
     entries = dict(options.counted.entries)
     for row in workspace.fetch("last_entries"):
         entries[row["slot"]] = max(row["highest"], entries.get(row["slot"], 0))
     workspace.enter(NextNight(is_settled))
-    sessions = Packed.of(workspace.stream("counted_positions", SESSIONS), SESSIONS)
+    sessions = PackedTable.of(workspace.stream("counted_positions", SESSIONS), SESSIONS)
     settled = [
         (slot, generation, first, min(last, options.before.read_from.get((slot, generation), 0) - 1))
         for slot, generation, first, last in options.counted.segments
     ]
-    segments = joined([*settled, *intact(files)])
-    return Counted(entries, sessions if sessions.file.metadata.num_rows else None, segments, options.until)
+    segments = merge_ranges([*settled, *intact(files)])
+    return CountedPositions(entries, sessions if sessions.file.metadata.num_rows else None, segments, options.until)
 
 
-def intact(files: Iterable[SegmentFile]) -> tuple[Stretch, ...]:
+def intact(files: Iterable[SegmentFile]) -> tuple[SegmentRange, ...]:
     """Return the stations' closed and verified segments among some files."""
-    sound = (file for file in files if file.station and file.status == OK)
-    return joined((*file.log, file.header["seq"], file.header["seq"]) for file in sound)
+    verified = (file for file in files if file.station and file.status == OK)
+    return merge_ranges((*file.log, file.header["seq"], file.header["seq"]) for file in verified)

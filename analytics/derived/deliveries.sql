@@ -17,7 +17,7 @@ WITH session_bases AS (SELECT session, client, station, slot, base AS had FROM {
 started AS (
     SELECT s.*, greatest(f.position, 1) AS low
     FROM {{ ref('sessions') }} s
-    JOIN {{ first_beyond('session_bases', 'session', any('carried_owed')) }} f ON f.session = s.session
+    JOIN {{ first_beyond('session_bases', 'session', any('carried_pending')) }} f ON f.session = s.session
     WHERE f.position IS NOT NULL),
 audiences AS (
     SELECT session, {{ TO_ALL }} AS scope, 0 AS target, 0 AS low, {{ NEVER }} AS high FROM {{ ref('logged_sessions') }}
@@ -35,7 +35,7 @@ FROM (
     SELECT r.session, r.client, r.epoch, r.station, r.base, r.acked, r.reported, r.left_at, g.lowest, g.highest, g.bits,
         a.scope, a.target, greatest(r.low, a.low) AS low, least(r.given, a.high) AS high
     FROM started r
-    JOIN {{ ref('stride_grids') }} g ON g.client = r.client AND g.epoch = r.epoch
+    JOIN {{ ref('interval_grids') }} g ON g.client = r.client AND g.epoch = r.epoch
     JOIN audiences a ON a.session = r.session)
 WHERE low <= high
 
@@ -76,7 +76,7 @@ matched AS (
     FROM bucketed x
     JOIN {{ ref('range_cells') }} r ON r.station = x.station AND r.scope = x.scope AND r.target = x.via
         AND r.cell = x.cell
-    {% if any('carried_owed') %}
+    {% if any('carried_pending') %}
     UNION ALL
     SELECT r.*, 0, {{ pick('x.position', 'r.station') }}, x.id, x.slot, x.n, x.message, x.kind, x.hlc, x.sent_at,
         x.is_resent
@@ -142,15 +142,15 @@ WITH claimed AS (
     SELECT s.client, s.epoch, s.station, p.position, p.id, p.message, p.hlc, p.sent_at, s.acked, s.reported, s.left_at,
         g.lowest, g.highest, g.bits
     FROM {{ ref('spooled') }} p JOIN {{ ref('sessions') }} s ON s.session = p.session
-    JOIN {{ ref('stride_grids') }} g ON g.client = s.client AND g.epoch = s.epoch
+    JOIN {{ ref('interval_grids') }} g ON g.client = s.client AND g.epoch = s.epoch
     WHERE p.position <= s.given
     {% endif %})
 SELECT c.client, c.epoch, c.station, c.position, {{ place('c.epoch', 'c.position') }} AS place, c.id, c.message, c.hlc,
     c.sent_at,
     c.position <= c.acked AS acked, c.position <= c.reported AS reported,
     coalesce(t.ack_wall, if(c.position <= c.acked, c.left_at, 0)) AS wall, t.next_sent
-FROM claimed c JOIN {{ ref('strides') }} t ON {{ in_stride('c', 't') }}
--- Every stride meets this condition, which only guides DuckDB's planner. The planner assumes that a filter keeps a
+FROM claimed c JOIN {{ ref('intervals') }} t ON {{ in_interval('c', 't') }}
+-- Every interval meets this condition, which only guides DuckDB's planner. The planner assumes that a filter keeps a
 -- fifth of the rows. With a filter on the deliveries alone, it takes them for the smaller side and builds its hash
 -- table from them, which spills to disk on a night with many hosts.
 WHERE t.low < t.high
@@ -177,7 +177,7 @@ SELECT client, epoch, 0, cursor, place, id, message, true, wall FROM {{ ref('jou
 WITH journaled AS (
     SELECT g.*, j.place, j.log, j.id, j.message, j.hlc, {{ position_of('j.place') }} AS position
     FROM {{ ref('journal_rows') }} j
-    JOIN {{ ref('stride_grids') }} g ON g.client = j.client AND g.epoch = {{ epoch_of('j.place') }}
+    JOIN {{ ref('interval_grids') }} g ON g.client = j.client AND g.epoch = {{ epoch_of('j.place') }}
     WHERE j.message IS NOT NULL)
 {% endif %}
 SELECT client, place, 0 AS turn, id, message, hlc, next_sent FROM {{ ref('claims') }}
@@ -186,5 +186,5 @@ WHERE message IS NOT NULL
 {% if any('journals') %}
 UNION ALL
 SELECT j.client, j.place, j.log, j.id, j.message, j.hlc, t.next_sent
-FROM journaled j JOIN {{ ref('strides') }} t ON {{ in_stride('j', 't') }}
+FROM journaled j JOIN {{ ref('intervals') }} t ON {{ in_interval('j', 't') }}
 {% endif %}

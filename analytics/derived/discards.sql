@@ -8,7 +8,7 @@
 -- One row for each time that a client stayed away until a gap notice, and for each client that will not return.
 --
 -- `host` and `began` identify it in every night: `began` is the start of the host's last session before it, or 0.
--- `notice` is the session that told the host of the gap, if there is one yet. `ended_at`, `station` and `cause` are
+-- `notice` is the session that notified the host of the gap, if there is one yet. `ended_at`, `station` and `cause` are
 -- those of the first event that ended the client's backlog. They are null if none did, as after the loss of a station.
 WITH visits AS (
     SELECT s.session, s.client, s.host, s.wall, s.gap, s.base, l.turn,
@@ -44,7 +44,7 @@ FROM (
     FROM stays s LEFT JOIN endings e ON e.client = s.client AND e.wall BETWEEN s.began AND s.returned_at)
 WHERE turn = 1
 
--- table discards if any('undelivered', "fate IN ('void', 'given up')") or (any('changes') and any('logged_sessions', 'gap AND seen'))
+-- table discards if any('undelivered', "outcome IN ('inactive', 'notified')") or (any('changes') and any('logged_sessions', 'gap AND seen'))
 -- One row for each message that a host has not acknowledged and will never receive, with its absence.
 --
 -- Nothing is kept for a host once its backlog has ended, so later broadcasts and topic messages are not discards. A
@@ -54,13 +54,13 @@ WHERE turn = 1
     (m.kind = {{ Kind.MAIL }} OR coalesce({{ pick('x.wall', 'a.station') }}, m.first_wall) <= a.ended_at)
 {%- endset %}
 WITH unreceived AS (
-    SELECT client, message, fate = 'given up' AS is_notified
-    FROM {{ ref('undelivered') }} WHERE fate IN ('void', 'given up') AND NOT by_journal
-    {% if any('passings') and any('logged_sessions', 'gap AND seen') %}
+    SELECT client, message, outcome = 'notified' AS is_notified
+    FROM {{ ref('undelivered') }} WHERE outcome IN ('inactive', 'notified') AND NOT by_journal
+    {% if any('deciding_sessions') and any('logged_sessions', 'gap AND seen') %}
     UNION
     -- A gap ends the subscriptions, so `undelivered` lacks the topic messages that had waited until then.
     SELECT p.client, p.message, true
-    FROM {{ ref('passings') }} p
+    FROM {{ ref('deciding_sessions') }} p
     SEMI JOIN {{ ref('absences') }} a ON a.client = p.client AND a.last_session = p.session AND a.notice IS NOT NULL
         AND a.cause IS NOT NULL
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
@@ -86,13 +86,13 @@ SELECT d.client, d.host, d.began, d.message, d.station, d.cause, greatest(d.ende
 FROM assigned d
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = d.host AND c.began = d.began
 {% if any('client_starts', 'turn > 1') %}
--- What a later device of the host is owed has only changed hands.
+-- A message that a later device of the host must receive is inherited, not discarded.
 ANTI JOIN (
     SELECT earlier.client, o.message
     FROM {{ ref('client_starts') }} earlier
     JOIN {{ ref('client_starts') }} later ON later.host = earlier.host AND later.turn > earlier.turn
-    JOIN {{ ref('owed') }} o ON o.client = later.client) heir
-    ON heir.client = d.client AND heir.message = d.message AND NOT d.is_notified
+    JOIN {{ ref('required_deliveries') }} o ON o.client = later.client) inherited
+    ON inherited.client = d.client AND inherited.message = d.message AND NOT d.is_notified
 {% endif %}
 WHERE d.turn = 1 AND (d.cause IS NULL OR d.had_waited)
 
@@ -116,5 +116,5 @@ SELECT 'info' AS severity, client, min(station) AS station, min(message) AS mess
     CASE min(cause) {% for cause, words in discard_causes.items() %}WHEN '{{ cause }}' THEN '{{ words }}' {% endfor %}END
         AS reason
 FROM {{ ref('discards') }}
-WHERE is_new AND cause IS NOT NULL AND discarded_at >= {{ [counted_from, unjudged_from] | min }}
+WHERE is_new AND cause IS NOT NULL AND discarded_at >= {{ [counted_from, unaudited_from] | min }}
 GROUP BY client, began

@@ -21,7 +21,7 @@ GROUP BY client
 --
 -- JOIN entries give the order, but such an entry may be settled, abandoned or not ordered yet. An incarnation without
 -- one follows those that began before it, by the stations' clocks.
-WITH attendance AS (
+WITH session_spans AS (
     SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall,
         min_by(gap, session) AS first_gap,
         max_by(wall, session) AS last_wall
@@ -30,7 +30,7 @@ known AS (
     SELECT c.client, c.host, s.first_session, coalesce(s.first_wall, 0) AS first_wall, s.first_gap,
         coalesce(s.last_wall, 0) AS last_wall, j.join_id, coalesce(j.join_rank, 0) AS join_rank,
         coalesce(j.is_bound, false) AS is_bound, c.incarnation = 0 AS is_placeholder
-    FROM {{ ref('clients') }} c LEFT JOIN attendance s ON s.client = c.client
+    FROM {{ ref('clients') }} c LEFT JOIN session_spans s ON s.client = c.client
     LEFT JOIN {{ ref('joins') }} j ON j.client = c.client
     WHERE c.incarnation = 0 OR s.client IS NOT NULL),
 placed AS (

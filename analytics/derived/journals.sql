@@ -38,9 +38,9 @@ WITH unsettled AS (
     LEFT JOIN {{ ref('reused_ids') }} r ON r.client = g.client AND r.log = g.log
     LEFT JOIN {{ ref('known_entries') }} x
         ON x.id = {{ id('g.slot', 'g.n') }} AND r.id IS NULL
-    {% if any('carried_owed') %}LEFT JOIN {{ ref('backlog') }} b ON b.client = g.client AND b.id = x.id{% endif %}
+    {% if any('carried_pending') %}LEFT JOIN {{ ref('backlog') }} b ON b.client = g.client AND b.id = x.id{% endif %}
     WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
-        AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_owed') }}))
+        AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_pending') }}))
 SELECT client, log, epoch, cursor, place, id, message, hlc, number, wall, seg, off, path
 FROM {{ scan('unsettled', 'client', 'log', max={'place': place('epoch', 'cursor')}) }}
 
@@ -132,7 +132,7 @@ SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_befor
     c.place > j.last_place AS is_after_journal,
     g.log IS NULL AND c.acked AND h.client IS NOT NULL AS is_in_hole,
     g.log IS NULL AND coalesce(
-        (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ edge }}))
+        (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ margin_start }}))
         OR x.kind = {{ Kind.REFUSED }} OR r.client IS NOT NULL
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
         OR u.client IS NOT NULL

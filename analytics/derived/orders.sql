@@ -47,11 +47,11 @@ SELECT station, position, id, slot, n, wall, file, seg, off FROM {{ ref('order_r
 
 -- table entry_positions
 -- One row for each entry in the logs that were read, with a summary of what all stations logged about it. position# and
--- wall# are its first position and time at station #, and `placings` counts its positions at all stations. It
--- `is_doubtful` if the stations disagree on its facts (such as sender, kind and addressee), or if its origin did not
+-- wall# are its first position and time at station #, and `position_count` counts its positions at all stations. It
+-- `has_conflict` if the stations disagree on its facts (such as sender, kind and addressee), or if its origin did not
 -- log it exactly once. The facts are compared by a salted hash, so that few bytes per event are shuffled.
-SELECT id, min(digest) <> max(digest) OR count(if(station = {{ slot_of('id') }}, 1, NULL)) <> 1 AS is_doubtful,
-    count(position) AS placings,
+SELECT id, min(digest) <> max(digest) OR count(if(station = {{ slot_of('id') }}, 1, NULL)) <> 1 AS has_conflict,
+    count(position) AS position_count,
     {{ each('min(if(station = #, position, NULL)) AS position#') }},
     {{ each('min(if(station = #, wall, NULL)) AS wall#') }}
 FROM (
@@ -60,29 +60,29 @@ FROM (
     FROM {{ ref('order_rows') }})
 GROUP BY id
 
--- table conflicting_entry_events if any('entry_positions', 'is_doubtful')
+-- table conflicting_entry_events if any('entry_positions', 'has_conflict')
 -- One row for each `order` event of an entry on whose facts the stations disagree, or which its origin did not log
 -- exactly once. The audit goes by the event with `turn` 1, which is the origin's if there is one, and otherwise the
 -- earliest.
 SELECT o.*, row_number() OVER (PARTITION BY o.id ORDER BY o.station <> o.slot, o.wall, o.station, o.seg, o.off) AS turn
-FROM {{ ref('order_rows') }} o SEMI JOIN {{ ref('entry_positions') }} t ON t.id = o.id AND t.is_doubtful
+FROM {{ ref('order_rows') }} o SEMI JOIN {{ ref('entry_positions') }} t ON t.id = o.id AND t.has_conflict
 
 -- view facts
 -- One row for each entry in the logs or in the carried backlog, with the version of its facts that the audit goes by,
 -- and with its position and time at each station. `has_origin` says whether the origin's own log has the entry.
 {% set columns = 'id, slot, n, wall, station = slot AS has_origin, ' ~ FACTS | join(', ') %}
-SELECT r.id, r.slot, r.n, r.wall, r.has_origin, {{ FACTS | join(', ') }}, t.placings,
+SELECT r.id, r.slot, r.n, r.wall, r.has_origin, {{ FACTS | join(', ') }}, t.position_count,
     {{ each('t.position#, t.wall#') }},
     false AS is_backlog
 FROM (
     SELECT {{ columns }}, false AS is_conflicting FROM {{ ref('order_rows') }} WHERE station = slot
     {% if any('conflicting_entry_events') %}UNION ALL SELECT {{ columns }}, true
     FROM {{ ref('conflicting_entry_events') }} WHERE turn = 1{% endif %}) r
-JOIN {{ ref('entry_positions') }} t ON t.id = r.id AND t.is_doubtful = r.is_conflicting
+JOIN {{ ref('entry_positions') }} t ON t.id = r.id AND t.has_conflict = r.is_conflicting
 {% if any('carried_entries') %}
 ANTI JOIN {{ ref('backlog_entries') }} b ON b.id = r.id
 UNION ALL
-SELECT id, slot, n, wall, has_origin, {{ FACTS | join(', ') }}, placings, {{ each('position#, wall#') }}, true
+SELECT id, slot, n, wall, has_origin, {{ FACTS | join(', ') }}, position_count, {{ each('position#, wall#') }}, true
 FROM {{ ref('backlog_entries') }}
 {% endif %}
 
@@ -96,7 +96,7 @@ FROM {{ ref('backlog_entries') }}
 -- incarnation. `sent_at` is the time of acceptance. It is the earlier of the logged time, which may follow replication,
 -- and the hybrid clock, which may be ahead. An entry `repeats_settled` if it has a sequence number that an earlier
 -- night has settled, or repeats a message whose first entry is in no log.
-SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.placings,
+SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.position_count,
     {{ each('f.position#, f.wall#') }},
     least(f.hlc, f.wall) AS sent_at, c.client,
     c.client IS NOT NULL AND {{ among('f.kind', SENT_KINDS) }} AS is_sent,
@@ -148,7 +148,7 @@ FROM (
     FROM {{ ref('entries') }} x CROSS JOIN {{ all_slots('k', 'station') }})
 WHERE position IS NOT NULL
 
--- table repeats if any('entry_positions', 'placings > ' ~ each('if(position# IS NULL, 0, 1)', ' + '))
+-- table repeats if any('entry_positions', 'position_count > ' ~ each('if(position# IS NULL, 0, 1)', ' + '))
 -- One row for each further position of an entry that a station has ordered more than once.
 SELECT o.station, o.position, o.wall, o.id
 FROM {{ ref('orders') }} o JOIN {{ ref('entry_positions') }} t ON t.id = o.id
@@ -173,7 +173,7 @@ WHERE position IS NOT NULL AND (previous IS NULL OR previous > position)
 -- are `known`. `lowest_own` is the first one in the origin's own log. From `first_late` on, they are within the margin
 -- before midnight. wall# is the last time at which station # ordered one of them.
 SELECT slot, min(n) AS lowest, max(n) AS highest, count(*) AS known, min(if(has_origin, n, NULL)) AS lowest_own,
-    min(if(hlc >= {{ edge }}, n, NULL)) AS first_late, {{ each('max(wall#) AS wall#') }}
+    min(if(hlc >= {{ margin_start }}, n, NULL)) AS first_late, {{ each('max(wall#) AS wall#') }}
 FROM {{ ref('entries') }}
 GROUP BY slot
 
@@ -198,7 +198,7 @@ WINDOW whole AS (PARTITION BY station)
 -- A station that is down or cut off may have ordered no unsettled entry of some origin. A station that has joined may
 -- have omitted them instead, which its next restatement shows. If the origin has ended, only a restatement counts, so
 -- that a station which writes none cannot keep the entries unsettled for ever. Such a row is not `is_certain`: it
--- delays the settling, but accuses nobody.
+-- delays the settling, but causes no finding.
 WITH reports AS (
     SELECT k.station, {{ each('if(' ~ among('#', cuts) ~ ', NULL, 0) AS delivered#') }}
     FROM {{ all_slots('k', 'station') }}

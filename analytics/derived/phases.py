@@ -16,7 +16,7 @@ class Period(Phase):
     """What is known once the segments are decoded. `Options` describes the fields of the same names."""
 
     since: int
-    unjudged_from: int
+    unaudited_from: int
     until: int
     margin: int
     grace: int
@@ -24,7 +24,7 @@ class Period(Phase):
     has_subscriptions: bool
     ignored_later_subs: bool
     sizes: Sizes
-    edge: int
+    margin_start: int
     """The time from which disagreements between logs are left to the next night."""
     bucket_count: int
     """The number at which the buckets of range joins wrap around."""
@@ -73,7 +73,7 @@ class Settling(Phase):
 
     settled: Mapping[int, int]
     """The first unsettled entry of each origin."""
-    patience: int
+    session_retention: int
     """For how long a session is carried that no pending message needs."""
 
 

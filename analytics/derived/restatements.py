@@ -40,7 +40,7 @@ class Restatement:
 
 
 @dataclass(frozen=True)
-class Restated(Phase):
+class Restatements(Phase):
     """The complete restatements."""
 
     restatements: Sequence[Restatement]
@@ -56,7 +56,7 @@ class Restated(Phase):
         return super().variables() | {"restated_ends": {slot for each in self.repairs for slot in each.closed}}
 
 
-def adopt(workspace: Workspace, restated: Restated) -> None:
+def adopt(workspace: Workspace, restated: Restatements) -> None:
     """Add what the repairs show and the logs lack to the events. No table may have been derived from those yet."""
     workspace.enter(restated)
     workspace.discard("restated_hosts", "restatements")
@@ -77,10 +77,10 @@ def complete_restatements(segments: Sequence[SegmentFile]) -> Iterator[Restateme
         day = file.header.get("opened", 0) // DAY
         begins_day = (file.log, day) not in days
         days.add((file.log, day))
-        for mark in file.marks:
-            placed = {**mark, "segment": min(file.header["seq"], SEQ_MAX)}
-            if mark["event"] == RESTATING:
-                begin = placed | {"began": day * DAY if begins_day else mark["wall"]}
+        for bound in file.restatement_bounds:
+            placed = {**bound, "segment": min(file.header["seq"], SEQ_MAX)}
+            if bound["event"] == RESTATING:
+                begin = placed | {"began": day * DAY if begins_day else bound["wall"]}
             elif begin is not None:
                 yield _restatement(file, begin, placed)
                 begin = None

@@ -10,11 +10,11 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.derived.phases import Stations
-from roamcast.analytics.derived.restatements import Restated, Restatement, complete_restatements
+from roamcast.analytics.derived.restatements import Restatement, Restatements, complete_restatements
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
-from roamcast.analytics.ingest.loading import Loaded
-from roamcast.analytics.model.backlog import Backlog, Packed
+from roamcast.analytics.ingest.loading import LoadedFiles
+from roamcast.analytics.model.backlog import Backlog, PackedTable
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OPEN, TORN, SegmentFile
 from roamcast.analytics.model.options import Options
 
@@ -34,7 +34,7 @@ FILES = _schema("file", "log", "client", path=pa.string(), is_usable=pa.bool_(),
 SUCCESSION = _schema("slot", "station", "depth")
 """Each station with itself at depth 0, and with its successor, that one's successor and so on."""
 CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
-CARRIED_MARKS = _schema("client", "slot", "n", "epoch")
+CARRIED_LAST_ACKS = _schema("client", "slot", "n", "epoch")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Roster:
     slots: list[int]
     clients: list[Client]
     names: list[str]
-    closures: list[Row]
+    station_ends: list[Row]
     """The `closed` events."""
     broken_journals: set[int]
     """The clients whose journals lack segments, or have damaged or duplicate ones."""
@@ -54,19 +54,21 @@ class Roster:
     @property
     def cuts(self) -> dict[int, int]:
         """The last entry of each station that has ended."""
-        return {row["slot"]: row["cut"] for row in sorted(self.closures, key=lambda row: -row["cut"])}
+        return {row["slot"]: row["cut"] for row in sorted(self.station_ends, key=lambda row: -row["cut"])}
 
     @property
     def lost(self) -> set[int]:
         """The stations that ended without a successor."""
-        return {row["slot"] for row in self.closures if not row["heir"]}
+        return {row["slot"] for row in self.station_ends if not row["heir"]}
 
 
-def enlist(workspace: Workspace, loaded: Loaded, options: Options, repairs: Sequence[Restatement] = ()) -> Roster:
+def build_roster(
+    workspace: Workspace, loaded: LoadedFiles, options: Options, repairs: Sequence[Restatement] = ()
+) -> Roster:
     """Create the relations `clients`, `files`, `succession` and those that are carried, and define the slots."""
     backlog = options.backlog or Backlog.empty()
     _offer(workspace, "carried_entries", backlog.entries)
-    _offer(workspace, "carried_owed", backlog.owed)
+    _offer(workspace, "carried_pending", backlog.pending)
     slots = sorted({*backlog.slots, *(slot for row in workspace.fetch("logged_slots") for slot in row.values())})
     host_names = {row["host"]: row["name"] for row in workspace.fetch("logged_names")}
     journals = [file for file in loaded.segments if not file.is_station]
@@ -76,20 +78,22 @@ def enlist(workspace: Workspace, loaded: Loaded, options: Options, repairs: Sequ
     numbers = {(name, client[1]): number for number, (name, client) in enumerate(zip(names, clients, strict=True))}
     owners = {file.file: numbers[_author(file)] for file in journals if _author(file) in numbers}
     restatements = list(complete_restatements(loaded.segments))
-    roster = Roster(slots, clients, names, workspace.fetch("logged_closures"), _broken(journals, owners), restatements)
+    roster = Roster(
+        slots, clients, names, workspace.fetch("logged_station_ends"), _broken(journals, owners), restatements
+    )
 
     # A vector needs at least one column, and no station has slot 0.
     workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))
-    workspace.enter(Restated(restatements, repairs))
+    workspace.enter(Restatements(restatements, repairs))
     workspace.put("clients", _client_rows(roster, options), CLIENTS)
     workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)
     workspace.put("succession", _succession_rows(roster), SUCCESSION)
     workspace.put("carried_stamps", _stamp_rows(options), CARRIED_STAMPS)
-    workspace.put("carried_marks", _mark_rows(roster, options), CARRIED_MARKS)
+    workspace.put("carried_last_acks", _last_ack_rows(roster, options), CARRIED_LAST_ACKS)
     return roster
 
 
-def _offer(workspace: Workspace, name: str, table: Packed) -> None:
+def _offer(workspace: Workspace, name: str, table: PackedTable) -> None:
     file = table.file
     workspace.offer(
         name,
@@ -137,7 +141,7 @@ def _client_rows(roster: Roster, options: Options) -> Iterator[dict[str, Any]]:
         }
 
 
-def _file_rows(loaded: Loaded, owners: Mapping[int, int], broken: set[int]) -> Iterator[dict[str, Any]]:
+def _file_rows(loaded: LoadedFiles, owners: Mapping[int, int], broken: set[int]) -> Iterator[dict[str, Any]]:
     for index in range(loaded.carried):
         yield {"file": -1 - index, "log": index << 32}
     for index, file in enumerate(loaded.segments, loaded.carried):
@@ -153,7 +157,7 @@ def _file_rows(loaded: Loaded, owners: Mapping[int, int], broken: set[int]) -> I
 
 
 def _succession_rows(roster: Roster) -> Iterator[dict[str, int]]:
-    successors = {row["slot"]: row["heir"] for row in roster.closures if row["heir"]}
+    successors = {row["slot"]: row["heir"] for row in roster.station_ends if row["heir"]}
     for slot in roster.slots:
         chain = [slot]
         while chain[-1] in successors and successors[chain[-1]] not in chain:
@@ -167,7 +171,7 @@ def _stamp_rows(options: Options) -> Iterator[dict[str, int]]:
             yield {"slot": slot, "entry": entry, "n": options.floor[slot] - 1, "value": value}
 
 
-def _mark_rows(roster: Roster, options: Options) -> Iterator[dict[str, int]]:
+def _last_ack_rows(roster: Roster, options: Options) -> Iterator[dict[str, int]]:
     for number, client in enumerate(roster.clients):
         for slot, (n, epoch) in options.acknowledged.get(client, {}).items():
             yield {"client": number, "slot": slot, "n": n, "epoch": epoch}

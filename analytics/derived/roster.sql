@@ -30,7 +30,7 @@ FROM (SELECT *, row_number() OVER (PARTITION BY host ORDER BY seg > 0 DESC, stat
       FROM {{ ref('host_events') }})
 WHERE turn = 1
 
--- query logged_closures if any('closed_events')
+-- query logged_station_ends if any('closed_events')
 -- One row for each `closed` event, in which `station` records that station `slot` has ended at entry `cut`. `heir` is
 -- its successor, or 0 if it was lost. The event `precedes_logs` if it was carried or adopted instead of read from a
 -- log.

@@ -94,7 +94,7 @@ WITH probes AS (
 SELECT session, max(if(is_ack, covered, NULL)) AS acked, max(covered) AS given, max(wall) AS left_at
 FROM (
     SELECT b.session, b.is_ack, b.wall, least(b.position - 1, coalesce(x.highest, 0)) AS covered
-    FROM {{ first_beyond('probes', 'session, successor, wall, station, is_ack', any('carried_owed')) }} b
+    FROM {{ first_beyond('probes', 'session, successor, wall, station, is_ack', any('carried_pending')) }} b
     LEFT JOIN {{ ref('order_ends') }} x ON x.station = b.station)
 GROUP BY session
 
@@ -135,11 +135,11 @@ SELECT s.session, s.client, s.epoch, s.pair_index - shiftright(size(s.spool), 1)
     {{ id('s.pair_slot', 's.pair_value') }} AS id, x.message, x.scope, x.kind, x.addressee, x.hlc, x.sent_at,
     coalesce(x.repeats_settled, false) AS repeats_settled
 FROM {{ pairs(ref('logged_sessions'), 'spool') }} s
-{% if any('carried_owed') %}
+{% if any('carried_pending') %}
 LEFT JOIN {{ ref('backlog') }} b ON b.client = s.client AND b.id = {{ id('s.pair_slot', 's.pair_value') }}
 {% endif %}
 LEFT JOIN {{ ref('known_entries') }} x ON x.id = {{ id('s.pair_slot', 's.pair_value') }}
-    {% if any('carried_owed') %}AND (NOT x.is_backlog OR b.id IS NOT NULL){% endif %}
+    {% if any('carried_pending') %}AND (NOT x.is_backlog OR b.id IS NOT NULL){% endif %}
 
 -- view members
 -- One row for each `member` event, with its client. `what` says whether the host was enrolled, has expired or has left.

@@ -2,7 +2,7 @@
 --
 -- A change is a SUB, UNSUB or NOSUB. What counts for a message is the host's last change on its topic that the
 -- session's base covers or that precedes the message in the station's order. A message on a member of a family
--- is judged twice, by the changes on the member and by those on the wildcard, and either subscription suffices.
+-- is checked twice, by the changes on the member and by those on the wildcard, and either subscription suffices.
 
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
 -- One row for each change of a subscription that the logs or the carried state show, by client and topic. `change` is
@@ -30,7 +30,7 @@ WITH sources AS (
     FROM {{ ref('all_entries') }} x
     {% if any('duplicate_events') %}
     ANTI JOIN (SELECT id, count(*) AS marks FROM {{ ref('suppressed') }} GROUP BY id) d
-        ON d.id = x.id AND d.marks >= x.placings AND x.repeats_settled
+        ON d.id = x.id AND d.marks >= x.position_count AND x.repeats_settled
     {% endif %}
     WHERE x.scope = {{ TO_SENDER }}
     UNION ALL
@@ -73,7 +73,7 @@ UNION
 SELECT c.client, c.topic, c.change, a.id FROM {{ ref('changes') }} c JOIN {{ ref('aliases') }} a ON a.message = c.change
 {% endif %}
 
--- view held_bases
+-- view cumulative_bases
 -- One row for each session and origin, with the highest entry `n` that the session's base covers. Once the base of a
 -- session that the host saw has covered an entry of a lost station, the client's later sessions count as covering it
 -- too.
@@ -101,7 +101,7 @@ WHERE turns * change_count > {{ 2 ** bucket_bits }}
 -- position at which any step looks up the session's subscriptions. That is the position of a delivery, or of a topic
 -- message that the session passes, that the journal has for it, or that the next session replays.
 WITH named AS (
-    SELECT session, message FROM {{ ref('passings') }}
+    SELECT session, message FROM {{ ref('deciding_sessions') }}
     {% if any('spools') %}
     UNION ALL
     SELECT s.previous_seen, p.message
@@ -135,7 +135,7 @@ GROUP BY client, turn, station
 WITH busy_changes AS (SELECT * FROM {{ ref('changes') }} SEMI JOIN {{ ref('busy_sessions') }} USING (client)),
 merged AS (
     SELECT h.client, 'entry' AS axis, h.slot, h.n AS value, s.turn, CAST(NULL AS BIGINT) AS change
-    FROM {{ ref('held_bases') }} h JOIN {{ ref('busy_sessions') }} s ON s.session = h.session
+    FROM {{ ref('cumulative_bases') }} h JOIN {{ ref('busy_sessions') }} s ON s.session = h.session
     UNION ALL
     SELECT client, 'entry', {{ slot_of('id') }}, {{ n_of('id') }}, NULL, change
     FROM {{ ref('change_ids') }} SEMI JOIN {{ ref('busy_sessions') }} USING (client)
@@ -183,7 +183,7 @@ WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEE
 -- before midnight, when the loss may not be logged yet.
 SELECT session, client, epoch, station, wall
 FROM {{ ref('logged_sessions') }}
-WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ edge }}
+WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ margin_start }}
     AND NOT {{ among('station', restatements | map(attribute='station') | unique | list) }}
 {% if any('logged_ends') %}
 UNION
@@ -220,7 +220,7 @@ SELECT k.session, k.client, k.topic, k.change, bool_or({{ n_of('c.id') }} <= h.n
     {{ 'max(p.position)' if any('spools') else 'CAST(NULL AS BIGINT)' }} AS spool_position
 FROM pairings k
 JOIN {{ ref('change_ids') }} c ON c.client = k.client AND c.topic = k.topic AND c.change = k.change
-JOIN {{ ref('held_bases') }} h ON h.session = k.session AND h.slot = {{ slot_of('c.id') }}
+JOIN {{ ref('cumulative_bases') }} h ON h.session = k.session AND h.slot = {{ slot_of('c.id') }}
 {% if any('spools') %}LEFT JOIN {{ ref('spools') }} p ON p.session = k.session AND p.id = c.id{% endif %}
 GROUP BY k.session, k.client, k.topic, k.change
 
@@ -373,7 +373,7 @@ FROM bounded b
 {% endif %}
 WHERE b.low < b.high
 
--- table passings if any('changes')
+-- table deciding_sessions if any('changes')
 -- One row for each client and each message that is one of its own changes or is on a topic on which it has a change,
 -- with the session in which the client passes the message. That is the last session that the host saw whose base does
 -- not cover the message. The subscriptions of that session decide whether the message must be delivered.
@@ -396,7 +396,7 @@ FROM bucketed r JOIN {{ with_via(ref('entries'), 'target', any('wildcards')) }} 
 WHERE x.n > r.low AND x.n <= r.high AND NOT x.repeats_settled
 GROUP BY r.client, x.message, r.target
 HAVING count(*) = min(x.copies)
-{% if any('carried_owed') %}
+{% if any('carried_pending') %}
 UNION ALL
 SELECT client, message, min(session)
 FROM (
@@ -408,7 +408,7 @@ FROM (
 GROUP BY client, message
 {% endif %}
 
--- table subscribed_messages if any('passings')
+-- table subscribed_messages if any('deciding_sessions')
 -- One row for each client and each topic message or own change that it must receive, with the session in which it
 -- passes the message.
 --
@@ -419,7 +419,7 @@ WITH placed AS (
     SELECT p.client, p.message, p.session, m.scope, m.via AS topic, o.station, o.depth,
         coalesce({{ pick('m.position', 'o.station') }}, if({{ among('o.station', lost) }}, {{ NEVER - 1 }}, NULL))
             AS position
-    FROM {{ ref('passings') }} p
+    FROM {{ ref('deciding_sessions') }} p
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
     JOIN {{ ref('logged_sessions') }} s ON s.session = p.session
     JOIN {{ ref('succession') }} o ON o.slot = s.station

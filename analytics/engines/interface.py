@@ -16,7 +16,7 @@ IndexTask = Callable[[int], Iterable[pa.RecordBatch]]
 
 PartitionTask = Callable[[Iterable[pa.RecordBatch]], str | None]
 
-Say = Callable[[str], None]
+LineWriter = Callable[[str], None]
 """Receives a line of progress."""
 
 
@@ -34,7 +34,7 @@ class Engine(Protocol):
     Every method raises `EngineError` if the engine fails.
     """
 
-    explain: Say | None
+    explain: LineWriter | None
     """If set, it receives the SQL, the rows and the seconds of each step."""
 
     @property

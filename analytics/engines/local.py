@@ -14,7 +14,7 @@ from pathlib import Path
 import duckdb
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import EngineError, IndexTask, Row, Say, T, apply_to_groups
+from roamcast.analytics.engines.interface import EngineError, IndexTask, LineWriter, Row, T, apply_to_groups
 from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
 
@@ -60,7 +60,7 @@ class LocalEngine:
 
     description = "local"
     hash_function = "hash"
-    explain: Say | None = None
+    explain: LineWriter | None = None
 
     def __init__(self, staging: str | None = None) -> None:
         self._staging = Staging(staging or tempfile.gettempdir())

@@ -77,11 +77,11 @@
     shiftright(greatest(least({{ position }}, {{ grid }}.highest) - {{ grid }}.lowest, 0), {{ grid }}.bits)
 {%- endmacro %}
 
-{#- The condition that `stride` contains `row`, which has client, epoch, position and its session's `stride_grids`. -#}
-{% macro in_stride(row, stride) -%}
-    {{ stride }}.client = {{ row }}.client AND {{ stride }}.epoch = {{ row }}.epoch
-    AND {{ stride }}.cell = {{ cell(row ~ '.position', row) }}
-    AND {{ row }}.position > {{ stride }}.low AND {{ row }}.position <= {{ stride }}.high
+{#- The condition that `interval` contains `row`, which has client, epoch, position and its session's `interval_grids`. -#}
+{% macro in_interval(row, interval) -%}
+    {{ interval }}.client = {{ row }}.client AND {{ interval }}.epoch = {{ row }}.epoch
+    AND {{ interval }}.cell = {{ cell(row ~ '.position', row) }}
+    AND {{ row }}.position > {{ interval }}.low AND {{ row }}.position <= {{ interval }}.high
 {%- endmacro %}
 
 {#- The rows of `source` with running maxima and minima ({column: expression}) per `keys`, by `along` and `ties`.
@@ -149,7 +149,7 @@
 
 {#- The severity of a finding that rests on the logs of the given stations from `time` on. It is `otherwise` if they are
     complete, and 'earlier', which is not reported, if an earlier day's gap explains it. -#}
-{% macro weighed(time) -%}
+{% macro severity_of(time) -%}
     CASE
         WHEN false{% for station in varargs %} OR {{ among(station, gaps_of_day) }}{% endfor %} THEN 'undecided'
         WHEN false{% for station in varargs %} OR {{ in_gap(station, time) }}{% endfor %} THEN 'earlier'

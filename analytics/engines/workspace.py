@@ -15,7 +15,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import Cluster, Engine, PartitionTask, Row, Say, silent
+from roamcast.analytics.engines.interface import Cluster, Engine, LineWriter, PartitionTask, Row, silent
 from roamcast.analytics.engines.stages import stage_of
 from roamcast.analytics.engines.steps import Step, all_steps, macros
 
@@ -64,9 +64,9 @@ class Workspace:
     The calls of `Engine.together` may ask for results at once. Inputs and phases change only between such calls.
     """
 
-    def __init__(self, engine: Engine, say: Say = silent) -> None:
+    def __init__(self, engine: Engine, progress: LineWriter = silent) -> None:
         self.engine = engine
-        self.say = say
+        self.progress = progress
         self.group_tasks: dict[str, GroupTask] = {}
         self._prefix = f"audit_{secrets.token_hex(4)}_"
         self._steps = {step.name: step for step in all_steps() if step.kind != "check"}
@@ -249,7 +249,7 @@ class Workspace:
                 self.engine.view(stored, sql)
                 return
             if applies:
-                self.say(stage_of(step))
+                self.progress(stage_of(step))
             if step.kind == "groups":
                 self.engine.map_groups(stored, sql, *self.group_tasks[step.name])
             else:
@@ -263,7 +263,7 @@ class Workspace:
         for number in count():
             previous, title = stored, f"{step.name}, round {number}"
             sql = self._resolved(self.render(step, round=number).replace(ref(step.name), previous))
-            self.say(stage_of(step))
+            self.progress(stage_of(step))
             stored = self._stored(f"{step.name}_{number}", f"fixpoint {title}", sql, self.engine.keep)
             if previous:
                 self.engine.drop(previous)

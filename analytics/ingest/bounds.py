@@ -61,12 +61,12 @@ TUPLES: Mapping[str, tuple[int, ...]] = dict.fromkeys(("stamp", "spool", "vector
 """The columns that are flat lists of tuples, with the highest valid tuple. Other lists hold one n per slot."""
 
 
-def only_possible(segment: Segment) -> Segment:
+def without_invalid_rows(segment: Segment) -> Segment:
     """Return the segment without its invalid rows. A closed segment that had any becomes DAMAGED."""
     kept: dict[str, Columns] = {}
     what = ""
     for event, columns in segment.events.items():
-        good = _possible(event, columns)
+        good = _valid_rows(event, columns)
         if not good.all():
             what = what or f"row {_row(columns, int(np.flatnonzero(~good)[0]))} has an impossible value: {event}"
             columns = chosen(columns, good)
@@ -81,14 +81,14 @@ def _row(columns: Columns, at: int) -> int:
     return int(columns["seq"][at]) if "seq" in columns else at
 
 
-def _possible(event: str, columns: Columns) -> Flags:
+def _valid_rows(event: str, columns: Columns) -> Flags:
     good: Flags = np.ones(rows(columns), bool)
     for name, values in columns.items():
         kind = EVENTS.get(event, {}).get(name)
         if values is None or kind in (TEXT, WORD):
             continue
         if kind == INTS:
-            good &= _possible_lists(name, np.asarray(values), np.asarray(columns[name + "_len"]).astype(np.int64))
+            good &= _valid_lists(name, np.asarray(values), np.asarray(columns[name + "_len"]).astype(np.int64))
         elif name in BOUNDS and len(values):
             least, most = BY_EVENT.get((event, name), BOUNDS[name])
             least += name == "host" and event != ORDER  # control entries have no host
@@ -101,7 +101,7 @@ def _possible(event: str, columns: Columns) -> Flags:
     return good
 
 
-def _possible_lists(name: str, values: Any, lengths: Any) -> Flags:
+def _valid_lists(name: str, values: Any, lengths: Any) -> Flags:
     most: Any = N_MAX
     width = len(TUPLES.get(name, (N_MAX,)))
     good: Flags = (lengths <= width * (N_MAX if name == "spool" else SLOT_MAX + 1)) & (lengths % width == 0)
@@ -116,14 +116,14 @@ def _possible_lists(name: str, values: Any, lengths: Any) -> Flags:
 
 def chosen(columns: Mapping[str, Any], keep: Flags) -> dict[str, Any]:
     """Return the rows of `columns` for which `keep` is true."""
-    made: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for name, values in columns.items():
         if values is None:
-            made[name] = None
+            result[name] = None
         elif isinstance(values, list):
-            made[name] = [value for value, kept in zip(values, keep.tolist(), strict=True) if kept]
+            result[name] = [value for value, kept in zip(values, keep.tolist(), strict=True) if kept]
         elif name + "_len" in columns:
-            made[name] = np.asarray(values)[np.repeat(keep, np.asarray(columns[name + "_len"]).astype(np.int64))]
+            result[name] = np.asarray(values)[np.repeat(keep, np.asarray(columns[name + "_len"]).astype(np.int64))]
         else:
-            made[name] = np.asarray(values)[keep]
-    return made
+            result[name] = np.asarray(values)[keep]
+    return result

@@ -15,7 +15,7 @@ import numpy as np
 import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
-from roamcast.analytics.ingest.bounds import chosen, only_possible
+from roamcast.analytics.ingest.bounds import chosen, without_invalid_rows
 from roamcast.analytics.ingest.day_ends import Journal, journal_of
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
@@ -25,14 +25,14 @@ from roamcast.transport.segment.format import MAGIC
 SKIP, READ, PEEK, VERIFY = range(4)
 """The part of a segment that a run needs: nothing, its events, its header, or its summary without the events."""
 
-Wanted = Callable[[Mapping[str, Any]], int]
+SegmentFilter = Callable[[Mapping[str, Any]], int]
 """Returns what a run needs of the segment with a header, which is empty if the file has none."""
 
 SUFFIX = ".rclog"
 SUMMARY = -1
 EVENT_CODES = {event: code for code, event in enumerate(EVENTS)}
 BATCH_ROWS = 65_536
-MARKS_MAX = 16
+RESTATEMENT_BOUNDS_MAX = 16
 SEQ_MAX = (1 << 31) - 1
 
 RENAMED = {
@@ -78,7 +78,7 @@ def event_view(event: str, source: str) -> str:
 class Decoder:
     """Reads, verifies and converts segments. Whatever a file contains, it yields rows and does not raise."""
 
-    wanted: Wanted
+    wanted: SegmentFilter
     keys: Keys | None = None
     """None: signatures are not checked."""
     until: int = 0
@@ -129,7 +129,7 @@ class Decoder:
         if need == SKIP:
             return
         if need != VERIFY:
-            segment = only_possible(self._clipped(segment)) if need == READ else replace(segment, events={})
+            segment = without_invalid_rows(self._clipped(segment)) if need == READ else replace(segment, events={})
         yield _batch(1, {"file": file, "event": SUMMARY, "text": pa.array([_summary(segment)])})
         if segment.readable and need == READ:
             yield from event_batches(file, segment, min(max(1, int(segment.header.get("seq") or 0)), SEQ_MAX))
@@ -238,18 +238,18 @@ def _summary(segment: Segment) -> str:
         "closed": segment.closed,
         "count": segment.count,
         "used": {event: rows(columns) for event, columns in segment.events.items()},
-        "marks": sorted(_marks(segment), key=lambda mark: mark["row"]),
+        "restatement_bounds": sorted(_restatement_bounds(segment), key=lambda bound: bound["row"]),
         "wall_first": min((int(np.min(wall)) for wall in walls), default=0),
         "wall_last": max((int(np.max(wall)) for wall in walls), default=0),
     }
     return json.dumps(fields, default=bytes.hex)
 
 
-def _marks(segment: Segment) -> Iterator[dict[str, Any]]:
-    """Yield `SegmentFile.marks`. Of an excess of restatements, only the last are used."""
+def _restatement_bounds(segment: Segment) -> Iterator[dict[str, Any]]:
+    """Yield `SegmentFile.restatement_bounds`. Of an excess of restatements, only the last are used."""
     for event in {RESTATING, RESTATED} & segment.events.keys():
         columns = segment.events[event]
-        last = chosen(columns, np.arange(rows(columns)) >= rows(columns) - MARKS_MAX)
+        last = chosen(columns, np.arange(rows(columns)) >= rows(columns) - RESTATEMENT_BOUNDS_MAX)
         names = {"row": "off", "wall": "wall", **LAYOUTS[event]}
         for batch in event_batches(0, replace(segment, events={event: last}), 0):
             for row in batch.to_pylist():

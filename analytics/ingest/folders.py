@@ -34,7 +34,7 @@ class SegmentSource(Protocol):
     """Segments that are numbered from 0."""
 
     def unsettled(self, settled: Mapping[str, int]) -> Sequence[int]:
-        """Return the segments whose names do not show that they are settled. See `Carried.settled_segments`."""
+        """Return the segments whose names do not show that they are settled. See `CarriedState.settled_segments`."""
 
     def events_in(self, files: Sequence[int]) -> int:
         """Estimate the number of events in some segments, without reading them."""

@@ -89,14 +89,14 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     The findings are `keys_damaged`, `keys_differ` and `key_unvouched`, all undecided. A station without a keys.json has
     no keys, so its segments are `unsigned` and the completeness check reports `keys_missing`.
     """
-    said, found = _statements(texts, root)
+    authoritative, found = _authoritative_files(texts, root)
     own: dict[Station, set[str]] = defaultdict(set)
     vouched: dict[Station, dict[str, str]] = defaultdict(dict)
-    speakers: dict[str, set[str]] = defaultdict(set)
+    uploaders: dict[str, set[str]] = defaultdict(set)
     endorsements: dict[Station, dict[str, str]] = defaultdict(dict)
     topics: dict[str, dict[int, str]] = {}
-    for file in said:
-        speakers[file.group].add(file.station)
+    for file in authoritative:
+        uploaders[file.group].add(file.station)
         topics.setdefault(file.group, {}).update(file.topics)
         for each in file.stations:
             station = (file.group, each.id, each.slot)
@@ -111,11 +111,11 @@ def from_uploads(texts: Mapping[str, bytes], root: str = "") -> tuple[Keys, list
     for station, keys in own.items():
         vouched[station] |= dict.fromkeys(_endorsed(keys & vouched[station].keys(), endorsements[station]), station[1])
     for station in sorted(own.keys() | vouched.keys()):
-        if station[1] in speakers[station[0]]:
-            found += _judged(station, own.get(station, set()), vouched[station], len(speakers[station[0]]) > 1)
+        if station[1] in uploaders[station[0]]:
+            found += _disagreements(station, own.get(station, set()), vouched[station], len(uploaders[station[0]]) > 1)
     known = {}
     for station, keys in sorted(own.items()):
-        others = len(speakers[station[0]]) > 1
+        others = len(uploaders[station[0]]) > 1
         known[station] = tuple(sorted(keys & vouched[station].keys() if others else keys))
     return Keys(known, frozenset(own.keys() | vouched.keys()), topics), found
 
@@ -128,7 +128,7 @@ def _endorsed(trusted: set[str], endorsements: Mapping[str, str]) -> list[str]:
     return chain[len(trusted) :]
 
 
-def _statements(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], list[Finding]]:
+def _authoritative_files(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], list[Finding]]:
     """Return the files that speak for their stations, and the findings about those that cannot be used or ignored."""
     found: list[Finding] = []
     files: dict[str, KeysFile] = {}
@@ -147,17 +147,17 @@ def _statements(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], 
     closest: dict[tuple[str, str], int] = {}
     for name in sorted(distances, key=distances.__getitem__):
         closest.setdefault((files[name].group, files[name].station), distances[name])
-    said = {
+    authoritative = {
         name: file
         for name, file in files.items()
         if name in distances and distances[name] == closest[file.group, file.station]
     }
-    agreed = {entry for file in said.values() for entry in _entries(file)}
+    agreed = {entry for file in authoritative.values() for entry in _entries(file)}
     for name, file in files.items():
         if not _entries(file) <= agreed:
             why = f"it lies outside the folder of its station, {file.station}, and lists keys that no upload confirms"
             found.append(_damaged(root + name, why))
-    return list(said.values()), found
+    return list(authoritative.values()), found
 
 
 def _distance(file: KeysFile, name: str) -> int:
@@ -181,7 +181,7 @@ def _entries(file: KeysFile) -> set[tuple[Station, str]]:
     return {((file.group, each.id, each.slot), key) for each in file.stations for key in each.keys}
 
 
-def _judged(station: Station, own: set[str], vouched: Mapping[str, str], others: bool) -> Iterator[Finding]:
+def _disagreements(station: Station, own: set[str], vouched: Mapping[str, str], others: bool) -> Iterator[Finding]:
     _, id, slot = station
     for key in sorted(vouched.keys() - own):
         text = f"station {vouched[key]} lists the key {key} for station {slot} ({id}), which does not list it itself"

@@ -37,7 +37,7 @@ _EPOCH = date(1970, 1, 1)
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
+class LoadedFiles:
     """The files of a run."""
 
     group: str
@@ -69,7 +69,7 @@ def load(
     decoder: Decoder,
     carried: Sequence[Segment] = (),
     settled: Mapping[str, int] | None = None,
-) -> Loaded:
+) -> LoadedFiles:
     """Decode the segments in tasks, and declare the views of their events and of the `carried` ones.
 
     `settled` has the last settled segment of each upload folder. Files up to that number are not opened.
@@ -78,7 +78,7 @@ def load(
         EngineError: The engine failed, or the segments belong to several groups.
     """
     unsettled = source.unsettled(settled or {})
-    workspace.say(f"reading the logs ({len(unsettled):,} {'file' if len(unsettled) == 1 else 'files'})")
+    workspace.progress(f"reading the logs ({len(unsettled):,} {'file' if len(unsettled) == 1 else 'files'})")
     workspace.engine.expect(source.events_in(unsettled))
     files = _decode(workspace, "events", source, unsettled, decoder)
     later: list[SegmentFile] = []
@@ -98,12 +98,12 @@ def load(
     read = [file for file in files if decoder.need(file.header) == READ]
 
     group = _group_of([*read, *later])
-    strangers = [file for file in (*read, *later) if group and file.header.get("group", group) != group]
-    excluded = {file.file for file in strangers}
+    of_other_groups = [file for file in (*read, *later) if group and file.header.get("group", group) != group]
+    excluded = {file.file for file in of_other_groups}
     segments = without_copies(file for file in read if file.file not in excluded)
     _declare_views(workspace, read, segments, carried)
-    findings = [*map(_ignored, ignored), *map(_of_other_group, strangers)]
-    return Loaded(group, segments, [file for file in later if file.file not in excluded], len(carried), findings)
+    findings = [*map(_ignored, ignored), *map(_of_other_group, of_other_groups)]
+    return LoadedFiles(group, segments, [file for file in later if file.file not in excluded], len(carried), findings)
 
 
 def _decode(

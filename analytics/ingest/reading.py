@@ -54,8 +54,8 @@ def decode(data: bytes, path: str, keys: Keys | None = None) -> Segment:
     status = found.status
     if header["writer"] == "station" and status in (CLOSED, UNSIGNED):
         status = CLOSED if keys is None else UNSIGNED if verify is no_keys else status
-    vouched = keys is None or header["writer"] != "station" or status == CLOSED
-    events = {name: _arrays(found.columns(name)) for name in sorted(found.names)} if vouched else {}
+    is_trusted = keys is None or header["writer"] != "station" or status == CLOSED
+    events = {name: _arrays(found.columns(name)) for name in sorted(found.names)} if is_trusted else {}
     return Segment(
         header,
         {name: columns for name, columns in events.items() if columns},
@@ -63,7 +63,7 @@ def decode(data: bytes, path: str, keys: Keys | None = None) -> Segment:
         path,
         found.end,
         found.trailer.closed if found.trailer else 0,
-        sum(map(rows, events.values())) if vouched else found.events,
+        sum(map(rows, events.values())) if is_trusted else found.events,
     )
 
 

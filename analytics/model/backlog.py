@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 FACTS = ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size")
 """The columns of an `order` event on which all stations must agree."""
 
-OWED = pa.schema([(name, pa.int64()) for name in ("host", "incarnation", "id")])
+PENDING = pa.schema([(name, pa.int64()) for name in ("host", "incarnation", "id")])
 """Which host awaits which entry. Incarnations are signed, with the same bits as in the logs."""
 
 ROW_GROUP = 131_072
@@ -25,13 +25,13 @@ def entries_schema(slots: Sequence[int]) -> pa.Schema:
 
 
 @dataclass(frozen=True, slots=True)
-class Packed:
+class PackedTable:
     """A table as the bytes of a Parquet file. The driver holds it in this form, and tasks unpack it."""
 
     data: bytes
 
     @classmethod
-    def of(cls, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Packed:
+    def of(cls, batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> PackedTable:
         """Pack rows. The bytes do not depend on how the rows are divided into batches."""
         sink = pa.BufferOutputStream()
         deltas = {field.name: "DELTA_BINARY_PACKED" for field in schema if field.type == pa.int64()}
@@ -65,15 +65,15 @@ class Packed:
 class Backlog:
     """The entries, and the hosts that await them."""
 
-    entries: Packed
+    entries: PackedTable
     """As `entries_schema`."""
-    owed: Packed
-    """As `OWED`."""
+    pending: PackedTable
+    """As `PENDING`."""
 
     @classmethod
     def empty(cls) -> Backlog:
         """Return a backlog without rows."""
-        return cls(Packed.of([], entries_schema([])), Packed.of([], OWED))
+        return cls(PackedTable.of([], entries_schema([])), PackedTable.of([], PENDING))
 
     @property
     def slots(self) -> list[int]:

@@ -9,24 +9,24 @@ from typing import Any
 
 import pyarrow as pa
 
-from roamcast.analytics.model.backlog import Packed
+from roamcast.analytics.model.backlog import PackedTable
 
 SESSIONS = pa.schema([(name, pa.int64()) for name in ("host", "incarnation", "epoch", "station", "position")])
 """The last counted position of each session whose deliveries the next night can derive again."""
 
-Stretch = tuple[int, int, int, int]
+SegmentRange = tuple[int, int, int, int]
 """(slot, generation, first, last) of consecutive segments."""
 
 
 @dataclass(frozen=True, slots=True)
-class Counted:
+class CountedPositions:
     """The positions up to which messages and deliveries have rows, and the segments that they came from."""
 
     entries: Mapping[int, int] = field(default_factory=dict)
     """The last counted entry of each origin."""
-    sessions: Packed | None = None
+    sessions: PackedTable | None = None
     """As `SESSIONS`, if there are any."""
-    segments: tuple[Stretch, ...] = ()
+    segments: tuple[SegmentRange, ...] = ()
     """The intact segments that this night has read, or that the nights before it have read and settled."""
     until: int = 0
     """The end of the night's day, or 0 if no positions are known."""
@@ -36,15 +36,15 @@ class Counted:
         return {"entries": sorted(self.entries.items()), "segments": self.segments, "until": self.until}
 
     @classmethod
-    def parsed(cls, plain: Mapping[str, Any], sessions: Packed | None) -> Counted:
+    def parsed(cls, plain: Mapping[str, Any], sessions: PackedTable | None) -> CountedPositions:
         """Undo `plain`. Raises ValueError, KeyError or TypeError."""
         entries = {int(slot): int(n) for slot, n in plain["entries"]}
-        return cls(entries, sessions, joined(plain["segments"]), int(plain["until"]))
+        return cls(entries, sessions, merge_ranges(plain["segments"]), int(plain["until"]))
 
     @classmethod
-    def before(cls, read_from: Mapping[tuple[int, int], int]) -> Counted:
+    def before(cls, read_from: Mapping[tuple[int, int], int]) -> CountedPositions:
         """Return what follows from a state of 0.3.0 or earlier, which has only each log's first unsettled segment."""
-        return cls(segments=joined((*log, 1, seq - 1) for log, seq in read_from.items()))
+        return cls(segments=merge_ranges((*log, 1, seq - 1) for log, seq in read_from.items()))
 
     @property
     def digest(self) -> str:
@@ -55,10 +55,10 @@ class Counted:
         return digest.hexdigest()
 
 
-def joined(stretches: Iterable[Iterable[int]]) -> tuple[Stretch, ...]:
+def merge_ranges(ranges: Iterable[Iterable[int]]) -> tuple[SegmentRange, ...]:
     """Return the same segments as the fewest stretches, sorted."""
-    result: list[Stretch] = []
-    for slot, generation, first, last in sorted(tuple(map(int, each)) for each in stretches):
+    result: list[SegmentRange] = []
+    for slot, generation, first, last in sorted(tuple(map(int, each)) for each in ranges):
         if result and result[-1][:2] == (slot, generation) and first <= result[-1][3] + 1:
             result[-1] = (*result[-1][:3], max(last, result[-1][3]))
         elif first <= last:
@@ -66,9 +66,9 @@ def joined(stretches: Iterable[Iterable[int]]) -> tuple[Stretch, ...]:
     return tuple(result)
 
 
-def first_lacking(wanted: Iterable[Stretch], present: Iterable[Stretch]) -> tuple[int, int, int] | None:
+def first_missing(wanted: Iterable[SegmentRange], present: Iterable[SegmentRange]) -> tuple[int, int, int] | None:
     """Return (slot, generation, number) of the first wanted segment that is not present."""
-    present = joined(present)
+    present = merge_ranges(present)
     for slot, generation, first, last in wanted:
         ends = (each[3] for each in present if each[:2] == (slot, generation) and each[2] <= first <= each[3])
         if (end := next(ends, first - 1)) < last:

@@ -68,7 +68,7 @@ class SegmentFile(Segment):
     """Event -> the number of rows that this run uses."""
     wall_first: int = 0
     wall_last: int = 0
-    marks: Sequence[Mapping[str, Any]] = ()
+    restatement_bounds: Sequence[Mapping[str, Any]] = ()
     """The events that begin and end restatements, in order: their columns, with `event`, `row` and `wall`."""
 
 
@@ -84,7 +84,7 @@ def without_copies(segments: Iterable[SegmentFile]) -> list[SegmentFile]:
     with one end the sounder one stays (a copy may have been cut).
     """
     best: dict[tuple[Any, ...], SegmentFile] = {}
-    sound = [OK, UNSIGNED, OPEN, TORN, DAMAGED, FORGED]
+    by_integrity = [OK, UNSIGNED, OPEN, TORN, DAMAGED, FORGED]
     for segment in segments:
         header = segment.header
         key: tuple[Any, ...] = (
@@ -94,8 +94,8 @@ def without_copies(segments: Iterable[SegmentFile]) -> list[SegmentFile]:
             "" if header else segment.path,
         )  # fmt: skip
         other = best.get(key)
-        if other is None or (sound.index(segment.status), -segment.count, segment.path) < (
-            sound.index(other.status), -other.count, other.path,
+        if other is None or (by_integrity.index(segment.status), -segment.count, segment.path) < (
+            by_integrity.index(other.status), -other.count, other.path,
         ):  # fmt: skip
             best[key] = segment
     closed = {key[:6] for key, segment in best.items() if segment.status in (OK, UNSIGNED)}

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from roamcast.analytics.model.backlog import Backlog
-from roamcast.analytics.model.counted import Counted
+from roamcast.analytics.model.counted import CountedPositions
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
@@ -20,15 +20,15 @@ Head = tuple[int, str]
 LastSend = tuple[int, int]
 """(sequence number, the time at which it was sent or 0 if that is unknown)"""
 
-Mark = tuple[int, int]
+LastAck = tuple[int, int]
 """(n, e): an entry of some origin, and the session that delivered it."""
 
-Followed = tuple[int, int, int, str]
+ContinuedSegment = tuple[int, int, int, str]
 """(slot, generation, seq, chain end in hex) of a segment."""
 
 
 @dataclass(frozen=True, slots=True)
-class Before:
+class LogContext:
     """Facts about the logs, apart from the segments that the run reads."""
 
     heads: Mapping[tuple[int, int], Head] = field(default_factory=dict)
@@ -37,7 +37,7 @@ class Before:
     """The stations from which no log is expected."""
     retired: frozenset[int] = frozenset()
     """The stations that were retired. Their logs must be complete, but need not reach the end of the day."""
-    followed: frozenset[Followed] = frozenset()
+    followed: frozenset[ContinuedSegment] = frozenset()
     """The segments that one of a later day continues, so that their logs reach the end of the day."""
     read_from: Mapping[tuple[int, int], int] = field(default_factory=dict)
     """(slot, generation) -> the first segment that the run needs. It may precede the head."""
@@ -67,20 +67,20 @@ class Options:
     """Earlier nights have counted the handoffs and live messages before this time."""
     until: int = 0
     """The end of the period, or 0 for none."""
-    judged_until: int = 0
+    audited_until: int = 0
     """The end of the day whose state is carried, or 0 for none."""
     margin: int = MARGIN
     """The time before `until` in which an entry need not be in its origin's log yet."""
     grace: int = GRACE
     """The time after which an entry that is absent from its origin's continuing log counts as invented."""
-    before: Before = field(default_factory=Before)
+    before: LogContext = field(default_factory=LogContext)
     floor: Mapping[int, int] = field(default_factory=dict)
     """Slot -> the first n that is not settled."""
     stamps: Mapping[int, Mapping[int, int]] = field(default_factory=dict)
     """Slot -> the vector timestamp of its last settled entry."""
     numbers: Mapping[tuple[int, int], LastSend] = field(default_factory=dict)
     """(host, incarnation) -> its last settled message."""
-    acknowledged: Mapping[tuple[int, int], Mapping[int, Mark]] = field(default_factory=dict)
+    acknowledged: Mapping[tuple[int, int], Mapping[int, LastAck]] = field(default_factory=dict)
     """(host, incarnation) -> slot -> the last settled entry that it has acknowledged."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await."""
@@ -90,13 +90,13 @@ class Options:
     """Whether the carried state includes subscriptions."""
     ignored_later_subs: bool = False
     """Whether the carried state is from a version that ignored the SUBs which follow the notice of a gap."""
-    counted: Counted = field(default_factory=Counted)
+    counted: CountedPositions = field(default_factory=CountedPositions)
     """What earlier nights have counted."""
     discards: Discards = field(default_factory=Discards)
     """The discarded messages that earlier nights have counted."""
     sizes: Sizes = field(default_factory=Sizes)
 
     @property
-    def unjudged_from(self) -> int:
+    def unaudited_from(self) -> int:
         """The start of the time that the verdict covers. It precedes `since` if nights were skipped."""
-        return min(self.judged_until or self.since, self.since)
+        return min(self.audited_until or self.since, self.since)

@@ -172,7 +172,7 @@ acknowledged position, also by a later resume token."""
 PENDING = _schema(("client", _i32), ("slot", _i32), ("n", _i64))
 """The messages that were still on their way to a client at the end of the run."""
 
-VIOLATIONS = _schema(
+FINDINGS = _schema(
     ("kind", _text), ("severity", _text), ("client", _i32), ("host", _text), ("station", _i32), ("slot", _i32),
     ("n", _i64), ("other_slot", _i32), ("other_n", _i64), ("place", _i64), ("other_place", _i64), ("wall", _i64),
     ("count", _i64), ("witness", _text),
@@ -220,9 +220,9 @@ def column(source: pa.Table, name: str) -> Ints:
     return np.ascontiguousarray(values.to_numpy()).astype(np.int64, copy=False)
 
 
-def violations(rows: Iterable[Mapping[str, Any]]) -> pa.Table:
+def findings(rows: Iterable[Mapping[str, Any]]) -> pa.Table:
     """Return a table of findings. Absent values are 0 or empty, except for NO_CLIENT, VIOLATION and a count of 1."""
-    usual: dict[str, Any] = {field.name: "" if field.type == _text else 0 for field in VIOLATIONS}
+    usual: dict[str, Any] = {field.name: "" if field.type == _text else 0 for field in FINDINGS}
     usual |= {"client": NO_CLIENT, "severity": VIOLATION, "count": 1}
     full = [{**usual, **row} for row in rows]
-    return table(VIOLATIONS, {name: [row[name] for row in full] for name in VIOLATIONS.names})
+    return table(FINDINGS, {name: [row[name] for row in full] for name in FINDINGS.names})

@@ -31,10 +31,10 @@ def per_host(names: Sequence[str], findings: pa.Table, pending: dict[int, int]) 
         row = rows.setdefault(name, {"violations": 0, "undecided": 0, "pending": 0, "why": ""})
         row["pending"] += pending.get(client, 0)
     wanted = ("host", "severity", "count", "witness")
-    told = sorted(
+    ranked = sorted(
         zip(*(findings.column(name).to_pylist() for name in wanted), strict=True), key=lambda row: row[1] != VIOLATION
     )
-    for host, severity, count, witness in told:
+    for host, severity, count, witness in ranked:
         if host not in rows or severity not in (VIOLATION, UNDECIDED):
             continue
         row = rows[host]
@@ -42,8 +42,8 @@ def per_host(names: Sequence[str], findings: pa.Table, pending: dict[int, int]) 
         row["why"] = row["why"] or witness
     names = sorted(rows)
     columns: dict[str, list[Any]] = {name: [rows[host][name] for host in names] for name in VERDICTS.names[2:]}
-    judged = [verdict(rows[host]["violations"], rows[host]["undecided"]) for host in names]
-    return pa.table({"host": names, "verdict": judged, **columns}, schema=VERDICTS)
+    verdicts = [verdict(rows[host]["violations"], rows[host]["undecided"]) for host in names]
+    return pa.table({"host": names, "verdict": verdicts, **columns}, schema=VERDICTS)
 
 
 def overall(findings: pa.Table) -> str:

@@ -15,13 +15,13 @@ from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.model.backlog import Backlog, Packed
-from roamcast.analytics.model.counted import Counted
+from roamcast.analytics.model.backlog import Backlog, PackedTable
+from roamcast.analytics.model.counted import CountedPositions
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.options import Before, LastSend, Mark
+from roamcast.analytics.model.options import LastAck, LastSend, LogContext
 from roamcast.analytics.nightly import old_states, state_tables
 from roamcast.analytics.nightly.state_tables import Events, Row
 from roamcast.analytics.storage.interface import Output
@@ -41,7 +41,7 @@ Log = tuple[int, int]
 
 
 @dataclass(slots=True)
-class Carried:
+class CarriedState:
     """The state after a night."""
 
     day: str = ""
@@ -78,16 +78,16 @@ class Carried:
     """The missing evidence. Like `reported`, it is updated also on a provisional day."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await, if there are any."""
-    acknowledged: dict[tuple[int, int], dict[int, Mark]] = field(default_factory=dict)
+    acknowledged: dict[tuple[int, int], dict[int, LastAck]] = field(default_factory=dict)
     """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
-    counted: Counted = field(default_factory=Counted)
+    counted: CountedPositions = field(default_factory=CountedPositions)
     """How far the night has counted. Unlike the cut, this advances also on a provisional day."""
     discards: Discards = field(default_factory=Discards)
     """The discarded messages that have been counted, also on a provisional day."""
 
-    def before(self) -> Before:
+    def before(self) -> LogContext:
         """Return the starting point of the completeness check."""
-        return Before(self.heads, self.ended, read_from=self.read_from)
+        return LogContext(self.heads, self.ended, read_from=self.read_from)
 
     def segments(self) -> list[Segment]:
         """Return the carried events as one in-memory segment per station."""
@@ -104,7 +104,7 @@ class Carried:
         tables = self._tables()
         return {name: table.data for name, table in tables.items()} | {STATE: self._text(tables).encode()}
 
-    def _tables(self) -> dict[str, Packed]:
+    def _tables(self) -> dict[str, PackedTable]:
         """Return the tables that have rows."""
         tables = {}
         if self.events:
@@ -118,14 +118,14 @@ class Carried:
         if self.discards.counts:
             tables[DISCARDS_FILE] = state_tables.pack_discards(self.discards)
         if self.backlog:
-            tables.update(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.owed), strict=True))
+            tables.update(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.pending), strict=True))
         return tables
 
     def text(self) -> str:
         """Return the JSON file, which has the digests of the tables. Two states are equal if their texts are."""
         return self._text(self._tables())
 
-    def _text(self, tables: dict[str, Packed]) -> str:
+    def _text(self, tables: dict[str, PackedTable]) -> str:
         plain = {
             "schema": SCHEMA, "day": self.day, "provisional": self.provisional,
             "held_since": self.held_since, "cut": self.cut,
@@ -142,7 +142,7 @@ class Carried:
         return json.dumps(plain, separators=(",", ":")) + "\n"
 
     @classmethod
-    def parsed(cls, read: Callable[[str], bytes]) -> Carried:
+    def parsed(cls, read: Callable[[str], bytes]) -> CarriedState:
         """Parse the result of `files`, given by name. Raises ValueError if it is not a state of a known schema."""
         plain = json.loads(read(STATE))
         if not isinstance(plain, dict) or plain.get("schema") not in (old_states.SCHEMA, SCHEMA):
@@ -172,10 +172,10 @@ class Carried:
         )
 
 
-def _host_fields(plain: dict[str, Any], tables: dict[str, Packed]) -> dict[str, Any]:
+def _host_fields(plain: dict[str, Any], tables: dict[str, PackedTable]) -> dict[str, Any]:
     numbers, acknowledged = state_tables.unpack_hosts(tables.get(HOSTS_FILE))
     return {
-        "counted": Counted.parsed(plain["counted"], tables.get(COUNTED_FILE)),
+        "counted": CountedPositions.parsed(plain["counted"], tables.get(COUNTED_FILE)),
         "numbers": numbers,
         "acknowledged": acknowledged,
         "events": state_tables.unpack_events(tables.get(EVENTS_FILE)),
@@ -183,9 +183,9 @@ def _host_fields(plain: dict[str, Any], tables: dict[str, Packed]) -> dict[str, 
     }
 
 
-def _table(read: Callable[[str], bytes], name: str, digest: str) -> Packed:
+def _table(read: Callable[[str], bytes], name: str, digest: str) -> PackedTable:
     try:
-        table = Packed(read(name))
+        table = PackedTable(read(name))
     except FileNotFoundError:
         raise ValueError(f"{name} is missing") from None
     if table.digest != digest:
@@ -195,32 +195,32 @@ def _table(read: Callable[[str], bytes], name: str, digest: str) -> Packed:
 
 def columns_of(event: str, rows: list[Row]) -> dict[str, Any]:
     """Convert the rows of one kind of event to columns."""
-    made: dict[str, Any] = {
+    result: dict[str, Any] = {
         "seq": np.arange(len(rows), dtype=np.int64),
         "wall": np.array([wall for wall, _ in rows], np.int64),
     }
     for i, (name, kind) in enumerate(EVENTS[event].items()):
         values = [row[i] for _, row in rows]
         if kind == INTS:
-            made[name + "_len"] = np.array([len(value) for value in values], np.int64)
-            made[name] = np.array([number for value in values for number in value], np.int64)
+            result[name + "_len"] = np.array([len(value) for value in values], np.int64)
+            result[name] = np.array([number for value in values for number in value], np.int64)
         elif kind == TEXT:
-            made[name] = values
+            result[name] = values
         else:
-            made[name] = np.array(values, np.uint64 if kind == WORD else np.int64)
-    return made
+            result[name] = np.array(values, np.uint64 if kind == WORD else np.int64)
+    return result
 
 
 _DAY = re.compile(r"\d{4}-\d\d-\d\d")
 
 
-def load_before(output: Output, day: str) -> Carried:
+def load_before(output: Output, day: str) -> CarriedState:
     """Return the state of the latest day before `day`, or an empty one. Raises ValueError, OSError."""
     earlier = _days_before(output, day)
-    return load(output, earlier[-1]) if earlier else Carried()
+    return load(output, earlier[-1]) if earlier else CarriedState()
 
 
-def load(output: Output, day: str) -> Carried:
+def load(output: Output, day: str) -> CarriedState:
     """Return the state of a day. Raises ValueError, OSError."""
     path = f"{day}/{STATE}"
 
@@ -229,8 +229,8 @@ def load(output: Output, day: str) -> Carried:
             return file.read()
 
     try:
-        found = Carried.parsed(read)
-        if found.day != day or Carried.parsed(found.files().__getitem__) != found:
+        found = CarriedState.parsed(read)
+        if found.day != day or CarriedState.parsed(found.files().__getitem__) != found:
             raise ValueError("it belongs to another day" if found.day != day else "its values have the wrong types")
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"{output.shown(path)} cannot be used ({error}): audit that day again") from None

@@ -16,9 +16,9 @@ import pyarrow as pa
 
 from roamcast.analytics.checks.findings import FINGERPRINT
 from roamcast.analytics.checks.report import Report, sorted_findings
-from roamcast.analytics.checks.run import judge
+from roamcast.analytics.checks.run import run_all_checks
 from roamcast.analytics.derived.counting import counted_after
-from roamcast.analytics.engines.interface import Engine, Row, Say, silent
+from roamcast.analytics.engines.interface import Engine, LineWriter, Row, silent
 from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import PEEK, READ, SKIP, Decoder
 from roamcast.analytics.ingest.folders import SegmentSource
@@ -30,11 +30,11 @@ from roamcast.analytics.model.days import DAY, WHOLE, day_of, span
 from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
 from roamcast.analytics.model.ids import topic_text
-from roamcast.analytics.model.options import GRACE, MARGIN, Followed, Options, Sizes
+from roamcast.analytics.model.options import GRACE, MARGIN, ContinuedSegment, Options, Sizes
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.analytics.nightly.carried import Carried, Log
-from roamcast.analytics.nightly.overtaking import overtaken
-from roamcast.analytics.nightly.settling import given_up, settled
+from roamcast.analytics.nightly.carried import CarriedState, Log
+from roamcast.analytics.nightly.overtaking import backlog_order_findings
+from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
 _RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs")
 """The findings that can occur again with the same host and message."""
@@ -49,7 +49,7 @@ class Night:
 
     report: Report
     """Without the findings that an earlier night has reported, except undecided ones."""
-    state: Carried
+    state: CarriedState
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,15 +64,15 @@ class Source:
     """None: signatures are not checked."""
     doubts: Sequence[Mapping[str, Any]] = ()
     """The findings about the keys."""
-    state_before: Callable[[str], Carried] = lambda day: Carried()
+    state_before: Callable[[str], CarriedState] = lambda day: CarriedState()
     """Returns the latest state before a day."""
     sizes: Sizes = field(default_factory=Sizes)
-    say: Say = silent
+    progress: LineWriter = silent
 
 
 @dataclass(frozen=True)
 class _Selection:
-    """A `Wanted` for the segments of one group that a run needs."""
+    """A `SegmentFilter` for the segments of one group that a run needs."""
 
     group: str | None
     until: int = 0
@@ -100,13 +100,13 @@ def audit_whole(source: Source, options: Options | None = None) -> Night:
     Raises:
         EngineError: The engine failed, or the logs belong to several groups.
     """
-    workspace = Workspace(source.engine, source.say)
+    workspace = Workspace(source.engine, source.progress)
     loaded = load(workspace, source.segments, Decoder(_Selection(source.group), source.keys))
-    report = judge(workspace, loaded, replace(options or Options(), sizes=source.sizes), source.doubts)
-    return Night(_with_listed_names(report, source), Carried(WHOLE))
+    report = run_all_checks(workspace, loaded, replace(options or Options(), sizes=source.sizes), source.doubts)
+    return Night(_with_listed_names(report, source), CarriedState(WHOLE))
 
 
-def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MARGIN, grace: int = GRACE) -> Night:
+def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int = MARGIN, grace: int = GRACE) -> Night:
     """Audit one day.
 
     Args:
@@ -119,9 +119,11 @@ def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MAR
     Raises:
         EngineError: The engine failed, or the logs belong to several groups.
     """
-    report = _judge_day(source, day, carried, margin, grace)
-    late = overtaken(report, lambda first: _judge_day(source, day, source.state_before(first), margin, grace))
-    more = tables.violations([*late, *_about_state(report, carried, day), *repaired(report, source.state_before)])
+    report = _check_day(source, day, carried, margin, grace)
+    late = backlog_order_findings(
+        report, lambda first: _check_day(source, day, source.state_before(first), margin, grace)
+    )
+    more = tables.findings([*late, *_about_state(report, carried, day), *_repair_findings(report, source.state_before)])
     findings = [*report.findings.to_pylist(), *more.to_pylist()]
     keys = [key_of(row) for row in findings]
     folded = _folded_keys(report)
@@ -130,24 +132,24 @@ def audit_night(source: Source, day: str, carried: Carried, *, margin: int = MAR
         for row, key in zip(findings, keys, strict=True)
         if row["severity"] == UNDECIDED or has_recurred(row, report) or not folded.get(key, {key}) <= carried.reported
     ]
-    report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.VIOLATIONS)))
-    state = replace(settled(report, carried, day), reported=frozenset(keys).union(*folded.values()))
+    report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.FINDINGS)))
+    state = replace(next_state(report, carried, day), reported=frozenset(keys).union(*folded.values()))
     counted = counted_after(report.workspace, report.options, report.loaded.segments, is_settled=not state.provisional)
     report = _with_listed_names(report, source)
     discards = carried.discards.after({(row["host"], row["began"]): row["new"] for row in report.discards})
     return Night(report, replace(state, counted=counted, discards=discards))
 
 
-def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: int) -> Report:
+def _check_day(source: Source, day: str, carried: CarriedState, margin: int, grace: int) -> Report:
     since, until = span(day)
-    workspace = Workspace(source.engine, source.say)
+    workspace = Workspace(source.engine, source.progress)
     selection = _Selection(source.group, until, carried.read_from, carried.cut)
     decoder = Decoder(selection, source.keys, until)
     loaded = load(workspace, source.segments, decoder, carried.segments(), carried.settled_segments)
     options = Options(
         since=since,
         until=until,
-        judged_until=span(carried.day)[1] if carried.day else 0,
+        audited_until=span(carried.day)[1] if carried.day else 0,
         margin=margin,
         grace=grace,
         before=replace(carried.before(), followed=_followed(loaded.later, is_verified=source.keys is not None)),
@@ -163,7 +165,7 @@ def _judge_day(source: Source, day: str, carried: Carried, margin: int, grace: i
         discards=carried.discards,
         sizes=source.sizes,
     )
-    return judge(workspace, loaded, options, source.doubts)
+    return run_all_checks(workspace, loaded, options, source.doubts)
 
 
 def _with_listed_names(report: Report, source: Source) -> Report:
@@ -182,13 +184,13 @@ def key_of(finding: Mapping[str, Any]) -> str:
 
 def has_recurred(finding: Mapping[str, Any], report: Report) -> bool:
     """Return whether a finding is about an event that no earlier night has seen, although it may have a known key."""
-    return finding["kind"] in _RECURRING and finding["wall"] >= report.options.unjudged_from
+    return finding["kind"] in _RECURRING and finding["wall"] >= report.options.unaudited_from
 
 
 def _folded_keys(report: Report) -> dict[str, set[str]]:
     """Map the key of each folded finding to keys that identify all findings of its receiver, listed or not."""
     keys: dict[str, set[str]] = {}
-    for finding, row in zip(report.folded, tables.violations(report.folded).to_pylist(), strict=True):
+    for finding, row in zip(report.folded, tables.findings(report.folded).to_pylist(), strict=True):
         receiver = row["host"] or row["station"]
         keys.setdefault(key_of(row), set()).add(_digest([row["kind"], row["severity"], receiver, finding[FINGERPRINT]]))
     return keys
@@ -198,7 +200,7 @@ def _digest(values: list[Any]) -> str:
     return hashlib.sha256(repr(values).encode()).hexdigest()[:20]
 
 
-def _followed(later: Iterable[SegmentFile], is_verified: bool) -> frozenset[Followed]:
+def _followed(later: Iterable[SegmentFile], is_verified: bool) -> frozenset[ContinuedSegment]:
     """Return the segments that those of later days continue. If signatures are checked, only signed ones count."""
     statuses = (OK,) if is_verified else JOURNAL_STATUSES
     return frozenset(
@@ -206,9 +208,11 @@ def _followed(later: Iterable[SegmentFile], is_verified: bool) -> frozenset[Foll
     )
 
 
-def _about_state(report: Report, carried: Carried, day: str) -> Iterator[dict[str, Any]]:
+def _about_state(report: Report, carried: CarriedState, day: str) -> Iterator[dict[str, Any]]:
     """Yield a finding if the night stops waiting for logs that the day itself needs."""
-    if (awaited := awaited_stations(gap for gap in report.doubts if gap.affects_day)) and given_up(carried, day):
+    if (awaited := awaited_stations(gap for gap in report.doubts if gap.affects_day)) and has_stopped_waiting(
+        carried, day
+    ):
         stations = ", ".join(map(str, awaited))
         yield {
             "kind": "logs_given_up",
@@ -218,7 +222,7 @@ def _about_state(report: Report, carried: Carried, day: str) -> Iterator[dict[st
         }
 
 
-def repaired(report: Report, state_before: Callable[[str], Carried]) -> Iterator[dict[str, Any]]:
+def _repair_findings(report: Report, state_before: Callable[[str], CarriedState]) -> Iterator[dict[str, Any]]:
     """Yield a finding for each host of which the night has recovered something, with the days to audit again."""
     if not report.workspace.any("missing_from_state"):
         return
@@ -246,7 +250,7 @@ def repaired(report: Report, state_before: Callable[[str], Carried]) -> Iterator
         }
 
 
-def _first_days(subs: set[Entry], day: str, state_before: Callable[[str], Carried]) -> dict[Entry, str]:
+def _first_days(subs: set[Entry], day: str, state_before: Callable[[str], CarriedState]) -> dict[Entry, str]:
     """Return the day whose night has settled each SUB. Failing that, it is the oldest day with a readable state."""
     days = dict.fromkeys(subs, day)
     with suppress(ValueError, OSError):

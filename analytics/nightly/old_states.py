@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from roamcast.analytics.model.counted import Counted
+from roamcast.analytics.model.counted import CountedPositions
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.doubts import BELOW_WINDOW, Doubt
 
@@ -13,9 +13,9 @@ SCHEMA = 1
 
 
 def host_fields(plain: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of `Carried` that are now stored as Parquet."""
+    """Return the fields of `CarriedState` that are now stored as Parquet."""
     return {
-        "counted": Counted.before({(slot, generation): seq for slot, generation, seq in plain["read_from"]}),
+        "counted": CountedPositions.before({(slot, generation): seq for slot, generation, seq in plain["read_from"]}),
         "numbers": {(host, incarnation): (number, 0) for host, incarnation, number in plain["numbers"]},
         "events": {
             slot: {event: [(wall, tuple(values)) for wall, values in rows] for event, rows in logged.items() if rows}
@@ -23,8 +23,8 @@ def host_fields(plain: Mapping[str, Any]) -> dict[str, Any]:
             if any(logged.values())
         },
         "acknowledged": {
-            (host, incarnation): {int(slot): (int(n), int(epoch)) for slot, (n, epoch) in marks}
-            for host, incarnation, marks in plain.get("acknowledged", ())
+            (host, incarnation): {int(slot): (int(n), int(epoch)) for slot, (n, epoch) in last_acks}
+            for host, incarnation, last_acks in plain.get("acknowledged", ())
         },
         "doubts": tuple(_doubts(plain)),
     }

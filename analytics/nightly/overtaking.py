@@ -17,14 +17,14 @@ from roamcast.analytics.model.tables import UNDECIDED
 ORDER_KINDS = ("fifo_origin", "fifo_sender", "causal", "causal_stamp")
 
 
-def overtaken(report: Report, judge_from: Callable[[str], Report]) -> list[dict[str, Any]]:
-    """Return the findings. `judge_from` checks the same night again, with nothing settled from a given day on."""
+def backlog_order_findings(report: Report, check_from: Callable[[str], Report]) -> list[dict[str, Any]]:
+    """Return the findings. `check_from` checks the same night again, with nothing settled from a given day on."""
     suspects = report.workspace.fetch("overtaken")
     if not suspects:
         return []
     first_day = datetime.fromtimestamp(suspects[0]["hlc"] // 1_000_000, UTC).date().isoformat()
-    report.workspace.say(f"reading the logs again from {first_day}, to check the order of a backlog")
-    wider = judge_from(first_day)
+    report.workspace.progress(f"reading the logs again from {first_day}, to check the order of a backlog")
+    wider = check_from(first_day)
     with closing(wider.workspace):
         rows = wider.findings.to_pylist()
 

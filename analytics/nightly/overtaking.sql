@@ -1,6 +1,6 @@
 -- The order in which hosts receive their backlog. checks/order.sql covers only the entries that are not settled.
 
--- query overtaken if any('carried_owed')
+-- query overtaken if any('carried_pending')
 -- One row for each client and each entry of its backlog that may have been delivered out of order, because the vector
 -- timestamp of an earlier delivery covers it. What a client still awaits counts as following all that it has received.
 -- These entries are only suspects, which overtaking.py examines. The oldest come first, and their number is limited.

@@ -8,17 +8,17 @@ from dataclasses import replace
 from datetime import date
 from typing import Any
 
-from roamcast.analytics.checks.doubts import lasting
+from roamcast.analytics.checks.doubts import doubts_to_carry
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.derived.phases import Settling
 from roamcast.analytics.derived.roster import Client
-from roamcast.analytics.model.backlog import OWED, Backlog, Packed, entries_schema
+from roamcast.analytics.model.backlog import PENDING, Backlog, PackedTable, entries_schema
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.doubts import BELOW_WINDOW, Doubt, awaited_stations
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
-from roamcast.analytics.model.options import Head, Mark
-from roamcast.analytics.nightly.carried import Carried, Log
+from roamcast.analytics.model.options import Head, LastAck
+from roamcast.analytics.nightly.carried import CarriedState, Log
 from roamcast.analytics.nightly.state_tables import Row
 from roamcast.middleware.model import delivery_log as events
 
@@ -40,9 +40,9 @@ CARRIED_EVENTS = (
 )
 
 
-def settled(report: Report, carried: Carried, day: str) -> Carried:
+def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
     """Return the state after `day`. While evidence is missing, that is the previous state, marked as provisional."""
-    if awaited_stations(report.doubts) and not given_up(carried, day):
+    if awaited_stations(report.doubts) and not has_stopped_waiting(carried, day):
         doubts = [doubt for doubt in carried.doubts if doubt.is_final]
         doubts += (gap for gap in report.doubts if not gap.is_final and not gap.host)
         return replace(carried, day=day, provisional=True, held_since=carried.held_since or day, doubts=tuple(doubts))
@@ -50,7 +50,7 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
     workspace, clients = report.workspace, report.roster.clients
     cut = _cut(report)
     floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled", cut=cut)}
-    workspace.enter(Settling(settled=floor, patience=GIVE_UP_DAYS * DAY))
+    workspace.enter(Settling(settled=floor, session_retention=GIVE_UP_DAYS * DAY))
 
     numbers = dict(carried.numbers)
     for row in workspace.fetch("settled_numbers"):
@@ -58,7 +58,7 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
         numbers[client] = max((row["number"], row["sent_at"]), numbers.get(client, (0, 0)))
     heads = _heads(report, carried)
     read_from = _read_from(report, heads)
-    return Carried(
+    return CarriedState(
         day=day,
         cut=max(cut, carried.cut),
         heads=heads,
@@ -76,7 +76,7 @@ def settled(report: Report, carried: Carried, day: str) -> Carried:
     )
 
 
-def given_up(carried: Carried, day: str) -> bool:
+def has_stopped_waiting(carried: CarriedState, day: str) -> bool:
     """Return whether the logs that were missing before `day` have been missing for too long."""
     since = carried.held_since
     return bool(since) and (date.fromisoformat(day) - date.fromisoformat(since)).days >= GIVE_UP_DAYS
@@ -93,7 +93,7 @@ def _cut(report: Report) -> int:
 
 
 def _doubts(report: Report, day: str) -> Iterator[Doubt]:
-    yield from lasting(report.doubts)
+    yield from doubts_to_carry(report.doubts)
     for row in report.workspace.fetch("next_repeaters"):
         host, incarnation = report.roster.clients[row["client"]]
         witness = "it may receive settled messages again that its previous device had acknowledged"
@@ -105,24 +105,24 @@ def _backlog(report: Report) -> Backlog | None:
     if not workspace.any("next_backlog"):
         return None
     return Backlog(
-        Packed.of(workspace.stream("next_entries", schema), schema),
-        Packed.of(workspace.stream("next_owed", OWED), OWED),
+        PackedTable.of(workspace.stream("next_entries", schema), schema),
+        PackedTable.of(workspace.stream("next_pending", PENDING), PENDING),
     )
 
 
-def _acknowledged(report: Report, carried: Carried) -> dict[Client, dict[int, Mark]]:
-    marks = {client: dict(of) for client, of in carried.acknowledged.items()}
-    for row in report.workspace.fetch("settled_marks"):
-        of = marks.setdefault(report.roster.clients[row["client"]], {})
+def _acknowledged(report: Report, carried: CarriedState) -> dict[Client, dict[int, LastAck]]:
+    last_acks = {client: dict(of) for client, of in carried.acknowledged.items()}
+    for row in report.workspace.fetch("settled_last_acks"):
+        of = last_acks.setdefault(report.roster.clients[row["client"]], {})
         of[row["slot"]] = max(of.get(row["slot"], (0, 0)), (row["n"], row["epoch"]))
-    return marks
+    return last_acks
 
 
 def _station_files(report: Report) -> Iterator[SegmentFile]:
     return (file for file in report.loaded.segments if file.is_station and file.header)
 
 
-def _heads(report: Report, carried: Carried) -> dict[Log, Head]:
+def _heads(report: Report, carried: CarriedState) -> dict[Log, Head]:
     heads = dict(carried.heads)
     for file in _station_files(report):
         if file.header["seq"] > heads.get(file.log, (0, ""))[0]:

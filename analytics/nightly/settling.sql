@@ -12,7 +12,7 @@ FROM (
     {% if any('aliases') and any('undelivered') %}
     UNION ALL
     SELECT min(hlc)
-    FROM {{ ref('entries') }} x SEMI JOIN {{ ref('undelivered') }} u ON u.message = x.message AND u.fate = 'pending'
+    FROM {{ ref('entries') }} x SEMI JOIN {{ ref('undelivered') }} u ON u.message = x.message AND u.outcome = 'pending'
     WHERE is_resent AND NOT repeats_settled
     GROUP BY message HAVING max(hlc) >= {{ cut }}
     {% endif %})
@@ -59,7 +59,7 @@ ANTI JOIN {{ ref('entries') }} x ON x.client = r.client AND x.is_sent AND NOT x.
 WHERE r.number > 0
 {% endif %}
 
--- query settled_marks
+-- query settled_last_acks
 -- One row for each client and origin, with the highest settled entry that the client has explicitly acknowledged, and
 -- the last session in which it acknowledged one. Later nights find a base that is too low by these. Resent messages are
 -- left out, because a base may cover such a message by another of its entries.
@@ -68,7 +68,7 @@ FROM {{ ref('claims') }} {% if any('aliases') %}ANTI JOIN {{ ref('aliases') }} U
 WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
 GROUP BY client, {{ slot_of('id') }}
 
--- table next_backlog if any('undelivered', "fate = 'pending'") or (gap_ends and any('passings'))
+-- table next_backlog if any('undelivered', "outcome = 'pending'") or (gap_ends and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has so far.
@@ -76,7 +76,7 @@ GROUP BY client, {{ slot_of('id') }}
 -- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
 -- UNSUB precedes m at his station and follows it at another. If he moves there first, he must receive m.
 WITH awaited AS (
-    SELECT client, message FROM {{ ref('undelivered') }} WHERE fate = 'pending'
+    SELECT client, message FROM {{ ref('undelivered') }} WHERE outcome = 'pending'
     {% if any('changes') %}
     UNION
     SELECT u.client, m.message
@@ -84,17 +84,17 @@ WITH awaited AS (
     JOIN {{ ref('messages') }} c ON c.message = u.message AND c.scope = {{ TO_SENDER }}
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m
         ON m.via = c.addressee AND m.scope = {{ TO_TOPIC }} AND m.is_within_cut
-    SEMI JOIN {{ ref('passings') }} p ON p.client = u.client AND p.message = m.message
+    SEMI JOIN {{ ref('deciding_sessions') }} p ON p.client = u.client AND p.message = m.message
     ANTI JOIN {{ ref('subscribed_messages') }} s ON s.client = u.client AND s.message = m.message
     ANTI JOIN {{ ref('host_progress') }} h
         ON h.client = u.client AND h.slot = {{ slot_of('m.message') }} AND h.passed >= {{ n_of('m.message') }}
-    WHERE u.fate = 'pending' AND ({{ each('m.position# < c.position#', ' OR ') }})
+    WHERE u.outcome = 'pending' AND ({{ each('m.position# < c.position#', ' OR ') }})
         AND ({{ each('m.position# > c.position#', ' OR ') }})
     {% endif %}
-    {% if gap_ends and any('passings') %}
+    {% if gap_ends and any('deciding_sessions') %}
     UNION
     SELECT p.client, p.message
-    FROM {{ ref('passings') }} p
+    FROM {{ ref('deciding_sessions') }} p
     JOIN (SELECT max(session) AS session, max_by(station, session)
         AS station FROM {{ ref('logged_sessions') }} WHERE seen
         GROUP BY client) s ON s.session = p.session
@@ -124,7 +124,7 @@ WHERE b.acks = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.passed)
     AND {{ n_of('b.message') }} < {{ lookup('s.slot', settled, 0) }}
 ORDER BY b.client
 
--- query next_owed
+-- query next_pending
 -- One row for each client and each entry of its next backlog, with the client as host and incarnation, as the state
 -- stores it.
 SELECT c.host, c.incarnation, b.id
@@ -144,21 +144,22 @@ ORDER BY f.id
 -- table kept_sessions
 -- One row for each session that is carried to the next night. A session is dropped only if the host saw a later one,
 -- and the base of the next such session covers nothing but settled entries outside the client's backlog. A gap notice
--- just before midnight keeps its predecessor too, because the next night judges that notice.
+-- just before midnight keeps its predecessor too, because the next night checks that notice.
 --
 -- A base that is too high is the evidence for `base_unearned`. So if a session that could be dropped has a base that
--- covers more than that, it and all later sessions are kept for the time `patience`. The same holds for a session that
--- has delivered an unsettled entry which the next base fails to cover, because the next night may find it repeated.
+-- covers more than that, it and all later sessions are kept for the time `session_retention`. The same holds for a
+-- session that has delivered an unsettled entry which the next base fails to cover, because the next night may find it
+-- repeated.
 WITH marked AS (
-    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(owed#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
-        OR (gap AND wall >= {{ edge }}) AS covers_unsettled
+    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(pending#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
+        OR (gap AND wall >= {{ margin_start }}) AS covers_unsettled
     FROM {{ ref('logged_sessions') }}
     LEFT JOIN (
         SELECT DISTINCT client, epoch, true AS has_unsettled FROM {{ ref('claims') }}
         WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), settled, 0) }}) unsettled
         USING (client, epoch)
     LEFT JOIN (
-        SELECT client, {{ each('min(if(' ~ slot_of('id') ~ ' = #, ' ~ n_of('id') ~ ', NULL)) AS owed#') }}
+        SELECT client, {{ each('min(if(' ~ slot_of('id') ~ ' = #, ' ~ n_of('id') ~ ', NULL)) AS pending#') }}
         FROM {{ ref('next_backlog') }} GROUP BY client) oldest USING (client)),
 linked AS (
     SELECT *, min(if(seen, session, NULL)) OVER later AS next_seen,
@@ -168,7 +169,7 @@ linked AS (
 SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall, seen
 FROM (
     SELECT *,
-        min(if((has_unsettled OR (covers_unsettled AND seen AND wall >= {{ until - patience }})) AND NOT is_needed,
+        min(if((has_unsettled OR (covers_unsettled AND seen AND wall >= {{ until - session_retention }})) AND NOT is_needed,
             session, NULL)) OVER (PARTITION BY client) AS first_suspect
     FROM (SELECT *, next_seen IS NULL OR coalesce(next_seen = next_unsettled, false) AS is_needed FROM linked))
 WHERE is_needed OR session >= first_suspect

@@ -9,10 +9,10 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.derived.roster import Client
-from roamcast.analytics.model.backlog import Packed
+from roamcast.analytics.model.backlog import PackedTable
 from roamcast.analytics.model.discards import COUNTS, Discards
 from roamcast.analytics.model.doubts import Doubt
-from roamcast.analytics.model.options import LastSend, Mark
+from roamcast.analytics.model.options import LastAck, LastSend
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
 Row = tuple[int, tuple[Any, ...]]
@@ -24,10 +24,10 @@ Events = dict[int, dict[str, list[Row]]]
 _EVENT_TYPES = {INTS: pa.list_(pa.int64()), TEXT: pa.string(), WORD: pa.uint64()}
 _FIELD_TYPES = {"int": pa.int64(), "str": pa.string(), "bool": pa.bool_()}
 
-_MARK = pa.struct([(name, pa.int64()) for name in ("slot", "n", "epoch")])
+_LAST_ACK = pa.struct([(name, pa.int64()) for name in ("slot", "n", "epoch")])
 _SEND = pa.struct([(name, pa.int64()) for name in ("number", "wall")])
 _HOSTS = pa.schema(
-    [("host", pa.int64()), ("incarnation", pa.uint64()), ("sent", _SEND), ("acknowledged", pa.list_(_MARK))]
+    [("host", pa.int64()), ("incarnation", pa.uint64()), ("sent", _SEND), ("acknowledged", pa.list_(_LAST_ACK))]
 )
 _DOUBTS = pa.schema(
     (field.name, pa.uint64() if field.name == "incarnation" else _FIELD_TYPES[str(field.type)])
@@ -35,7 +35,7 @@ _DOUBTS = pa.schema(
 )
 
 
-def pack_events(events: Events) -> Packed:
+def pack_events(events: Events) -> PackedTable:
     """Return one row per event. Each kind of event has a column, which is null in the rows of other kinds."""
     kinds = [
         (event, pa.struct([(name, _EVENT_TYPES.get(kind, pa.int64())) for name, kind in EVENTS[event].items()]))
@@ -50,7 +50,7 @@ def pack_events(events: Events) -> Packed:
     return _packed(rows, pa.schema([("station", pa.int64()), ("wall", pa.int64()), *kinds]))
 
 
-def unpack_events(table: Packed | None) -> Events:
+def unpack_events(table: PackedTable | None) -> Events:
     """Reverse `pack_events`."""
     events: Events = {}
     for row in _rows(table):
@@ -61,21 +61,21 @@ def unpack_events(table: Packed | None) -> Events:
     return events
 
 
-def pack_hosts(numbers: Mapping[Client, LastSend], acknowledged: Mapping[Client, Mapping[int, Mark]]) -> Packed:
+def pack_hosts(numbers: Mapping[Client, LastSend], acknowledged: Mapping[Client, Mapping[int, LastAck]]) -> PackedTable:
     """Return one row per client, with the last settled number that it sent and the entries that it acknowledged."""
     rows = (
         {
             "host": client[0],
             "incarnation": client[1],
             "sent": numbers.get(client),
-            "acknowledged": [(slot, *mark) for slot, mark in sorted(acknowledged.get(client, {}).items())],
+            "acknowledged": [(slot, *ack) for slot, ack in sorted(acknowledged.get(client, {}).items())],
         }
         for client in sorted({*numbers, *acknowledged})
     )
     return _packed(rows, _HOSTS)
 
 
-def unpack_hosts(table: Packed | None) -> tuple[dict[Client, LastSend], dict[Client, dict[int, Mark]]]:
+def unpack_hosts(table: PackedTable | None) -> tuple[dict[Client, LastSend], dict[Client, dict[int, LastAck]]]:
     """Reverse `pack_hosts`."""
     numbers, acknowledged = {}, {}
     for row in _rows(table):
@@ -83,34 +83,34 @@ def unpack_hosts(table: Packed | None) -> tuple[dict[Client, LastSend], dict[Cli
         if row["sent"] is not None:
             numbers[client] = row["sent"]["number"], row["sent"]["wall"]
         if row["acknowledged"]:
-            acknowledged[client] = {mark["slot"]: (mark["n"], mark["epoch"]) for mark in row["acknowledged"]}
+            acknowledged[client] = {ack["slot"]: (ack["n"], ack["epoch"]) for ack in row["acknowledged"]}
     return numbers, acknowledged
 
 
-def pack_doubts(doubts: Sequence[Doubt]) -> Packed:
+def pack_doubts(doubts: Sequence[Doubt]) -> PackedTable:
     """Return one row per doubt."""
     return _packed(({name: getattr(doubt, name) for name in _DOUBTS.names} for doubt in doubts), _DOUBTS)
 
 
-def unpack_doubts(table: Packed | None) -> tuple[Doubt, ...]:
+def unpack_doubts(table: PackedTable | None) -> tuple[Doubt, ...]:
     """Reverse `pack_doubts`."""
     return tuple(Doubt(**row) for row in _rows(table))
 
 
-def pack_discards(discards: Discards) -> Packed:
+def pack_discards(discards: Discards) -> PackedTable:
     """Return one row per absence."""
     return _packed(discards.rows(), COUNTS)
 
 
-def unpack_discards(table: Packed | None, since: int) -> Discards:
+def unpack_discards(table: PackedTable | None, since: int) -> Discards:
     """Reverse `pack_discards`."""
     return Discards.of(_rows(table), since)
 
 
-def _packed(rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> Packed:
-    return Packed.of(pa.Table.from_pylist(list(rows), schema).to_batches(), schema)
+def _packed(rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> PackedTable:
+    return PackedTable.of(pa.Table.from_pylist(list(rows), schema).to_batches(), schema)
 
 
-def _rows(table: Packed | None) -> Iterable[dict[str, Any]]:
+def _rows(table: PackedTable | None) -> Iterable[dict[str, Any]]:
     batches = table.file.iter_batches(use_threads=False) if table else ()
     return (row for batch in batches for row in batch.to_pylist())

@@ -14,7 +14,7 @@ from typing import Any
 
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.report.publish import JSON
-from roamcast.analytics.report.reopened import Reopened
+from roamcast.analytics.report.reopened import ReopenedDay
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output
 
@@ -32,7 +32,7 @@ class Day:
     group: str
     audited: int
     """The end of the run that published it, in microseconds since 1970."""
-    reopened: list[Reopened]
+    reopened: list[ReopenedDay]
     """The earlier days that its report tells of."""
 
     @classmethod
@@ -47,11 +47,11 @@ class History:
     def __init__(self, output: Output) -> None:
         self._output = output
         self.days: dict[str, Day] = {}
-        self._untold: list[Reopened] = []
+        self._unreported: list[ReopenedDay] = []
         known: dict[str, Day] = {}
         with suppress(*_UNUSABLE):
             if (plain := self._read(FILE))["schema"] == SCHEMA:
-                self._untold = _reopened(plain)
+                self._unreported = _reopened(plain)
                 known = {
                     day: Day(Totals(**each["totals"]), each["group"], each["audited"], _reopened(each))
                     for day, each in plain["days"].items()
@@ -60,34 +60,34 @@ class History:
             with suppress(*_UNUSABLE):  # the day then counts as not audited
                 self.days[day] = known.get(day) or Day.of(self._read(f"{day}/{JSON}"))
 
-    def told_by(self, day: str) -> list[Reopened]:
+    def reported_by(self, day: str) -> list[ReopenedDay]:
         """Return the reopened days that the present report of `day` tells of."""
         return self._merged(self.days[day].reopened if day in self.days else [])
 
-    def to_tell(self, day: str) -> list[Reopened]:
-        """Return `told_by(day)`, and the reopened days before `day` that no report has told of."""
-        return self._merged([*self.told_by(day), *(each for each in self._untold if each.day < day)])
+    def to_report(self, day: str) -> list[ReopenedDay]:
+        """Return `reported_by(day)`, and the reopened days before `day` that no report has told of."""
+        return self._merged([*self.reported_by(day), *(each for each in self._unreported if each.day < day)])
 
-    def begin(self, day: str, reopened: Reopened | None = None) -> None:
+    def begin(self, day: str, reopened: ReopenedDay | None = None) -> None:
         """Prepare the publication of a day. If it is `reopened`, remember that until a report tells of it."""
         self.days.pop(day, None)
-        self._untold += [reopened] if reopened else []
+        self._unreported += [reopened] if reopened else []
         self._save()
 
-    def finish(self, report: Mapping[str, Any], *, has_told: bool) -> None:
-        """Add a published day. With `has_told`, its report has the days of `to_tell`."""
+    def finish(self, report: Mapping[str, Any], *, has_reported: bool) -> None:
+        """Add a published day. With `has_reported`, its report has the days of `to_report`."""
         self.days = dict(sorted((self.days | {report["day"]: Day.of(report)}).items()))
-        self._untold = [each for each in self._untold if not (has_told and each.day < report["day"])]
+        self._unreported = [each for each in self._unreported if not (has_reported and each.day < report["day"])]
         self._save()
 
-    def _merged(self, reopened: Iterable[Reopened]) -> list[Reopened]:
+    def _merged(self, reopened: Iterable[ReopenedDay]) -> list[ReopenedDay]:
         """Return one entry per day, limited to what the present report of that day says."""
-        merged: dict[str, Reopened] = {}
+        merged: dict[str, ReopenedDay] = {}
         for each in reopened:
             new = each.new_violations + (merged[each.day].new_violations if each.day in merged else 0)
             merged[each.day] = replace(each, new_violations=new)
             if day := self.days.get(each.day):
-                merged[each.day] = Reopened(each.day, day.totals.verdict, min(new, day.totals.violations))
+                merged[each.day] = ReopenedDay(each.day, day.totals.verdict, min(new, day.totals.violations))
         return [merged[day] for day in sorted(merged)]
 
     def _read(self, path: str) -> Any:
@@ -96,7 +96,7 @@ class History:
 
     def _save(self) -> None:
         days = {day: asdict(each) for day, each in self.days.items()}
-        plain = {"schema": SCHEMA, "days": days, "reopened": list(map(asdict, self._untold))}
+        plain = {"schema": SCHEMA, "days": days, "reopened": list(map(asdict, self._unreported))}
         self._output.put(FILE, json.dumps(plain).encode() + b"\n")
 
 
@@ -105,5 +105,5 @@ def group_of(days: Mapping[str, Day]) -> str:
     return next((days[day].group for day in sorted(days, reverse=True) if days[day].group), "")
 
 
-def _reopened(plain: Mapping[str, Any]) -> list[Reopened]:
-    return [Reopened(**each) for each in plain.get("reopened", ())]
+def _reopened(plain: Mapping[str, Any]) -> list[ReopenedDay]:
+    return [ReopenedDay(**each) for each in plain.get("reopened", ())]

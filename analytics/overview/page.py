@@ -49,7 +49,7 @@ def page(days: Mapping[str, Day]) -> str:
         first=min(days),
         last=last,
         verdict=days[last].totals.verdict,
-        tally={verdict: verdicts[verdict] for verdict in EXIT_CODES if verdicts[verdict]},
+        verdict_counts={verdict: verdicts[verdict] for verdict in EXIT_CODES if verdicts[verdict]},
         violated=violated,
         late=late,
         recent=sorted({*late, *reported.intersection(violated)}, reverse=True),

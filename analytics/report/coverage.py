@@ -25,14 +25,14 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
     unchecked = [row["host"] for row in report.hosts.select(["host", "undecided"]).to_pylist() if row["undecided"]]
     # Several gaps may leave the same message in doubt, but only one of them counts it.
     unchecked_deliveries = sum(doubt.deliveries for doubt in doubts if doubt.affects_day)
-    made = {
+    content = {
         "hosts": {"checked": report.hosts.num_rows - len(unchecked), "unchecked": len(unchecked)},
         "deliveries": {"checked": deliveries, "unchecked": unchecked_deliveries},
         "unchecked_hosts": [shown(name) for name in unchecked[:LISTED_MAX]],
         "doubt_count": len(doubts),
         "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
     }
-    return made | {"sentence": _sentence(made, [doubt for doubt in doubts if not doubt.host])}
+    return content | {"sentence": _sentence(content, [doubt for doubt in doubts if not doubt.host])}
 
 
 def describe(entry: Mapping[str, Any]) -> str:
@@ -60,8 +60,8 @@ def _entry(doubt: Doubt, names: Names, is_waiting: bool) -> dict[str, Any]:
     }
 
 
-def _sentence(made: Mapping[str, Any], gaps: list[Doubt]) -> str:
-    hosts, deliveries = made["hosts"], made["deliveries"]
+def _sentence(content: Mapping[str, Any], gaps: list[Doubt]) -> str:
+    hosts, deliveries = content["hosts"], content["deliveries"]
     text = (
         f"{count(hosts['checked'])} of {counted(sum(hosts.values()), 'host')} and "
         f"{counted(deliveries['checked'], 'delivery', 'deliveries')} were checked."

@@ -20,7 +20,7 @@ from roamcast.analytics.model import tables
 from roamcast.analytics.model.evidence import OK, OPEN
 from roamcast.analytics.model.tables import UNDECIDED, Ints
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.report.percentiles import Spread, bars, rounded, spread
+from roamcast.analytics.report.percentiles import Percentiles, bars, percentiles_of, rounded
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
 
 HOURS = 24
@@ -93,7 +93,7 @@ class Figures:
 
     def latency(self) -> dict[str, Any]:
         """Return the latencies of all deliveries."""
-        found = self._spreads("hour", np.zeros_like, 1)
+        found = self._percentiles("hour", np.zeros_like, 1)
         return {
             **_delivery_columns(found, 0),
             "negative": int(found[0].negative[0]),
@@ -104,7 +104,7 @@ class Figures:
     def gaps(self) -> dict[str, Any]:
         """Return the gaps of all handoffs."""
         _, bucket, count = self._gap_histograms()
-        found = spread(np.zeros_like(bucket), bucket, count, 1)
+        found = percentiles_of(np.zeros_like(bucket), bucket, count, 1)
         longest = max((row["longest"] for row in self._gaps), default=None)
         return {
             "count": int(found.count[0]),
@@ -116,8 +116,8 @@ class Figures:
 
     def by_hour(self) -> list[dict[str, Any]]:
         """Return the 24 hours of the day. A run over several days adds them up."""
-        latency = self._spreads("hour", lambda hour: hour % HOURS, HOURS)
-        gaps = spread(*self._gap_histograms(), HOURS)
+        latency = self._percentiles("hour", lambda hour: hour % HOURS, HOURS)
+        gaps = percentiles_of(*self._gap_histograms(), HOURS)
         sent, moved, longest = _totals(self._messages, "hour"), _totals(self._moves, "hour"), self._longest("hour")
         return [
             {
@@ -148,11 +148,11 @@ class Figures:
         """Return one row per station of that day, also for those in `more`, of which nothing may be known."""
         names = self._report.station_names
         roster, since = self._report.roster, self._report.options.since
-        gone = set(roster.cuts) - {row["slot"] for row in roster.closures if row["wall"] >= since}
+        gone = set(roster.cuts) - {row["slot"] for row in roster.station_ends if row["wall"] >= since}
         gone -= {*(file["slot"] for file in self.files), *self._latencies("home")[0].tolist()}
         slots = sorted(({*names, *roster.slots} - gone | set(more)) - {0})
-        home = self._spreads("home", lambda slot: np.searchsorted(slots, slot), len(slots))
-        relay, _ = self._spreads("station", lambda slot: np.searchsorted(slots, slot), len(slots))
+        home = self._percentiles("home", lambda slot: np.searchsorted(slots, slot), len(slots))
+        relay, _ = self._percentiles("station", lambda slot: np.searchsorted(slots, slot), len(slots))
         arrived, left, longest = (
             _totals(self._moves, "station"),
             _totals(self._moves, "former"),
@@ -189,7 +189,7 @@ class Figures:
         rows = self._report.hosts.to_pylist()
         index = {row["host"]: number for number, row in enumerate(rows)}
         host_of = np.array([index[name] for name in self._report.roster.names], np.int64)
-        latency = self._spreads("client", lambda client: host_of[client], len(rows))
+        latency = self._percentiles("client", lambda client: host_of[client], len(rows))
         for number, row in enumerate(rows):
             row |= _delivery_columns(latency, number) | {"handoffs": 0, "gap_max_us": None}
         for mover, moves in _totals(self._moves, "client").items():
@@ -228,10 +228,14 @@ class Figures:
         )
         return tables.column(chosen, "id"), tables.column(chosen, "bucket"), tables.column(chosen, "count")
 
-    def _spreads(self, subject: str, group_of: Callable[[Ints], Ints], groups: int) -> tuple[Spread, Spread]:
+    def _percentiles(
+        self, subject: str, group_of: Callable[[Ints], Ints], groups: int
+    ) -> tuple[Percentiles, Percentiles]:
         """Return the latencies with and without the time offline. `group_of` maps the histograms' ids to groups."""
         whole, online = (self._latencies(subject, is_online=is_online) for is_online in (False, True))
-        return spread(group_of(whole[0]), *whole[1:], groups), spread(group_of(online[0]), *online[1:], groups)
+        return percentiles_of(group_of(whole[0]), *whole[1:], groups), percentiles_of(
+            group_of(online[0]), *online[1:], groups
+        )
 
     def _gap_histograms(self) -> tuple[Ints, Ints, Ints]:
         rows = [row for row in self._gaps if row["hour"] is not None]
@@ -263,8 +267,8 @@ def _ranking(rows: Sequence[Row], prefix: str, length: int) -> tuple[dict[str, i
     )
 
 
-def _delivery_columns(spreads: tuple[Spread, Spread], index: int) -> dict[str, Any]:
-    latency, online = spreads
+def _delivery_columns(percentiles: tuple[Percentiles, Percentiles], index: int) -> dict[str, Any]:
+    latency, online = percentiles
     return {
         "deliveries": int(latency.count[index]),
         "p50_us": rounded(latency.p50[index]),

@@ -28,12 +28,14 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 def shown(text: str, length: int = TEXT_MAX) -> str:
     """Return untrusted text with its unprintable characters escaped, shortened to `length` characters."""
     if not text.isprintable():
-        text = "".join(sign if sign.isprintable() else _escaped(sign) for sign in text[: 2 * length])
+        text = "".join(
+            character if character.isprintable() else _escaped(character) for character in text[: 2 * length]
+        )
     return text if len(text) <= length else text[: length - 1] + "…"
 
 
-def _escaped(sign: str) -> str:
-    return sign.encode("ascii", "backslashreplace").decode() if ord(sign) > 127 else repr(sign)[1:-1]
+def _escaped(character: str) -> str:
+    return character.encode("ascii", "backslashreplace").decode() if ord(character) > 127 else repr(character)[1:-1]
 
 
 def sentence(text: str) -> str:

@@ -37,8 +37,8 @@ class Kind:
     """The texts of one kind of finding, and the meaning of its `place`."""
 
     title: str
-    means: str
-    do: str
+    meaning: str
+    remedy: str
     place: str = NOWHERE
 
 

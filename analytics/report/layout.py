@@ -69,5 +69,5 @@ def _around_code(text: str) -> list[str]:
 
 def _around_names(text: str, names: Iterable[str]) -> list[str]:
     """Split a text, so that every second part is a right-to-left name, which could reorder its surroundings."""
-    found = [name for name in names if any(unicodedata.bidirectional(sign) in ("R", "AL") for sign in name)]
+    found = [name for name in names if any(unicodedata.bidirectional(character) in ("R", "AL") for character in name)]
     return re.split(f"({'|'.join(map(re.escape, found))})", text) if found else [text]

@@ -7,7 +7,7 @@ from typing import Any
 
 from roamcast.analytics.report.formatting import NAME_MAX, counted, instant, shown
 from roamcast.analytics.report.names import Names
-from roamcast.analytics.report.positions import Positions, Sending
+from roamcast.analytics.report.positions import Positions, SendInfo
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
 
 _OVERTAKEN = "{who} received {message} only after {other}"
@@ -60,11 +60,11 @@ LEADS = {
 
 
 def lead(finding: Mapping[str, Any], positions: Positions, names: Names) -> str:
-    """Return the first sentence for a row of `tables.VIOLATIONS`, without a capital or a full stop. It may be empty."""
+    """Return the first sentence for a row of `tables.FINDINGS`, without a capital or a full stop. It may be empty."""
     if finding["kind"] not in LEADS:
         return ""
     host = shown(finding["host"], NAME_MAX)
-    message, other = (_described(positions.sending_of(finding, each), finding, names) for each in ("", "other_"))
+    message, other = (_described(positions.send_info_of(finding, each), finding, names) for each in ("", "other_"))
     return LEADS[finding["kind"]].format(
         who=f"host {host}" if host else f"station {names.station(finding['station'])}",
         message=message,
@@ -74,21 +74,21 @@ def lead(finding: Mapping[str, Any], positions: Positions, names: Names) -> str:
     )
 
 
-def _described(sending: Sending | None, finding: Mapping[str, Any], names: Names) -> str:
-    if sending is None:
+def _described(send: SendInfo | None, finding: Mapping[str, Any], names: Names) -> str:
+    if send is None:
         return "a message that no log describes"
-    sender = sending.host or f"station {names.station(sending.station)}"
+    sender = send.host or f"station {names.station(send.station)}"
     if finding["kind"].startswith(("mail_", "live_")):
         what = "mail" if finding["kind"].startswith("mail_") else "live message"
-    elif sending.kind in TOPIC_KINDS:
-        what = f"message on {names.topic(sending.addressee)}"
-    elif sending.kind in PRESENCE_KINDS:
-        what = f"change of {names.topic(sending.addressee)}"
-    elif sending.kind in SUBSCRIPTION_KINDS:
+    elif send.kind in TOPIC_KINDS:
+        what = f"message on {names.topic(send.addressee)}"
+    elif send.kind in PRESENCE_KINDS:
+        what = f"change of {names.topic(send.addressee)}"
+    elif send.kind in SUBSCRIPTION_KINDS:
         what = "change of a subscription"
     else:
-        what = _NOUNS.get(sending.kind, "log entry")
-    return f"the {what} that {sender} sent {_when(sending.wall)}"
+        what = _NOUNS.get(send.kind, "log entry")
+    return f"the {what} that {sender} sent {_when(send.wall)}"
 
 
 def _when(wall: int) -> str:

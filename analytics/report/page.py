@@ -53,13 +53,13 @@ class Box:
 
 def page(summary: Json) -> str:
     """Return the HTML page for a summary (see summary.py)."""
-    made = ""
+    html = ""
     figures = _day_in_plots(summary)
     for examples, rows in STEPS:
-        made = _page(summary, figures, examples, rows)
-        if len(made.encode()) < BYTES_MAX:
+        html = _page(summary, figures, examples, rows)
+        if len(html.encode()) < BYTES_MAX:
             break
-    return made
+    return html
 
 
 def _page(summary: Json, figures: Sequence[Figure], examples: int, rows: int) -> str:

@@ -68,12 +68,12 @@ def written_by_tasks(
     Returns:
         False if the driver must write the table, because the engine has no tasks or they cannot write to the output.
     """
-    if not (isinstance(workspace.engine, Cluster) and isinstance(create, SharedFolder) and create.is_reached):
+    if not (isinstance(workspace.engine, Cluster) and isinstance(create, SharedFolder) and create.is_reachable):
         return False
     parts = workspace.in_tasks(step, schema, partial(_write_part, create.remote(), schema))
     if _UNREACHED in parts:
-        workspace.say("Spark's workers cannot write to the output, so the driver does")
-        create.is_reached = False
+        workspace.progress("Spark's workers cannot write to the output, so the driver does")
+        create.is_reachable = False
         return False
     if isinstance(names, str):
         if isinstance(create, SharedDirectory) and len(parts) > 1:

@@ -18,7 +18,7 @@ BARS_PER_DECADE = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Spread:
+class Percentiles:
     """The durations of several groups, by index. A percentile is NaN if its group has none."""
 
     count: Ints
@@ -27,7 +27,7 @@ class Spread:
     p99: Floats
 
 
-def spread(group: Ints, bucket: Ints, count: Ints, groups: int) -> Spread:
+def percentiles_of(group: Ints, bucket: Ints, count: Ints, groups: int) -> Percentiles:
     """Return the percentiles of histogram rows, for the groups 0 to `groups` - 1."""
     timed = bucket != NEGATIVE
     order = np.lexsort((bucket[timed], group[timed]))
@@ -43,7 +43,9 @@ def spread(group: Ints, bucket: Ints, count: Ints, groups: int) -> Spread:
         return values
 
     negative = np.bincount(group[~timed], count[~timed], minlength=groups)
-    return Spread((total + negative).astype(np.int64), negative.astype(np.int64), percentile(0.5), percentile(0.99))
+    return Percentiles(
+        (total + negative).astype(np.int64), negative.astype(np.int64), percentile(0.5), percentile(0.99)
+    )
 
 
 def rounded(value: float, highest: int | None = None) -> int | None:

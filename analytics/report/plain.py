@@ -57,27 +57,27 @@ def missing(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _findings(summary: Mapping[str, Any]) -> list[str]:
-    made = []
+    lines = []
     for group in summary["findings"]:
         if group["severity"] == VIOLATION or group["kind"] in ("discarded", "discontinuity"):
-            made += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {group['count']:,}):"]
+            lines += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {group['count']:,}):"]
             for each in group["examples"][:3]:
-                made += (
+                lines += (
                     [f"  {sentence(each['lead'])}", f"    {each['witness']}"]
                     if each["lead"]
                     else [f"  {each['witness']}"]
                 )
-            made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
-            made += [f"  What to do: {group['remedy']}"] if group["severity"] == VIOLATION else []
-    return made
+            lines += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
+            lines += [f"  What to do: {group['remedy']}"] if group["severity"] == VIOLATION else []
+    return lines
 
 
 def _missing(summary: Mapping[str, Any]) -> list[str]:
-    told = missing(summary)
-    if not told:
+    lines = missing(summary)
+    if not lines:
         return []
-    rest = summary["missing"]["count"] - min(len(told), LINES)
-    return ["", "missing:", *(f"  {each}" for each in told[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
+    rest = summary["missing"]["count"] - min(len(lines), LINES)
+    return ["", "missing:", *(f"  {each}" for each in lines[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
 
 
 def _unchecked(coverage: Mapping[str, Any]) -> list[str]:
@@ -87,12 +87,12 @@ def _unchecked(coverage: Mapping[str, Any]) -> list[str]:
 
 
 def _ignored(summary: Mapping[str, Any]) -> list[str]:
-    made = []
+    lines = []
     for group in summary["findings"]:
         if group["kind"] == "file_ignored":
-            made += ["", "ignored:", *(f"  {each['witness']}" for each in group["examples"][:3])]
-            made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
-    return made
+            lines += ["", "ignored:", *(f"  {each['witness']}" for each in group["examples"][:3])]
+            lines += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
+    return lines
 
 
 def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:

@@ -20,7 +20,7 @@ from roamcast.analytics.model.tables import NO_CLIENT
 from roamcast.analytics.report.formatting import NAME_MAX, shown
 from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, ORDER, SENT, SESSION, kind_of
 
-SPOTS_MAX = 12
+EVENTS_MAX = 12
 """The number of events shown per finding."""
 
 QUERIES = {
@@ -42,7 +42,7 @@ WANTED = pa.schema(
 
 
 @dataclass(frozen=True, slots=True)
-class Spot:
+class LogEvent:
     """One event in a log."""
 
     what: str
@@ -57,7 +57,7 @@ class Spot:
 
 
 @dataclass(frozen=True, slots=True)
-class Sending:
+class SendInfo:
     """The sender and the time of a message."""
 
     host: str
@@ -86,7 +86,7 @@ class _Request:
 
 
 class Positions:
-    """The log events of some findings, which are rows of `tables.VIOLATIONS`."""
+    """The log events of some findings, which are rows of `tables.FINDINGS`."""
 
     def __init__(self, report: Report, findings: Sequence[Mapping[str, Any]]) -> None:
         self._names = report.roster.names
@@ -104,13 +104,13 @@ class Positions:
 
     def of(self, finding: Mapping[str, Any]) -> list[dict[str, Any]]:
         """Return the events of one of the findings, in the order in which to read them."""
-        spots: dict[tuple[int, int, int, str], Spot] = {}
+        events: dict[tuple[int, int, int, str], LogEvent] = {}
         for request in _requests(finding):
-            if request.what == "sender" or (request.what == "entry" and not request.station and spots):
+            if request.what == "sender" or (request.what == "entry" and not request.station and events):
                 continue
-            for spot in self._spots(request):
-                spots.setdefault((spot.station, spot.segment, spot.row, spot.file), spot)
-        return [asdict(spot) for spot in spots.values()][:SPOTS_MAX]
+            for event in self._events(request):
+                events.setdefault((event.station, event.segment, event.row, event.file), event)
+        return [asdict(event) for event in events.values()][:EVENTS_MAX]
 
     def sender_of(self, finding: Mapping[str, Any]) -> str:
         """Return the name of the host that sent the message of one of the findings, or "" if none is known."""
@@ -118,7 +118,7 @@ class Positions:
         is_entry = kind_of(finding["kind"]).place not in (MAIL, LIVE)
         return self._host(rows[0]["client"]) if is_entry and rows and rows[0]["client"] is not None else ""
 
-    def sending_of(self, finding: Mapping[str, Any], prefix: str = "") -> Sending | None:
+    def send_info_of(self, finding: Mapping[str, Any], prefix: str = "") -> SendInfo | None:
         """Return how the message of one of the findings was sent, if a log has that. "other_" selects its other one."""
         place, slot, n = kind_of(finding["kind"]).place, finding[f"{prefix}slot"], finding[f"{prefix}n"]
         if place in (MAIL, LIVE):
@@ -131,14 +131,14 @@ class Positions:
             return None
         row = rows[0]
         host = "" if row.get("client") is None else self._host(row["client"])
-        return Sending(host, slot, row["wall"], row.get("kind", -1), row.get("addressee", 0))
+        return SendInfo(host, slot, row["wall"], row.get("kind", -1), row.get("addressee", 0))
 
-    def _spots(self, request: _Request) -> Iterator[Spot]:
+    def _events(self, request: _Request) -> Iterator[LogEvent]:
         rows = self._answers[request]
         in_journal = [row for row in rows if row.get("source") == "journal"]
         for row in in_journal or rows:
             file = shown(row["path"]) if in_journal else self._file(row)
-            yield Spot(self._text(request, row), row["station"], row["seg"], row["off"], row["wall"], file)
+            yield LogEvent(self._text(request, row), row["station"], row["seg"], row["off"], row["wall"], file)
 
     def _text(self, request: _Request, row: Row) -> str:
         message = f"{request.slot}:{request.n}"

@@ -21,8 +21,8 @@ from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.parquet import row_groups, write_table, written_by_tasks
-from roamcast.analytics.report.reopened import Reopened
-from roamcast.analytics.report.summary import About, summary
+from roamcast.analytics.report.reopened import ReopenedDay
+from roamcast.analytics.report.summary import RunInfo, summary
 from roamcast.analytics.storage.interface import Create, Output
 
 JSON = "report.json"
@@ -45,8 +45,8 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 def publish(
     output: Output,
     night: Night,
-    about: About,
-    reopened: Sequence[Reopened] = (),
+    about: RunInfo,
+    reopened: Sequence[ReopenedDay] = (),
     names: Names | None = None,
     prepare: Callable[[dict[str, Any]], None] = lambda content: None,
     tables: str = "all",
@@ -79,9 +79,9 @@ def publish(
     return content
 
 
-def publish_deliveries(output: Output, report: Report, about: About) -> None:
+def publish_deliveries(output: Output, report: Report, about: RunInfo) -> None:
     """Replace the folder deliveries/day=DAY. Raises PublishError."""
-    report.workspace.say("exporting the deliveries")
+    report.workspace.progress("exporting the deliveries")
     schema = SCHEMAS[DELIVERIES]
     with output.replacing(f"{DELIVERIES}/day={about.day}", about.run) as create:
         if written_by_tasks(create, report.workspace, "published_deliveries", schema, _buckets):
@@ -96,7 +96,7 @@ def publish_deliveries(output: Output, report: Report, about: About) -> None:
 
 
 def _write_working_table(create: Create, report: Report, name: str) -> None:
-    report.workspace.say("writing the report and its tables")
+    report.workspace.progress("writing the report and its tables")
     path, schema = f"{TABLES}/{name}.parquet", SCHEMAS[name]
     if name in IN_DRIVER or not written_by_tasks(create, report.workspace, f"published_{name}", schema, path):
         write_table(create, path, row_groups(report.batches(name)), schema)

@@ -71,7 +71,7 @@ class Remedies:
             return _FOLLOWS
         if self._follows_from_gap(rows):
             return _FOLLOWS if self._root else _EARLIER
-        action, destination = kind_of(first["kind"]).do, self._usual
+        action, destination = kind_of(first["kind"]).remedy, self._usual
         if action == FETCH and first["kind"] in CAUSES and {row["station"] for row in rows} <= self._report.roster.lost:
             action = _GONE
         elif self._report.roster.restatements and {(row["kind"], row["place"]) for row in rows} == {
@@ -92,8 +92,10 @@ class Remedies:
         if not self._root or kind == self._root[0]["kind"] or rows[0]["severity"] != UNDECIDED:
             return False
         if kind not in CAUSES:
-            return kind in CONSEQUENCES or kind_of(kind).do == FETCH
-        return kind_of(kind).do == FETCH and {row["station"] for row in rows} <= {row["station"] for row in self._root}
+            return kind in CONSEQUENCES or kind_of(kind).remedy == FETCH
+        return kind_of(kind).remedy == FETCH and {row["station"] for row in rows} <= {
+            row["station"] for row in self._root
+        }
 
     def _follows_from_gap(self, rows: Rows) -> bool:
         if rows[0]["severity"] != UNDECIDED or all(doubt.host for doubt in self._report.doubts):

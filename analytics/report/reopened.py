@@ -9,13 +9,13 @@ from typing import Any
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.model.verdict import EXIT_CODES, VIOLATED
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, key_of
 from roamcast.analytics.report.formatting import counted, listed
 
 
 @dataclass(frozen=True, slots=True)
-class Reopened:
+class ReopenedDay:
     """A day that was audited again."""
 
     day: str
@@ -29,7 +29,7 @@ class Reopened:
             raise ValueError("this is not a reopened day")
 
     @classmethod
-    def of(cls, night: Night, previous: Carried, previous_violations: int) -> Reopened:
+    def of(cls, night: Night, previous: CarriedState, previous_violations: int) -> ReopenedDay:
         """Compare a night with the state and the number of violations that were published for the same day."""
         rows = [row for row in night.report.findings.to_pylist() if row["severity"] == VIOLATION]
         unknown = sum(row["count"] for row in rows if key_of(row) not in previous.reported)
@@ -37,7 +37,7 @@ class Reopened:
         return cls(previous.day, night.report.verdict, max(unknown, added))
 
 
-def with_reopened(summary: dict[str, Any], reopened: Sequence[Reopened]) -> dict[str, Any]:
+def with_reopened(summary: dict[str, Any], reopened: Sequence[ReopenedDay]) -> dict[str, Any]:
     """Return the summary of a day with the reopened days. A new violation in one of them decides the verdict."""
     result = summary | {"day_verdict": summary["verdict"], "reopened": list(map(asdict, reopened))}
     violated = [

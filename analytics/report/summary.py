@@ -28,7 +28,7 @@ from roamcast.analytics.report.leads import lead
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
-from roamcast.analytics.report.reopened import Reopened, with_reopened
+from roamcast.analytics.report.reopened import ReopenedDay, with_reopened
 from roamcast.middleware.model.delivery_log import CAUSES as MISS_CAUSES
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
@@ -50,7 +50,7 @@ NEVER_UNDER_WAY = ("unfounded", "refused", "duplicate")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class About:
+class RunInfo:
     """The circumstances of a run: everything that may differ between two runs of one night."""
 
     day: str
@@ -73,8 +73,8 @@ class About:
 
 def summary(
     night: Night,
-    about: About,
-    reopened: Sequence[Reopened] = (),
+    about: RunInfo,
+    reopened: Sequence[ReopenedDay] = (),
     figures: Figures | None = None,
     names: Names | None = None,
 ) -> dict[str, Any]:
@@ -90,7 +90,7 @@ def summary(
     hosts = figures.hosts(WORST, SLOWEST)
     hosts["worst"] = [row | {"why": names.in_text(row["why"])} for row in hosts["worst"]]
     latency, discards = figures.latency(), figures.discards()
-    made = {
+    content = {
         "schema": SCHEMA,
         "day": about.day,
         "verdict": report.verdict,
@@ -125,11 +125,11 @@ def summary(
         "settled": retention.settled(night),
         "run": {**asdict(about), "reopened": list(about.reopened)},
     }
-    made["sentence"] = _sentence(made, rows, names, _discarded(discards))
-    made = with_reopened(made, reopened)
+    content["sentence"] = _sentence(content, rows, names, _discarded(discards))
+    content = with_reopened(content, reopened)
     if secrets_of(about.logs):
-        made = _without_url_secrets(made)
-    return made
+        content = _without_url_secrets(content)
+    return content
 
 
 def _without_url_secrets(value: Any) -> Any:
@@ -163,12 +163,12 @@ def _missing(rows: Sequence[Mapping[str, Any]], remedies: Remedies, awaited: Ite
 
 def _capped(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     seen: Counter[str] = Counter()
-    made = []
+    content = []
     for row in rows:
         seen[row["kind"]] += 1
         if seen[row["kind"]] <= EXAMPLES:
-            made.append(row)
-    return made
+            content.append(row)
+    return content
 
 
 def _groups(
@@ -179,26 +179,28 @@ def _groups(
     for row in rows:
         by[row["severity"], row["kind"]].append(row)
     order = (VIOLATION, UNDECIDED, INFO)
-    positions = Positions(report, [row for mine in by.values() for row in mine[:EXAMPLES]])
+    positions = Positions(report, [row for group in by.values() for row in group[:EXAMPLES]])
     return [
         {
-            "kind": kind, "severity": severity, "count": sum(row["count"] for row in mine), "rows": len(mine),
-            "hosts": len({row["host"] for row in mine} - {""}), "remedy": remedies.of(mine),
-            "examples": [{"lead": lead(row, positions, names), **_example(row, positions)} for row in mine[:EXAMPLES]],
+            "kind": kind, "severity": severity, "count": sum(row["count"] for row in group), "rows": len(group),
+            "hosts": len({row["host"] for row in group} - {""}), "remedy": remedies.of(group),
+            "examples": [{"lead": lead(row, positions, names), **_example(row, positions)} for row in group[:EXAMPLES]],
         }
-        for (severity, kind), mine in sorted(by.items(), key=lambda item: (order.index(item[0][0]), item[0][1]))
+        for (severity, kind), group in sorted(by.items(), key=lambda item: (order.index(item[0][0]), item[0][1]))
     ]  # fmt: skip
 
 
 def _example(row: Mapping[str, Any], positions: Positions) -> dict[str, Any]:
     names = ("host", "station", "wall", "count", "witness")
-    made = {name: shown(row[name]) if isinstance(row[name], str) else row[name] for name in names}
-    made["message"], made["other"] = (
+    content = {name: shown(row[name]) if isinstance(row[name], str) else row[name] for name in names}
+    content["message"], content["other"] = (
         f"{row[slot]}:{row[n]}" if row[slot] else "" for slot, n in (("slot", "n"), ("other_slot", "other_n"))
     )
     place = kind_of(row["kind"]).place
-    made["place"], made["other_place"] = (_place(row[name], place, row["client"]) for name in ("place", "other_place"))
-    return made | {"sender": positions.sender_of(row), "log": positions.of(row)}
+    content["place"], content["other_place"] = (
+        _place(row[name], place, row["client"]) for name in ("place", "other_place")
+    )
+    return content | {"sender": positions.sender_of(row), "log": positions.of(row)}
 
 
 def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
@@ -216,9 +218,9 @@ def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
 # ---- the sentence ----
 
 
-def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names, discarded: str) -> str:
-    counts = made["counts"]
-    when = "In all these logs" if made["day"] == WHOLE else f"On {made['day']}"
+def _sentence(content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names, discarded: str) -> str:
+    counts = content["counts"]
+    when = "In all these logs" if content["day"] == WHOLE else f"On {content['day']}"
     sent = sum(counts["messages"].values())
     traffic = (
         f"{counted(counts['deliveries'], 'delivery', 'deliveries')} to {counted(counts['hosts_active'], 'host')} at "
@@ -226,20 +228,20 @@ def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names:
     )
     if counts["expired"]:
         traffic += f"; {counted(counts['expired'], 'delivery', 'deliveries')} expired"
-    if made["verdict"] == CLEAN:
+    if content["verdict"] == CLEAN:
         if discarded:
             return f"{when} the stations discarded {discarded}. No guarantee was broken: {traffic}."
         if not (counts["deliveries"] or counts["expired"] or sent):
             return f"{when} nothing was sent or delivered, and nothing is wrong."
         return f"{when} nothing was lost, doubled or out of order: {traffic}."
     also = f" The stations also discarded {discarded}." if discarded else ""
-    if made["verdict"] == VIOLATED:
-        return _violated(when, made, rows, names) + also
-    return f"{when} no violation was found, but the evidence is incomplete: {_why(made)}.{also}"
+    if content["verdict"] == VIOLATED:
+        return _violated(when, content, rows, names) + also
+    return f"{when} no violation was found, but the evidence is incomplete: {_why(content)}.{also}"
 
 
-def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
-    kinds = made["counts"]["findings"][VIOLATION]
+def _violated(when: str, content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
+    kinds = content["counts"]["findings"][VIOLATION]
     total = sum(kinds.values())
     what = listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in kinds.items()])
     broken = [row for row in rows if row["severity"] == VIOLATION]
@@ -249,10 +251,10 @@ def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, An
     at = f", at {' and at '.join(places)}" if places else ""
     first = f": {what}"
     if len(broken) == 1:
-        [example] = made["findings"][0]["examples"]
+        [example] = content["findings"][0]["examples"]
         witness = shown(example["witness"], 300)
         at, first = "", f": {example['lead']}. The logs show that {witness}" if example["lead"] else f": {witness}"
-    more = f" Evidence is missing, too, so there may be more: {_why(made)}." if _missing_at(made) else ""
+    more = f" Evidence is missing, too, so there may be more: {_why(content)}." if _missing_at(content) else ""
     return f"{when} there {'was' if total == 1 else 'were'} {counted(total, 'violation')}{at}{first}.{more}"
 
 
@@ -275,15 +277,15 @@ def _some(noun: str, names: list[str]) -> str:
     return counted(len(names), noun) if len(names) > 3 else f"{noun}{'s' if len(names) > 1 else ''} {listed(names)}"
 
 
-def _missing_at(made: Mapping[str, Any]) -> bool:
-    return bool(made["missing"]["count"] or made["counts"]["findings"][UNDECIDED])
+def _missing_at(content: Mapping[str, Any]) -> bool:
+    return bool(content["missing"]["count"] or content["counts"]["findings"][UNDECIDED])
 
 
-def _why(made: Mapping[str, Any]) -> str:
+def _why(content: Mapping[str, Any]) -> str:
     """Return the root cause of an undecided verdict."""
-    missing, undecided = made["missing"], made["counts"]["findings"][UNDECIDED]
+    missing, undecided = content["missing"], content["counts"]["findings"][UNDECIDED]
     if not missing["count"]:
-        if causes := [doubt["witness"] for doubt in made["coverage"]["doubts"] if doubt["affects_day"]]:
+        if causes := [doubt["witness"] for doubt in content["coverage"]["doubts"] if doubt["affects_day"]]:
             return shown(causes[0], 300) + (", among other doubts" if len(causes) > 1 else "")
         return listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
     cause = missing["list"][0]
@@ -322,7 +324,7 @@ def basis(report: Report) -> dict[str, Any]:
             "had lost its state or a station reset it wrongly."
         )
     since = report.options.since
-    lost = {row["slot"] for row in report.roster.closures if not row["heir"] and row["wall"] >= since}
+    lost = {row["slot"] for row in report.roster.station_ends if not row["heir"] and row["wall"] >= since}
     gaps = sum(row["count"] for row in report.workspace.fetch("gaps_after_loss"))
     if lost:
         text += (
@@ -353,15 +355,15 @@ def _live_by_station(report: Report) -> list[dict[str, Any]]:
     of `taken` and `handed` that the log only counts.
     """
     names = report.station_names
-    made: dict[int, dict[str, Any]] = defaultdict(_no_live_counts)
+    content: dict[int, dict[str, Any]] = defaultdict(_no_live_counts)
     for row in report.workspace.fetch("live_counts"):
-        made[row.pop("station")].update(row)
+        content[row.pop("station")].update(row)
     for row in report.workspace.fetch("missed_counts"):
         if row["cause"] < len(MISS_CAUSES):
-            made[row["station"]]["missed"][MISS_CAUSES[row["cause"]]] = row["count"]
+            content[row["station"]]["missed"][MISS_CAUSES[row["cause"]]] = row["count"]
     return [
         {"station": station, "id": names.get(station, ""), **row, "over_share": _over_share(row)}
-        for station, row in sorted(made.items())
+        for station, row in sorted(content.items())
     ]
 
 

@@ -117,7 +117,7 @@ class Timelines:
         self._workspace.enter(Timeline(LINES_MAX, clients=clients))
         sends, pending = self._workspace.fetch("host_sends"), self._workspace.fetch("host_pending")
         received = self._workspace.fetch("host_deliveries")
-        events = [*self._attendance(), *map(self._sent, reversed(sends)), *map(self._received, received)]
+        events = [*self._session_events(), *map(self._sent, reversed(sends)), *map(self._received, received)]
         waiting = [f"  {row['slot']}:{row['n']}  {instant(row['wall'])}  {self._described(row)}" for row in pending]
         return _joined(
             f"Host {shown(name, NAME_MAX)}",
@@ -164,7 +164,7 @@ class Timelines:
             lambda stored: self._workspace.engine.generate(stored, 1, lambda _: batches, schema),
         )
 
-    def _attendance(self) -> Iterator[_Event]:
+    def _session_events(self) -> Iterator[_Event]:
         fetch = self._workspace.fetch
         for row in fetch("host_members"):
             text = {ENROLLED: "is enrolled", EXPIRED: "expires or is replaced"}.get(row["what"], "leaves the group")

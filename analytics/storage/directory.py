@@ -43,7 +43,7 @@ class SharedDirectory:
     """A `SharedFolder`. Other machines write beside it, so that the files of failed attempts are never published."""
 
     def __init__(self, path: Path) -> None:
-        self.is_reached = True
+        self.is_reachable = True
         self.incoming = path.with_name(f"{path.stem}-tasks{PART}").absolute()
         self._path = path
         self._lock = threading.Lock()

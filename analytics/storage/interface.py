@@ -31,7 +31,7 @@ class Remote(Protocol):
 class SharedFolder(Protocol):
     """A `Create` whose folder other machines can write to as well."""
 
-    is_reached: bool
+    is_reachable: bool
     """False once one of them has found that it cannot."""
 
     def __call__(self, name: str, /) -> AbstractContextManager[BinaryIO]:

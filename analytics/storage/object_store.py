@@ -20,7 +20,7 @@ from typing import Any, BinaryIO, NamedTuple
 
 from roamcast.analytics.storage.interface import PART, Create, PublishError
 from roamcast.analytics.storage.locations import Location
-from roamcast.analytics.storage.remote import is_file, open_remote, reaching
+from roamcast.analytics.storage.remote import is_file, open_remote, store_errors
 from roamcast.transport.url_secrets import shown
 
 MANIFEST = "manifest.json"
@@ -65,7 +65,7 @@ class _Prefix:
     """The `SharedFolder` of an upload."""
 
     def __init__(self, location: Location, system: Any, upload: _Upload) -> None:
-        self.is_reached = True
+        self.is_reachable = True
         self._system = system
         self._upload = upload
         self._remote = _Remote(location, f"{upload.part}/{TASKS}")
@@ -117,7 +117,7 @@ class ObjectStoreOutput:
 
     def folders_with(self, name: str) -> list[str]:
         """See `Output`."""
-        with reaching(self._url, PublishError):
+        with store_errors(self._url, PublishError):
             uploads = self._unfinished()
             children = self._children(self._root)
             in_place = (folder for folder in children if not folder.startswith(".") and folder not in uploads)
@@ -127,13 +127,13 @@ class ObjectStoreOutput:
 
     def names_in(self, folder: str) -> list[str]:
         """See `Output`."""
-        with reaching(self._url, PublishError):
+        with store_errors(self._url, PublishError):
             self._system.invalidate_cache()
             return [name for name in self._children(f"{self._root}/{folder}") if not name.startswith(".")]
 
     def files_in(self, folder: str) -> list[str]:
         """See `Output`."""
-        with reaching(self._url, PublishError):
+        with store_errors(self._url, PublishError):
             upload = next((each for each in self._unfinished().values() if folder.startswith(f"{each.folder}/")), None)
             if upload:
                 paths = [f"{self._root}/{upload.folder}/{name}" for name in upload.files]
@@ -144,7 +144,7 @@ class ObjectStoreOutput:
 
     def open(self, path: str) -> BinaryIO:
         """See `Output`."""
-        with reaching(self._url, PublishError):
+        with store_errors(self._url, PublishError):
             uploads = self._unfinished()
         for folder, upload in uploads.items():
             if (name := path.removeprefix(f"{folder}/")) == path:

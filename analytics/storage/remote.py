@@ -12,7 +12,7 @@ from roamcast.transport.url_secrets import shown
 
 
 @contextmanager
-def reaching(url: str, failure: type[Exception]) -> Iterator[None]:
+def store_errors(url: str, failure: type[Exception]) -> Iterator[None]:
     """Raise `failure` if a request for `url` fails, unless the store lacks the file or denies access."""
     try:
         yield
@@ -34,8 +34,8 @@ def is_file(system: Any, path: str) -> bool:
 
 
 def open_remote(system: Any, path: str, url: str, failure: type[Exception], **options: Any) -> BinaryIO:
-    """Open the file that messages call `url`. Opening and reading it raise as in `reaching`."""
-    with reaching(url, failure):
+    """Open the file that messages call `url`. Opening and reading it raise as in `store_errors`."""
+    with store_errors(url, failure):
         return cast(BinaryIO, _RemoteFile(system.open(path, "rb", **options), url, failure))
 
 
@@ -52,11 +52,11 @@ class _RemoteFile(io.BufferedIOBase):
         return True
 
     def read(self, size: int | None = -1) -> bytes:
-        with reaching(self._url, self._failure):
+        with store_errors(self._url, self._failure):
             return self._stream.read(-1 if size is None else size)
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        with reaching(self._url, self._failure):
+        with store_errors(self._url, self._failure):
             return self._stream.seek(offset, whence)
 
     def close(self) -> None:

@@ -18,7 +18,7 @@ from roamcast.analytics.checks.report import Report
 from roamcast.analytics.engines.workspace import Phase, Workspace
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import has_recurred, key_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import part_name, row_groups, write_table, written_by_tasks
@@ -92,7 +92,7 @@ class Partitions:
         else:
             self._replace_rows("deliveries", [], schema)
 
-    def write_findings(self, report: Report, names: Names, start: Carried) -> None:
+    def write_findings(self, report: Report, names: Names, start: CarriedState) -> None:
         """Replace the findings. Each belongs to the first of the consecutive reports that have it.
 
         `start` is the state from which the night began.
@@ -140,7 +140,7 @@ class Partitions:
             write_table(create, PART, [pa.Table.from_pylist(rows, schema)], schema)
 
     def _replace(self, table: str, workspace: Workspace, schema: pa.Schema) -> None:
-        workspace.say("writing the tables for queries")
+        workspace.progress("writing the tables for queries")
         step = f"warehouse_{table}"
         with self._output.replacing(folder_of(table, self._day), self._run) as create:
             if not written_by_tasks(create, workspace, step, schema, lambda parts: list(map(part_name, range(parts)))):
@@ -158,7 +158,7 @@ def define_labels(report: Report, names: Names) -> None:
 
 
 def _identity(finding: Mapping[str, Any]) -> str:
-    """Return the id of a row of `tables.VIOLATIONS`. Only their text tells apart findings that name no message."""
+    """Return the id of a row of `tables.FINDINGS`. Only their text tells apart findings that name no message."""
     text = "" if finding["slot"] else finding["witness"]
     return hashlib.sha256(f"{key_of(finding)} {text}".encode()).hexdigest()[:20]
 

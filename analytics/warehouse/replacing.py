@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from roamcast.analytics.derived.counting import intact
 from roamcast.analytics.ingest.decoding import SEQ_MAX
-from roamcast.analytics.model.counted import first_lacking, joined
+from roamcast.analytics.model.counted import first_missing, merge_ranges
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.doubts import BELOW_WINDOW
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK
@@ -66,7 +66,7 @@ def _losses(output: Output, night: Night) -> Iterator[str]:
     yield from _unproved_violations(output, night)
     has_gaps = any(doubt.affects_day for doubt in report.doubts)
     of_day = intact(file for file in report.loaded.segments if file.closed > report.options.since)
-    has_late_logs = old is not None and first_lacking(of_day, old.segments) is not None
+    has_late_logs = old is not None and first_missing(of_day, old.segments) is not None
     if (has_late_logs and (recorded or not has_gaps)) or (recorded and new.start):
         return  # rows may rightly merge, or move to the previous day
     for table, count in report.workspace.fetch("warehouse_sizes")[0].items():
@@ -94,7 +94,7 @@ def _lacking_sources(night: Night, old: Sources) -> Iterator[str]:
     postponed = [
         (*file.log, file.header["seq"], SEQ_MAX) for file in loaded.later if file.station and file.status == OK
     ]
-    if lacking := first_lacking(old.segments, [*night.state.counted.segments, *postponed]):
+    if lacking := first_missing(old.segments, [*night.state.counted.segments, *postponed]):
         slot, _, seq = lacking
         station = night.report.known_names.get(slot, slot)
         yield f"it rests on segment {seq} of station {station}, which is neither intact in the logs nor in the state"
@@ -112,4 +112,4 @@ def _listed_in_report(output: Output, day: str) -> Sources | None:
         rows = [row for file in files for row in file.read().to_pylist() if row["slot"] and row["status"] == OK]
     except FileNotFoundError:
         return None
-    return Sources("", joined((row["slot"], row["generation"], row["seq"], row["seq"]) for row in rows))
+    return Sources("", merge_ranges((row["slot"], row["generation"], row["seq"], row["seq"]) for row in rows))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass
 
-from roamcast.analytics.model.counted import Stretch, joined
+from roamcast.analytics.model.counted import SegmentRange, merge_ranges
 from roamcast.analytics.model.days import day_of, span
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES
 from roamcast.analytics.model.tables import VIOLATION
@@ -25,7 +25,7 @@ class Sources:
     """The sources of one day's report and partitions."""
 
     group: str
-    segments: tuple[Stretch, ...]
+    segments: tuple[SegmentRange, ...]
     """Including those that reached the day through the carried state."""
     journals: tuple[JournalSegment, ...] = ()
     """The undamaged ones on which rows can depend: of hosts with a violation or with expired messages."""
@@ -57,7 +57,9 @@ class Sources:
             with output.open(path) as file:
                 plain = json.loads(file.read())
             journals = tuple((str(host), int(incarnation), int(seq)) for host, incarnation, seq in plain["journals"])
-            return cls(str(plain["group"]), joined(plain["segments"]), journals, str(plain["start"]), str(plain["end"]))
+            return cls(
+                str(plain["group"]), merge_ranges(plain["segments"]), journals, str(plain["start"]), str(plain["end"])
+            )
         except FileNotFoundError:
             return None
         except (ValueError, KeyError, TypeError) as error:

@@ -19,7 +19,7 @@ from examples.audit.fleet import OFFICE, produce_logs
 from examples.audit.query import deliveries_by_day
 from roamcast.analytics import cli
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from roamcast.analytics.engines.spark.session import failing
+from roamcast.analytics.engines.spark.session import engine_errors
 from roamcast.analytics.model.days import today
 from roamcast.analytics.model.verdict import EXIT_CODES
 
@@ -65,7 +65,7 @@ def run(home: Path, engine: str) -> bool:
         if spark is not None:
             say("\n4. PySpark queries the Parquet tables that the audit has written.\n")
             say(textwrap.indent(inspect.getsource(deliveries_by_day), "  "))
-            with failing("the query failed"):
+            with engine_errors("the query failed"):
                 deliveries_by_day(spark, str(out)).show()
     say(f"\nThe report of the planted fault: {(out / finding['day'] / 'report.html').resolve().as_uri()}")
     say(f"The index page of all days:      {(out / 'index.html').resolve().as_uri()}")

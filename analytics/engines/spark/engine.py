@@ -10,12 +10,20 @@ from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import EngineError, IndexTask, PartitionTask, Row, Say, T, apply_to_groups
+from roamcast.analytics.engines.interface import (
+    EngineError,
+    IndexTask,
+    LineWriter,
+    PartitionTask,
+    Row,
+    T,
+    apply_to_groups,
+)
 from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.jobs import Jobs
-from roamcast.analytics.engines.spark.session import failing, reason, start
+from roamcast.analytics.engines.spark.session import engine_errors, reason, start
 from roamcast.analytics.engines.spark.settings import Settings, configured, private_copy
-from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, Stored
+from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, StoredTable
 from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import shown
 
@@ -58,7 +66,7 @@ class SparkEngine:
     """
 
     hash_function = "xxhash64"
-    explain: Say | None = None
+    explain: LineWriter | None = None
 
     def __init__(
         self,
@@ -144,7 +152,7 @@ class SparkEngine:
     def expect(self, events: int) -> None:
         """See `Engine`. What the session's owner has set stays as it is."""
         self._events = events
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             self._settings.suggest((tuning.for_size if self._is_private else tuning.partitions)(events, self._cores()))
 
     def labelled(self, step: str) -> AbstractContextManager[None]:
@@ -157,12 +165,12 @@ class SparkEngine:
 
     def keep(self, name: str, sql: str) -> None:
         """See `Engine`."""
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             self._keep_stored(name, self._store().save(name, self._session.sql(sql)))
 
     def put(self, name: str, table: pa.Table) -> None:
         """See `Engine`."""
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             # Spark 3 takes no Arrow table, and Spark Connect no empty one.
             is_accepted = not self.session.version.startswith("3.") and (len(table) > 0 or self._context is not None)
             if is_accepted and len(table) <= tuning.SMALL_ROWS:
@@ -178,7 +186,7 @@ class SparkEngine:
 
     def view(self, name: str, sql: str) -> None:
         """See `Engine`."""
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             frame = self._session.sql(sql)
             # A column that passes through a WITH clause keeps its identity, and Spark may then fail to resolve a join
             # with another reader of the same table. Renaming gives the columns new identities.
@@ -193,25 +201,25 @@ class SparkEngine:
                     for index in assigned[number]:
                         yield from task(index)
 
-        with failing("reading failed"):
+        with engine_errors("reading failed"):
             assigned = tuning.files_per_task(sizes or [tuning.TASK_BYTES[0]] * count, self._cores())
             self._keep_mapped(name, self._session.range(0, len(assigned), 1, len(assigned)), run, schema)
 
     def map_groups(self, name: str, sql: str, task: Callable[[pa.Table], pa.Table], schema: pa.Schema) -> None:
         """See `Engine`."""
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             frame = self._session.sql(sql)
             grouped = frame.repartition(frame.columns[0]).sortWithinPartitions(frame.columns[0])
             self._keep_mapped(name, grouped, lambda batches: apply_to_groups(batches, task), schema)
 
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             return [row.asDict() for row in self._session.sql(sql).collect()]
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`. The driver holds two compressed partitions at a time."""
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             frame = self._session.sql(sql)
             if (few := self._few_rows(frame)) is not None:
                 yield from few
@@ -247,7 +255,7 @@ class SparkEngine:
             deque(counted, maxlen=0)  # Spark cannot reuse a worker that leaves rows unread
             yield pa.record_batch({"result": pa.array([result], pa.string()), "rows": [sum(sizes)]})
 
-        with failing("Spark failed"):
+        with engine_errors("Spark failed"):
             frame = self._session.sql(sql)
             few = self._few_rows(frame)
             done = frame.mapInArrow(run, "result string, rows long").collect() if few is None else []
@@ -273,7 +281,7 @@ class SparkEngine:
         """See `FileReader`."""
         if not paths:
             return []
-        with failing("reading failed"), self.labelled("reading the keys"):
+        with engine_errors("reading failed"), self.labelled("reading the keys"):
             files = self._files([f"{root}/{path}" for path in paths])
             rows = files.selectExpr("path", f"substring(content, 1, {bytes_max})").collect()
         return [(_relative(url, root), bytes(content)) for url, content in rows]
@@ -293,7 +301,7 @@ class SparkEngine:
                 for url, content in zip(*(column.to_pylist() for column in batch.columns), strict=True):
                     yield from task(_relative(url, root), content)
 
-        with failing("reading failed"), configured(self._session, READING):
+        with engine_errors("reading failed"), configured(self._session, READING):
             files = self._files([f"{root}/{path}" for path in paths]).where(f"length <= {FILE_BYTES_MAX}")
             self._keep_mapped(name, files.select("path", "content"), run, schema)
 
@@ -318,7 +326,7 @@ class SparkEngine:
     def _keep_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: pa.Schema) -> None:
         self._keep_stored(name, self._store(tuning.FEW_EVENTS).save_mapped(name, frame, task, ddl(schema)))
 
-    def _keep_stored(self, name: str, stored: Stored) -> None:
+    def _keep_stored(self, name: str, stored: StoredTable) -> None:
         # Spark drops the parts of a plan that read a table which it knows to be empty.
         self._register(name, stored.frame if stored.rows else stored.frame.limit(0), stored.rows)
 

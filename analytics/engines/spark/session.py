@@ -56,7 +56,7 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int
     remote = master if master and master.startswith(CONNECT) else None if master else os.environ.get("SPARK_REMOTE")
     with closing(Staging(scratch)) as folder:
         if remote:
-            with failing(f"cannot connect to {shown(remote.partition(';')[0])}"):
+            with engine_errors(f"cannot connect to {shown(remote.partition(';')[0])}"):
                 session = SparkSession.builder.remote(remote).getOrCreate()
         else:
             session = _start_classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log", events)
@@ -81,7 +81,7 @@ def _start_classic(
             home = java_home(os.environ, Path(folder))
             variables |= {"JAVA_HOME": home} if home else {}
         where = f" on master {settings['spark.master']}" if "spark.master" in settings else ""
-        with deferred_signals(), environment(variables), failing(f"Spark does not start{where}", log):
+        with deferred_signals(), environment(variables), engine_errors(f"Spark does not start{where}", log):
             session = SparkSession(_context(spark_conf, output.fileno()))
     session.sparkContext.setLogLevel("ERROR")
     return session
@@ -173,7 +173,7 @@ def environment(variables: Mapping[str, str]) -> Iterator[None]:
 
 
 @contextmanager
-def failing(what: str, log: Path | None = None) -> Iterator[None]:
+def engine_errors(what: str, log: Path | None = None) -> Iterator[None]:
     """Convert any exception into a one-line `EngineError`. `log` is the JVM's output, which may have the cause."""
     try:
         yield

@@ -28,7 +28,7 @@ WRITING = {"parquet.block.size": 16 << 20, "parquet.enable.dictionary": False}
 READING = {"__globPaths__": False, "ignoreMissingFiles": False, "ignoreCorruptFiles": False}
 
 
-class Stored(NamedTuple):
+class StoredTable(NamedTuple):
     """A computed table."""
 
     frame: DataFrame
@@ -38,10 +38,10 @@ class Stored(NamedTuple):
 class Store(Protocol):
     """Named tables that last for one run."""
 
-    def save(self, name: str, frame: DataFrame) -> Stored:
+    def save(self, name: str, frame: DataFrame) -> StoredTable:
         """Compute and store `frame`."""
 
-    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> Stored:
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> StoredTable:
         """Like `save`, with what `task` makes of each partition."""
 
     def remove(self, name: str) -> None:
@@ -56,7 +56,7 @@ class ParquetStore:
         self._local = None if parent.local_path is None else Staging(parent.local_path)
         self._url = f"file:{self._local.path}" if self._local else f"{parent.url.rstrip('/')}/{run_folder_name()}"
 
-    def save(self, name: str, frame: DataFrame) -> Stored:
+    def save(self, name: str, frame: DataFrame) -> StoredTable:
         """See `Store`."""
         from pyspark.sql import Observation, functions
 
@@ -65,7 +65,7 @@ class ParquetStore:
         (writer.partitionBy(PARTITION) if frame.columns[-1] == PARTITION else writer).parquet(f"{self._url}/{name}")
         return self._read(name, frame.schema, written.get["rows"])
 
-    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> Stored:
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> StoredTable:
         """See `Store`. In a local directory the tasks write the files, so no row passes through the JVM."""
         if self._local is None:
             return self.save(name, frame.mapInArrow(task, schema))
@@ -83,13 +83,13 @@ class ParquetStore:
 
         return self._read(name, schema, sum(row[0] for row in frame.mapInArrow(write, "rows long").collect()))
 
-    def _read(self, name: str, schema: StructType | str, rows: int) -> Stored:
+    def _read(self, name: str, schema: StructType | str, rows: int) -> StoredTable:
         if self._local:  # Spark does not notice that an executor has written to a disk of its own
             folder = self._local.path / name
             files = (*folder.glob("part-*"), *folder.glob(f"{PARTITION}=*/part-*"))
             if sum(pq.read_metadata(path).num_rows for path in files) != rows:
                 raise _not_shared(folder)
-        return Stored(self._session.read.schema(schema).options(**READING).parquet(f"{self._url}/{name}"), rows)
+        return StoredTable(self._session.read.schema(schema).options(**READING).parquet(f"{self._url}/{name}"), rows)
 
     def remove(self, name: str) -> None:
         """See `Store`. Remote tables stay until `close`."""
@@ -122,7 +122,7 @@ class ExecutorStore:
         self._has_jvm = has_jvm
         self._blocks: dict[str, Any] = {}
 
-    def save(self, name: str, frame: DataFrame) -> Stored:
+    def save(self, name: str, frame: DataFrame) -> StoredTable:
         """See `Store`."""
         # Renaming gives the columns new identities. Spark 3.5 confuses them with those of the source tables otherwise.
         # A checkpoint's constraints can name columns that it lacks, on which the optimiser fails if a union reads it
@@ -131,15 +131,15 @@ class ExecutorStore:
         checkpoint = padded.localCheckpoint(eager=not self._has_jvm)
         kept = checkpoint.drop(SPARE)
         if not self._has_jvm:
-            return Stored(kept, kept.count())
+            return StoredTable(kept, kept.count())
         self._blocks[name] = checkpoint._jdf.queryExecution().logical().rdd()
         try:
-            return Stored(kept, self._blocks[name].count())
+            return StoredTable(kept, self._blocks[name].count())
         except BaseException:
             self.remove(name)
             raise
 
-    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> Stored:
+    def save_mapped(self, name: str, frame: DataFrame, task: ArrowTask, schema: str) -> StoredTable:
         """See `Store`."""
         return self.save(name, frame.mapInArrow(task, schema))
 

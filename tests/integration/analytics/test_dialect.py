@@ -22,8 +22,8 @@ from roamcast.analytics.engines.steps import Step, all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.doubts import Doubt
-from roamcast.analytics.model.options import Before, Options
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.model.options import LogContext, Options
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.summary import summary
 from roamcast.analytics.warehouse.partitions import Columns, define_labels
@@ -104,14 +104,14 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngin
         world.log(1, "expiry", *world.send(C), world.now)
         world.number[C] += 1
     world.spread()
-    night = run_whole(world.segments(), Options(before=Before(ended=frozenset({3}))), engine=Mirrored(spark))
+    night = run_whole(world.segments(), Options(before=LogContext(ended=frozenset({3}))), engine=Mirrored(spark))
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
 
 
 def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Mirrored(spark)
     segments = eventful(restated=True)
-    state = run_night(segments, DAYS[0], Carried(), margin=DAY // 6).state
+    state = run_night(segments, DAYS[0], CarriedState(), margin=DAY // 6).state
     assert state.floor
     state.ignored_later_subs = True
     state.doubts = (

@@ -238,7 +238,7 @@ def test_a_network_failure_is_reported_as_such(
 ) -> None:
     system = fsspec.filesystem("memory")
     system.put(f"{upload(tmp_path / 'logs')}/", f"{memory}/logs/", recursive=True)
-    system.pipe_file(f"{memory}/audit/2027-01-14/state.json", carried.Carried("2027-01-14").text().encode())
+    system.pipe_file(f"{memory}/audit/2027-01-14/state.json", carried.CarriedState("2027-01-14").text().encode())
     real = MemoryFileSystem._open
 
     class Broken(io.BytesIO):

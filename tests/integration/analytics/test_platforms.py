@@ -13,7 +13,7 @@ from roamcast.analytics import spark as api
 from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.model.days import DAY
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.summary import summary
 from tests.integration.analytics.histories import DAYS, eventful
 from tests.unit.analytics.auditing import engine, run_night
@@ -55,7 +55,7 @@ def test_a_union_reads_a_stored_table_although_spark_propagates_constraints(host
 @pytest.mark.long
 def test_an_eventful_night_has_the_same_report(hosted: SparkSession) -> None:
     segments = eventful()
-    state = run_night(segments, DAYS[0], Carried()).state
+    state = run_night(segments, DAYS[0], CarriedState()).state
     with SparkEngine(hosted) as refused:
         one, other = (run_night(segments, DAYS[1], state, margin=DAY // 2, engine=each) for each in (refused, engine()))
         assert one.state.text() == other.state.text()

@@ -9,7 +9,7 @@ import pytest
 from s3fs import S3FileSystem
 
 from roamcast.analytics import cli
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.outputs import open_output
 from tests.integration.analytics.buckets import FILES, audit, contents, s3, seen_by_readers, start_a_run, write_day
@@ -64,7 +64,7 @@ def test_an_audit_that_cannot_read_publishes_nothing(
     s3_server: S3Server, bucket: str, tmp_path: Path, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     s3().put(f"{upload(tmp_path)}/", f"{bucket}/logs/", recursive=True)
-    published = {"2027-01-14/state.json": Carried("2027-01-14").text().encode(), "index.json": b"{}"}
+    published = {"2027-01-14/state.json": CarriedState("2027-01-14").text().encode(), "index.json": b"{}"}
     s3().pipe({f"{bucket}/audit/{name}": data for name, data in published.items()})
     for request in READS:
         with s3_server.refusing(request, status, ERRORS[status]) as refused:

@@ -32,7 +32,7 @@ from roamcast.analytics.ingest.decoding import READ, Decoder
 from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.model.days import DAY as ONE_DAY
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import file_or_parts, part_name, read_table, written_by_tasks
 from roamcast.analytics.report.summary import summary
@@ -56,7 +56,7 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
 ) -> None:
     monkeypatch.setattr(tuning, "TASK_BYTES", (1, 1 << 30))  # a task per core, so that the events have two partitions
     segments = eventful()
-    state = run_night(segments, DAYS[0], Carried()).state
+    state = run_night(segments, DAYS[0], CarriedState()).state
     assert state.floor
     one, other = (run_night(segments, DAYS[1], state, margin=ONE_DAY // 2, engine=each) for each in (spark, engine()))
     assert one.report.findings.to_pylist() == other.report.findings.to_pylist()

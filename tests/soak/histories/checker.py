@@ -16,7 +16,7 @@ from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model.days import DAY, day_of, span
 from roamcast.analytics.model.options import MARGIN, Sizes
 from roamcast.analytics.model.verdict import CLEAN
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
 from roamcast.middleware.model.delivery_log import ENDED, EXPIRED, EXPIRY, MEMBER, ORDER, SESSION
 from roamcast.middleware.model.host_frames import JOINED_AT
@@ -45,7 +45,7 @@ class Result:
     deliveries: list[tuple[Client, Entry]]
     times: list[tuple[int, int]]
     """The times at which each delivery was sent and acknowledged."""
-    state: Carried
+    state: CarriedState
 
     @classmethod
     def of(cls, night: Night) -> Result:
@@ -58,7 +58,7 @@ class Result:
             row["number"] = clients[row["client"]][0] if row["host"] else 0
         deliveries = [(clients[row["client"]], divmod(row["id"], 1 << 44)) for row in rows]
         times = [(row["sent_at"], row["wall"]) for row in rows]
-        stored = Carried.parsed(night.state.files().__getitem__)
+        stored = CarriedState.parsed(night.state.files().__getitem__)
         return cls(night.state.day, report.verdict, findings, deliveries, times, stored)
 
     def essence(self) -> tuple[Any, ...]:
@@ -98,8 +98,8 @@ class Judge:
         self._messages = {entry: lowest[key] for entry, key in sent.items()}
         self._expiring = {tuple(values[:2]) for _, event, values in events if event == EXPIRY}
 
-    def _state_before(self, day: str) -> Carried:
-        return next((night.state for night in reversed(self.nights) if night.day < day), Carried())
+    def _state_before(self, day: str) -> CarriedState:
+        return next((night.state for night in reversed(self.nights) if night.day < day), CarriedState())
 
     def summary(self) -> str:
         history = self.history

@@ -17,7 +17,7 @@ from roamcast.analytics.ingest.decoding import SCHEMA, Decoder
 from roamcast.analytics.ingest.folders import EVENT_BYTES, LogFolder
 from roamcast.analytics.model.evidence import Segment, rows
 from roamcast.analytics.model.options import Options, Sizes
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, Source, audit_night, audit_whole
 
 TINY = Sizes(block_bits=2, bucket_bits=1, live_part=1)
@@ -78,7 +78,7 @@ def audit(logs: Iterable[Segment] | Path, options: Options | None = None, **fiel
     return run_whole(logs, options, **fields).report
 
 
-def run_night(logs: Iterable[Segment] | Path, day: str, carried: Carried, **more: Any) -> Night:
+def run_night(logs: Iterable[Segment] | Path, day: str, carried: CarriedState, **more: Any) -> Night:
     times = {name: more.pop(name) for name in ("margin", "grace") if name in more}
     return _remembered(audit_night(source(logs, **more), day, carried, **times))
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from roamcast.analytics.model.days import DAY, span
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from tests.unit.analytics import audit_events
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, World, of_severity
@@ -47,7 +47,7 @@ def redated(rows: Iterable[Sequence[Any]], midnight: int, clock: Clock, lag: int
 
 
 def both_nights(segments: list[Segment], **options: Any) -> tuple[Night, Night]:
-    first = run_night(segments, DAYS[0], Carried(), **options)
+    first = run_night(segments, DAYS[0], CarriedState(), **options)
     return first, run_night(segments, DAYS[1], first.state, **options)
 
 

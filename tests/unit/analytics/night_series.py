@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import date, timedelta
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from tests.unit.analytics.auditing import run_night
 
@@ -23,11 +23,11 @@ def delivered(night: Night) -> int:
     return sum(row["count"] for row in night.report.latencies.to_pylist() if row["of"] == "client")
 
 
-def nights(segments: list[Segment], numbers: Iterable[int], state: Carried | None = None) -> list[Night]:
+def nights(segments: list[Segment], numbers: Iterable[int], state: CarriedState | None = None) -> list[Night]:
     made = []
     for number in numbers:
-        made.append(run_night(segments, day(number), state or Carried()))
-        state = Carried.parsed(made[-1].state.files().__getitem__)
+        made.append(run_night(segments, day(number), state or CarriedState()))
+        state = CarriedState.parsed(made[-1].state.files().__getitem__)
     return made
 
 
@@ -44,5 +44,5 @@ def nights_of_world(world, count, **more):
     """Audit `count` days from 2027-01-15 on, with one segment per station and day."""
     made = []
     for number in range(count):
-        made.append(run_night(world.days(number + 1), day(number), made[-1].state if made else Carried(), **more))
+        made.append(run_night(world.days(number + 1), day(number), made[-1].state if made else CarriedState(), **more))
     return made

@@ -6,9 +6,9 @@ from typing import Any
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report.summary import About, summary
+from roamcast.analytics.report.summary import RunInfo, summary
 from tests.unit.analytics.audit_world import NOON, A, World, story
 from tests.unit.analytics.auditing import run_night
 
@@ -16,9 +16,9 @@ DAY = "2027-01-15"
 END = NOON + 43_200_000_000
 
 
-def about(day: str = DAY, run: str = "r1", **more: Any) -> About:
+def about(day: str = DAY, run: str = "r1", **more: Any) -> RunInfo:
     known = {"logs": "/logs", "engine": "local", "keys": "not checked", "software": "roamcast 0.1.0", "group": "g"}
-    return About(day=day, run=run, begun=END, ended=END + 5_000_000, **{**known, **more})
+    return RunInfo(day=day, run=run, begun=END, ended=END + 5_000_000, **{**known, **more})
 
 
 def night(world: World, whole: bool = True, size: int = 9, **more: Any) -> Night:
@@ -27,7 +27,7 @@ def night(world: World, whole: bool = True, size: int = 9, **more: Any) -> Night
     for slot in world.logs:
         last = [segment for segment in segments if segment.station == slot][-1]
         last.closed = END if whole else last.closed
-    return run_night(segments, DAY, Carried())
+    return run_night(segments, DAY, CarriedState())
 
 
 def skipped(world: World) -> World:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from roamcast.analytics.model.days import DAY, HOUR, day_of
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity
@@ -76,7 +76,7 @@ class Days(TopicWorld):
         ]
         made: list[Night] = []
         for day in range(first, count):
-            made.append(run_night(kept, day_of(NOON + day * DAY), made[-1].state if made else Carried()))
+            made.append(run_night(kept, day_of(NOON + day * DAY), made[-1].state if made else CarriedState()))
         return made
 
 

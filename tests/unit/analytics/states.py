@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.analytics.nightly import carried
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.storage.directory import DirectoryOutput
 
 
@@ -15,13 +15,13 @@ def path_of(directory: Path, day: str) -> Path:
     return directory / day / carried.STATE
 
 
-def save(directory: Path, state: Carried) -> None:
+def save(directory: Path, state: CarriedState) -> None:
     (directory / state.day).mkdir(parents=True, exist_ok=True)
     for name, data in state.files().items():
         (directory / state.day / name).write_bytes(data)
 
 
-def as_of_0_3(state: Carried, **keys: Any) -> Carried:
+def as_of_0_3(state: CarriedState, **keys: Any) -> CarriedState:
     """Return the state after it was stored in the format of version 0.3.0, with other values for some keys."""
     plain = json.loads(state.text())
     del plain["counted"]
@@ -32,10 +32,10 @@ def as_of_0_3(state: Carried, **keys: Any) -> Carried:
         "numbers": [[*client, number] for client, (number, _) in state.numbers.items()],
         "left_behind": [],
     }
-    return Carried.parsed((state.files() | {carried.STATE: json.dumps(plain | keys).encode()}).__getitem__)
+    return CarriedState.parsed((state.files() | {carried.STATE: json.dumps(plain | keys).encode()}).__getitem__)
 
 
-def load_before(directory: Path, day: str) -> Carried:
+def load_before(directory: Path, day: str) -> CarriedState:
     return carried.load_before(DirectoryOutput(directory), day)
 
 

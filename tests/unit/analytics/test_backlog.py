@@ -10,7 +10,7 @@ import pytest
 from roamcast.analytics.ingest import folders
 from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.model import backlog
-from roamcast.analytics.nightly.carried import BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE, Carried
+from roamcast.analytics.nightly.carried import BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE, CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED
@@ -33,7 +33,7 @@ def second_night(world: TopicWorld, first: Night, journals: tuple[int, ...] = ()
 
 @pytest.fixture(scope="module")
 def first() -> Night:
-    return run_night(bob_sleeps().days(1), day(0), Carried())
+    return run_night(bob_sleeps().days(1), day(0), CarriedState())
 
 
 def test_an_absent_host_does_not_hold_the_cut_back(first: Night, tmp_path: Path) -> None:
@@ -117,7 +117,7 @@ def test_a_journal_shows_the_loss_of_the_first_message_of_a_day() -> None:
     world = begun()
     world.send(A)
     world.everybody()
-    state = run_night(world.days(1), day(0), Carried()).state
+    state = run_night(world.days(1), day(0), CarriedState()).state
     world.now += DAY
     lost = world.send(A)
     world.everybody()
@@ -141,7 +141,7 @@ def test_a_backlog_out_of_causal_order_is_proved_from_the_settled_logs(first: Ni
 def test_a_station_that_ordered_the_backlog_wrongly_is_found_again_at_the_host() -> None:
     world = bob_sleeps()
     positions(world, 1, CAUSE, EFFECT)
-    night = run_night(world.days(1), day(0), Carried())
+    night = run_night(world.days(1), day(0), CarriedState())
     assert ("causal", "", CAUSE) in found(night)
     world.attach(B, 1)
     world.ack(B)
@@ -164,7 +164,7 @@ def test_an_unsubscription_in_the_backlog_keeps_its_place() -> None:
     for host, kind in ((C, Kind.TOPIC), (B, Kind.UNSUB), (C, Kind.TOPIC), (B, Kind.SUB), (C, Kind.TOPIC)):
         world.say(host, kind)
         world.spread()
-    night = run_night(world.days(1), day(0), Carried())
+    night = run_night(world.days(1), day(0), CarriedState())
     quiet = run_night(world.days(2), day(1), night.state)
     assert quiet.state.backlog == night.state.backlog
     world.now += AWAY * DAY
@@ -179,7 +179,7 @@ def test_an_unsubscription_in_the_backlog_keeps_its_place() -> None:
 def test_nights_that_end_amid_traffic_count_every_delivery_once(scenario: str, chosen: int, days: int) -> None:
     simulation, _ = simulated.run(scenario, chosen, skew=0, outage_lead=0)
     segments = simulated.stretched(simulation, days, evenly=True)
-    state, total, backlogs = Carried(), 0, []
+    state, total, backlogs = CarriedState(), 0, []
     for number in range(1, days + 1):
         night = run_night(segments, day(number), state, margin=DAY // 6, grace=100 * DAY)
         assert night.report.verdict == "clean", found(night)
@@ -219,14 +219,14 @@ def bob_expires() -> TopicWorld:
 
 
 @pytest.fixture(scope="module")
-def expired(first: Night) -> Carried:
+def expired(first: Night) -> CarriedState:
     return second_night(bob_expires(), first).state
 
 
 @pytest.mark.full("skips", "is notified")
 @pytest.mark.long
 @pytest.mark.parametrize("host", ["skips", "receives", "is notified"])
-def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: Carried, host: str) -> None:
+def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: CarriedState, host: str) -> None:
     world = bob_expires()
     if host != "receives":
         world.base[B] = list(world.vector[1])
@@ -252,8 +252,8 @@ def test_a_state_without_one_of_its_tables_is_refused(first: Night, tmp_path: Pa
 
 def test_the_packed_bytes_do_not_depend_on_the_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backlog, "ROW_GROUP", 4)
-    table = pa.table([range(10)] * 3, schema=backlog.OWED)
-    [packed] = {backlog.Packed.of(table.to_batches(size), table.schema) for size in (1, 3, 10)}
+    table = pa.table([range(10)] * 3, schema=backlog.PENDING)
+    [packed] = {backlog.PackedTable.of(table.to_batches(size), table.schema) for size in (1, 3, 10)}
     assert pa.Table.from_batches(batch for index in range(3) for batch in packed.row_group(index)) == table
 
 
@@ -263,7 +263,7 @@ def test_settled_segments_are_not_opened(tmp_path: Path, monkeypatch: pytest.Mon
         folder = tmp_path / f"{header['id']}-{header['generation']:016x}"
         folder.mkdir(exist_ok=True)
         path.rename(folder / f"{header['seq']:08}.rclog")
-    state = run_night(tmp_path, day(1), Carried()).state
+    state = run_night(tmp_path, day(1), CarriedState()).state
     assert state.settled_segments == {"station1-0000000000000001": 1, "station2-0000000000000001": 1}
 
     opened, really_open = [], folders._open

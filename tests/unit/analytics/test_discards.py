@@ -10,7 +10,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from roamcast.analytics.model.discards import Discards
-from roamcast.analytics.nightly.carried import DISCARDS_FILE, STATE, Carried
+from roamcast.analytics.nightly.carried import DISCARDS_FILE, STATE, CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
@@ -170,10 +170,10 @@ def test_the_state_of_an_earlier_release_makes_the_number_unknown() -> None:
     expire(world)
     world.now += DAY
     come_back(world)
-    files = run_night(world.days(2), day(0), Carried()).state.files()
+    files = run_night(world.days(2), day(0), CarriedState()).state.files()
     plain = json.loads(files[STATE])
     del plain["discards_since"], plain["tables"][DISCARDS_FILE]
-    state = Carried.parsed((files | {STATE: json.dumps(plain).encode()}).__getitem__)
+    state = CarriedState.parsed((files | {STATE: json.dumps(plain).encode()}).__getitem__)
     [row] = run_night(world.days(2), day(1), state).report.findings.to_pylist()
     assert row["witness"].endswith("an unknown number of messages discarded")
 

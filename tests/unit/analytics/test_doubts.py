@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
@@ -55,13 +55,13 @@ def survivors(world: TopicWorld) -> list[Segment]:
 
 
 @pytest.fixture(scope="module")
-def after_loss() -> Carried:
+def after_loss() -> CarriedState:
     loss, next_night = nights(survivors(station_is_lost()), (1, 2))
     assert (loss.report.verdict, found(next_night), next_night.state.provisional) == ("undecided", [], False)
     return next_night.state
 
 
-def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: Carried) -> None:
+def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: CarriedState) -> None:
     world = station_is_lost()
     for host in (A, B):
         world.attach(host, 1)
@@ -76,7 +76,7 @@ def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: Carried
         assert f"was lost, and with it its log from segment 2 on (since {day(1)}; outside this verdict)" in text
 
 
-def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: Carried) -> None:
+def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: CarriedState) -> None:
     world = station_is_lost()
     for host in (A, B):
         skip_ahead(world, host, 1)
@@ -109,7 +109,7 @@ def test_a_lost_station_may_have_ended_only_the_subscriptions_of_its_own_hosts(d
 
 
 @pytest.mark.long
-def test_a_sleeper_of_a_lost_station_may_return_as_a_new_incarnation(after_loss: Carried) -> None:
+def test_a_sleeper_of_a_lost_station_may_return_as_a_new_incarnation(after_loss: CarriedState) -> None:
     world = station_is_lost()
     world.log(1, "session", A, INCARNATION[A] - 1, 1, -1, 0, 0, False, world.had(A), [])
     world.log(1, "ack", A, INCARNATION[A] - 1, 1, len(world.order[1]))
@@ -118,7 +118,9 @@ def test_a_sleeper_of_a_lost_station_may_return_as_a_new_incarnation(after_loss:
 
 
 @pytest.mark.parametrize(("host", "severity"), [(C, "violation"), (B, "info")], ids=["sent since", "silent since"])
-def test_a_lost_station_excuses_no_send_that_follows_a_later_one(after_loss: Carried, host: int, severity: str) -> None:
+def test_a_lost_station_excuses_no_send_that_follows_a_later_one(
+    after_loss: CarriedState, host: int, severity: str
+) -> None:
     world = station_is_lost()
     world.attach(host, 1)
     world.number[host] += 1
@@ -127,7 +129,7 @@ def test_a_lost_station_excuses_no_send_that_follows_a_later_one(after_loss: Car
     assert [(row["kind"], row["severity"]) for row in night.report.findings.to_pylist()] == [("send_lost", severity)]
 
 
-def test_a_station_that_was_declared_lost_may_still_have_accepted_a_send(after_loss: Carried) -> None:
+def test_a_station_that_was_declared_lost_may_still_have_accepted_a_send(after_loss: CarriedState) -> None:
     world = station_is_lost()
     world.attach(C, 2)
     world.send(C)
@@ -137,7 +139,7 @@ def test_a_station_that_was_declared_lost_may_still_have_accepted_a_send(after_l
     assert [(row["kind"], row["severity"]) for row in night.report.findings.to_pylist()] == [("send_lost", "info")]
 
 
-def test_a_state_of_an_older_version_gets_its_doubts(after_loss: Carried) -> None:
+def test_a_state_of_an_older_version_gets_its_doubts(after_loss: CarriedState) -> None:
     state = as_of_0_3(after_loss, mail_unsure=[1])
     world = station_is_lost()
     world.attach(B, 1)
@@ -208,15 +210,15 @@ def ann_sleeps_through_a_gap(*, broadcasts: bool = True) -> Days:
 
 
 @pytest.fixture(scope="module")
-def awaiting() -> Carried:
+def awaiting() -> CarriedState:
     return nights(without(ann_sleeps_through_a_gap().days(2), (1, 2)), [1])[0].state
 
 
-def after_gap(world: Days, state: Carried, *numbers: int) -> list[Night]:
+def after_gap(world: Days, state: CarriedState, *numbers: int) -> list[Night]:
     return nights(without(world.days(4), (1, 2)), numbers, state)
 
 
-def test_a_gap_excuses_nothing_that_the_host_reports_not_to_have(awaiting: Carried) -> None:
+def test_a_gap_excuses_nothing_that_the_host_reports_not_to_have(awaiting: CarriedState) -> None:
     world = ann_sleeps_through_a_gap()
     world.skip(A, 2)
     [night] = after_gap(world, awaiting, 2)
@@ -238,7 +240,7 @@ def test_a_token_shows_whether_a_lost_station_had_delivered_a_message(has_receiv
     assert violations(night) == set(found(night)) == (set() if has_received else {("missing", "bob", message)})
 
 
-def test_a_topic_message_from_the_missing_part_of_an_order_is_undecided_on_its_day(awaiting: Carried) -> None:
+def test_a_topic_message_from_the_missing_part_of_an_order_is_undecided_on_its_day(awaiting: CarriedState) -> None:
     world = ann_sleeps_through_a_gap(broadcasts=False)
     world.attach(A, 1)
     world.ack(A)
@@ -248,7 +250,7 @@ def test_a_topic_message_from_the_missing_part_of_an_order_is_undecided_on_its_d
 
 
 @pytest.mark.parametrize(("is_notified", "kind"), [(False, "evidence"), (True, "gap_unexplained")])
-def test_the_doubts_of_a_skipped_night_fall_to_the_next(awaiting: Carried, is_notified: bool, kind: str) -> None:
+def test_the_doubts_of_a_skipped_night_fall_to_the_next(awaiting: CarriedState, is_notified: bool, kind: str) -> None:
     world = ann_sleeps_through_a_gap()
     if is_notified:
         world.base[A] = list(world.vector[1])
@@ -336,11 +338,11 @@ def segment_goes_missing() -> TopicWorld:
 
 
 @pytest.fixture(scope="module")
-def given_up() -> Carried:
+def given_up() -> CarriedState:
     return nights(without(segment_goes_missing().days(9), (2, 2)), (1, 8))[-1].state
 
 
-def test_a_log_that_was_given_up_excuses_only_its_own_messages(given_up: Carried) -> None:
+def test_a_log_that_was_given_up_excuses_only_its_own_messages(given_up: CarriedState) -> None:
     world = segment_goes_missing()
     skip_ahead(world, B, 2)
     [night] = nights(without(world.days(10), (2, 2)), [9], given_up)
@@ -362,7 +364,7 @@ def test_a_log_that_was_given_up_may_have_held_the_end_of_a_subscription() -> No
     assert (night.report.verdict, told(night)["coverage"]["unchecked_hosts"]) == ("undecided", ["bob"])
 
 
-def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(given_up: Carried) -> None:
+def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(given_up: CarriedState) -> None:
     world = segment_goes_missing()
     world.attach(A, 2)
     world.ack(A)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, story
@@ -25,7 +25,7 @@ def two_nights(heir: int) -> list[Night]:
     header = {"slot": 1, "id": "station1", "seq": 2, "prev": one.end, "opened": NOON + simulated.DAY // 2}
     later = audit_events.segment([], {**header, "peers": {2: (2, b"never uploaded" * 2)} if heir == LOST else {}})
     later.closed = NOON + 2 * simulated.DAY
-    first = run_night(line, "2027-01-15", Carried())
+    first = run_night(line, "2027-01-15", CarriedState())
     return [first, run_night([*line, later], "2027-01-16", first.state)]
 
 
@@ -50,14 +50,14 @@ def test_the_log_of_a_station_that_was_retired_must_be_whole(there: bool) -> Non
     last = max((s for s in line if s.station == 2), key=lambda s: int(s.header["seq"]))
     for segment in line:
         segment.closed = NOON + simulated.DAY
-    night = run_night([s for s in line if there or s is not last], "2027-01-15", Carried())
+    night = run_night([s for s in line if there or s is not last], "2027-01-15", CarriedState())
     assert night.report.verdict == ("clean" if there else "undecided")
 
 
 def test_an_incarnation_whose_join_is_ordered_tomorrow_comes_last() -> None:
     """Its session is of today: without a place among the joins it was taken for the first one."""
     simulation, _ = simulated.run("mixed", 548390, skew=0)
-    night = run_night(simulated.stretched(simulation, 4), "2027-01-16", Carried())
+    night = run_night(simulated.stretched(simulation, 4), "2027-01-16", CarriedState())
     assert not [row for row in night.report.findings.to_pylist() if row["severity"] == "violation"]
 
 

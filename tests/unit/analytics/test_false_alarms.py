@@ -7,9 +7,9 @@ import pytest
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.options import GRACE, Before, Options
+from roamcast.analytics.model.options import GRACE, LogContext, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.summary import basis
 from roamcast.middleware.model.delivery_log import EXPIRED, ORDER
 from roamcast.middleware.model.host_frames import JOINED_AT
@@ -76,7 +76,7 @@ def test_a_late_station_does_not_keep_a_night_from_settling() -> None:
     logs = logs_with_a_third_station(joins_late=True)
     for segment in logs:
         segment.closed = span(day)[1]
-    floor = run_night(logs, day, Carried()).state.floor
+    floor = run_night(logs, day, CarriedState()).state.floor
     assert (floor[1], floor[2]) == (6, 6)
 
 
@@ -109,7 +109,7 @@ def test_a_loss_does_not_explain_gaps_for_ever(pause: int, kind: str) -> None:
     world.now += pause
     world.attach(C, 1)
     world.attach(C, 1, gap=True)
-    report = audit(world.segments(), Options(before=Before(ended=frozenset({3}))))
+    report = audit(world.segments(), Options(before=LogContext(ended=frozenset({3}))))
     assert report.findings.column("kind").to_pylist() == [kind]
     evidence = basis(report)
     assert (evidence["stations_lost"], evidence["gaps_after_loss"]) == ([3], int(kind == "discontinuity"))
@@ -202,7 +202,7 @@ def test_a_loss_does_not_explain_a_send_that_disappears_later(loss_is_earlier: b
     world.number[C] += 1
     world.send(C)
     world.spread()
-    report = audit(world.segments(), Options(before=Before(ended=frozenset({3}))))
+    report = audit(world.segments(), Options(before=LogContext(ended=frozenset({3}))))
     found = [(row["kind"], row["severity"]) for row in report.findings.to_pylist()]
     assert found == [("send_lost", "violation" if loss_is_earlier else "info")]
 

@@ -9,7 +9,7 @@ import pytest
 
 from roamcast.analytics.model.days import DAY, day_of
 from roamcast.analytics.model.verdict import CLEAN
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
@@ -53,15 +53,15 @@ def findings(night: Night) -> list[tuple[Any, ...]]:
     return [(row["kind"], row["host"]) for row in of_severity(night.report, "violation", "undecided")]
 
 
-def night_after(world: Days, states: list[Carried]) -> Night:
-    def state_before(day: str) -> Carried:
-        return next((state for state in reversed(states) if state.day < day), Carried())
+def night_after(world: Days, states: list[CarriedState]) -> Night:
+    def state_before(day: str) -> CarriedState:
+        return next((state for state in reversed(states) if state.day < day), CarriedState())
 
     day = day_of(NOON + len(states) * DAY)
     return run_night(world.days(len(states) + 1), day, states[-1], state_before=state_before)
 
 
-def without(state: Carried, *events: str, host: int = A) -> Carried:
+def without(state: CarriedState, *events: str, host: int = A) -> CarriedState:
     """Return the state without some kinds of a host's events."""
     kept = {
         station: {name: [row for row in rows if name not in events or row[1][0] != host] for name, rows in of.items()}
@@ -71,7 +71,7 @@ def without(state: Carried, *events: str, host: int = A) -> Carried:
 
 
 @pytest.fixture(scope="module")
-def states() -> list[Carried]:
+def states() -> list[CarriedState]:
     """The states of the first three days of `ann_returns`."""
     _, _, third, _ = nights = ann_returns().nights()
     assert [findings(night) for night in nights] == [[]] * 4
@@ -86,12 +86,12 @@ def loses_a_topic_message(world: Days) -> Days:
     return world
 
 
-def test_a_subscription_that_follows_a_gap_is_checked_in_later_nights(states: list[Carried]) -> None:
+def test_a_subscription_that_follows_a_gap_is_checked_in_later_nights(states: list[CarriedState]) -> None:
     assert findings(night_after(loses_a_topic_message(ann_returns()), states)) == [("missing", "ann")]
 
 
 @pytest.mark.parametrize("damage", ["dropped", "ignored by 0.4.0"])
-def test_a_restatement_repairs_a_forgotten_subscription(states: list[Carried], damage: str) -> None:
+def test_a_restatement_repairs_a_forgotten_subscription(states: list[CarriedState], damage: str) -> None:
     last = without(states[-1], "subscribed") if damage == "dropped" else replace(states[-1], ignored_later_subs=True)
     world = loses_a_topic_message(ann_returns())
     night = night_after(world, [*states[:-1], last])
@@ -104,7 +104,7 @@ def test_a_restatement_repairs_a_forgotten_subscription(states: list[Carried], d
     assert (after.report.verdict, ("ann", "TOPIC") in received(after)) == (CLEAN, True)
 
 
-def test_a_restatement_repairs_a_forgotten_host(states: list[Carried]) -> None:
+def test_a_restatement_repairs_a_forgotten_host(states: list[CarriedState]) -> None:
     last = without(states[-1], "subscribed", "session", "ack", "member", "ended")
     night = night_after(loses_a_topic_message(ann_returns()), [*states[:-1], replace(last, acknowledged={})])
     assert violations(night) == [("missing", "ann")]
@@ -153,7 +153,7 @@ def test_a_later_expiry_excuses_no_loss() -> None:
     assert [row["kind"] for row in of_severity(audit(world.segments()), "violation")] == ["missing"]
 
 
-def test_an_expiry_explains_only_one_gap(states: list[Carried]) -> None:
+def test_an_expiry_explains_only_one_gap(states: list[CarriedState]) -> None:
     world = ann_returns()
     world.traffic(B)
     come_back(world)
@@ -172,7 +172,7 @@ def test_a_message_is_carried_until_a_station_has_its_acknowledgement(kind: Kind
     world.next_day(())
     world.log(1, "ack", *ack[2])
     journal = [segment for segment in world.segments(size=100, journals=(A,)) if not segment.is_station]
-    first = run_night(world.days(2) + journal, day_of(NOON), Carried())
+    first = run_night(world.days(2) + journal, day_of(NOON), CarriedState())
     second = run_night(world.days(2) + journal, day_of(NOON + DAY), first.state)
     assert (findings(first), findings(second), received(second)) == ([], [], [("ann", kind.name)])
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.analytics.engines.interface import EngineError
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from tests.tiers import sample_size
 from tests.unit.analytics.audit_world import NAMES, A, story
 from tests.unit.analytics.auditing import audit, deliveries, run_night
@@ -94,7 +94,7 @@ def test_foreign_files_are_listed_and_change_nothing(tmp_path: Path) -> None:
     write(story(), tmp_path)
     (tmp_path / "_SUCCESS").write_bytes(b"")
     (tmp_path / "Thumbs.db").write_bytes(bytes(range(256)))
-    night = run_night(tmp_path, DAY, Carried())
+    night = run_night(tmp_path, DAY, CarriedState())
     assert night.report.verdict == "clean" and not night.state.provisional and night.state.floor
     assert [(row["kind"], row["witness"]) for row in night.report.findings.to_pylist()] == [
         ("file_ignored", f"{tmp_path / name} is not a log segment") for name in ("Thumbs.db", "_SUCCESS")

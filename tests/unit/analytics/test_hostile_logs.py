@@ -10,7 +10,7 @@ import pytest
 
 from roamcast.analytics.ingest import bounds
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.transport.limits import SLOT_MAX
@@ -67,7 +67,7 @@ def test_no_number_ends_a_run(seed: int) -> None:
         audit(segments)
         for segment in segments:
             segment.closed = simulated.FIRST_DAY
-        run_night(segments, "2027-01-15", Carried())
+        run_night(segments, "2027-01-15", CarriedState())
 
 
 @pytest.mark.full("slot", "hlc")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import run_night
@@ -24,7 +24,7 @@ def test_the_third_incarnation_gets_the_backlog(second_rank: int, monkeypatch: p
     world.spread()
     world.now += DAY
     world.ack(B)
-    state, pending = Carried(), []
+    state, pending = CarriedState(), []
     for number in range(3):
         night = run_night(world.days(3), day(number), state)
         state = night.state

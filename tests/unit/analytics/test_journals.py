@@ -7,7 +7,7 @@ import pytest
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from tests.unit.analytics.audit_world import A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.midnight import MIDNIGHT
@@ -133,6 +133,6 @@ def test_a_session_just_after_midnight_by_the_stations_clock_leaves_the_day_clea
     segments = world.segments(size=1000, journals=(C,))
     for segment in segments:
         segment.closed = world.now
-    night = run_night(segments, DAY, Carried())
+    night = run_night(segments, DAY, CarriedState())
     assert night.report.verdict == CLEAN
     assert "journal_ahead" in {row["kind"] for row in of_severity(night.report, "info")}

@@ -15,7 +15,7 @@ import pytest
 from roamcast.analytics.ingest import keys
 from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.ingest.reading import decode, no_keys
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KeysFile, StationKeys, endorsed_bytes, keys_text
@@ -55,7 +55,7 @@ def test_honest_uploads_are_clean(logs: Path) -> None:
     assert audited(logs).report.verdict == "clean" and not kinds(audited(logs))
     known, found = load(logs)
     assert pickle.loads(pickle.dumps(known)) == known
-    assert run_night(logs, DAY, Carried(), keys=known, doubts=found).report.verdict == "clean"
+    assert run_night(logs, DAY, CarriedState(), keys=known, doubts=found).report.verdict == "clean"
 
 
 @pytest.mark.parametrize("way", ["dot", "parent", "link to the group", "renamed group", "linked station", "cycle"])

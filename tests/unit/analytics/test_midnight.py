@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.model.days import DAY
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.summary import basis
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, resume, story
@@ -102,7 +102,7 @@ def test_a_segment_that_is_opened_while_the_clock_is_ahead_keeps_its_earlier_eve
         opened = {2: MIDNIGHT + 30 * STEP, 3: MIDNIGHT - 200 * STEP}.get(seq, segment.header["opened"])
         segment.header.update(opened=opened, prev=segments[-1].end if seq > 1 else b"")
         segments.append(segment)
-    report = run_night(segments, DAYS[0], Carried()).report
+    report = run_night(segments, DAYS[0], CarriedState()).report
     assert report.verdict == "clean"
     assert report.table("orders")["station"].to_pylist().count(1) == sum(event == "order" for _, event, _ in rows)
 
@@ -132,7 +132,7 @@ def test_an_unsettled_segment_that_disappears_overnight_is_missing_evidence() ->
         for slot, rows in world.logs.items()
         for segment in redated(rows, world.now - STEP, lambda _: 0, slot=slot, id=f"station{slot}")
     ]
-    first = run_night(segments, DAYS[0], Carried())
+    first = run_night(segments, DAYS[0], CarriedState())
     second = run_night(segments[1:], DAYS[1], first.state)
     assert second.report.verdict == "undecided" and second.state.provisional
     assert "segment 1 of station 1 is missing" in second.report.findings.column("witness").to_pylist()

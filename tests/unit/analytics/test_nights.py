@@ -12,7 +12,7 @@ from roamcast.analytics.ingest.keys import Keys
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Options
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, key_of
 from tests.tiers import sample_size
 from tests.unit.analytics import audit_events, simulated
@@ -139,7 +139,7 @@ def test_later_days_do_not_change_a_night(tmp_path: Path) -> None:
     segments = simulated.stretched(simulation, 3)
     until = span(days(1)[0])[1]
     early = [segment for segment in segments if int(segment.header["opened"]) < until]
-    one, other = (run_night(line, days(1)[0], Carried(), margin=MARGIN, grace=GRACE) for line in (segments, early))
+    one, other = (run_night(line, days(1)[0], CarriedState(), margin=MARGIN, grace=GRACE) for line in (segments, early))
     assert one.state.text() == other.state.text()
     assert one.report.findings.equals(other.report.findings)
 
@@ -181,7 +181,7 @@ def test_a_night_without_rows(tmp_path: Path) -> None:
 
 
 def test_nothing_at_all() -> None:
-    night = run_night([], days(1)[0], Carried())
+    night = run_night([], days(1)[0], CarriedState())
     assert night.report.verdict == "undecided" and night.report.hosts.num_rows == 0
     assert [row["kind"] for row in night.report.findings.to_pylist()] == ["no_logs"]
 
@@ -195,7 +195,7 @@ def test_a_station_that_stops_uploading_is_missed(tmp_path: Path) -> None:
 
 
 def test_a_log_that_ends_before_midnight_is_not_whole() -> None:
-    night = run_night(story().segments(), "2027-01-15", Carried())
+    night = run_night(story().segments(), "2027-01-15", CarriedState())
     assert {row["kind"] for row in night.report.findings.to_pylist()} == {"log_ends_early", "evidence"}
     assert night.state.provisional and night.report.verdict == "undecided"
 
@@ -215,10 +215,10 @@ def of_later_days(line: list[Segment], days_later: int = 1, status: str = "close
 def test_a_log_that_goes_on_on_a_later_day_reaches_midnight(status: str) -> None:
     """Also while that segment is written; its events do not count."""
     line = story().segments()
-    whole = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried())
+    whole = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", CarriedState())
     assert whole.report.verdict == "clean" and not whole.state.provisional
     assert whole.report.table("segments").num_rows == len(line) and whole.report.table("closed").num_rows == 0
-    verified = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried(), keys=Keys())
+    verified = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", CarriedState(), keys=Keys())
     assert (verified.report.verdict == "clean") == (status == "closed")
 
 
@@ -231,7 +231,7 @@ def test_a_later_segment_that_does_not_continue_the_log_proves_nothing(what: str
         segment.header = header
         header["seq"] += what == "gap"
         header["prev"] = b"x" * 32 if what == "other end" else header["prev"]
-    night = run_night([*line, *later], "2027-01-15", Carried())
+    night = run_night([*line, *later], "2027-01-15", CarriedState())
     assert {row["kind"] for row in night.report.findings.to_pylist()} == {"log_ends_early", "evidence"}
 
 
@@ -245,7 +245,9 @@ def test_the_end_of_a_log_that_is_not_there_is_named(gone: int, goes_on: bool) -
     lost = [segment for segment in line if segment.station == 2][-gone:]
     later = of_later_days(line)
     kept = [segment for segment in line if not any(segment is each for each in lost)]
-    night = run_night([*kept, *(later if goes_on else [s for s in later if s.station == 1])], "2027-01-15", Carried())
+    night = run_night(
+        [*kept, *(later if goes_on else [s for s in later if s.station == 1])], "2027-01-15", CarriedState()
+    )
     named = {row["kind"] for row in night.report.findings.to_pylist() if row["station"] == 2}
     assert night.report.verdict != "clean" and night.state.provisional
     assert named >= ({"station_log_missing"} if gone == 1000 else {"log_ends_early", "head_missing"}), named
@@ -283,7 +285,7 @@ def test_each_event_is_in_one_day() -> None:
         world.now = NOON + simulated.DAY // 2 + shift - 1_000_000
         row = world.log(2, "ack", B, 77, 1, len(world.order[2]))
         assert row[0] == NOON + simulated.DAY // 2 + shift
-        night = run_night(world.segments(size=1000), "2027-01-15", Carried())
+        night = run_night(world.segments(size=1000), "2027-01-15", CarriedState())
         pending = {row["host"]: row["pending"] for row in night.report.hosts.to_pylist()}
         assert pending["bob"] == (0 if counted else 1)
         assert pending["ann"] == 1
@@ -291,11 +293,11 @@ def test_each_event_is_in_one_day() -> None:
 
 def test_a_state_survives_its_file(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 7, skew=0)
-    night = run_night(simulated.stretched(simulation, 1), days(1)[0], Carried(), margin=MARGIN, grace=GRACE)
+    night = run_night(simulated.stretched(simulation, 1), days(1)[0], CarriedState(), margin=MARGIN, grace=GRACE)
     assert night.state.events and night.state.floor and night.state.heads
-    assert Carried.parsed(night.state.files().__getitem__) == night.state
+    assert CarriedState.parsed(night.state.files().__getitem__) == night.state
     with pytest.raises(ValueError, match="unknown state format"):
-        Carried.parsed(lambda name: b'{"schema": 99}')
+        CarriedState.parsed(lambda name: b'{"schema": 99}')
     assert A
 
 

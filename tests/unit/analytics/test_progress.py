@@ -29,7 +29,7 @@ def test_a_terminal_gets_one_line_that_is_erased_at_the_end() -> None:
 
 def test_the_lines_name_stages_and_no_steps() -> None:
     lines: list[str] = []
-    audit(story().segments(), say=lines.append)
+    audit(story().segments(), progress=lines.append)
     assert {"working out who received what", "looking for lost and doubled messages"} <= set(lines)
     assert not {line.split(maxsplit=1)[1] for line in lines} & {step.name for step in all_steps()}
     assert "_" not in "".join(lines) and "journals" not in "".join(lines)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
@@ -77,6 +77,6 @@ def test_a_destination_is_shown_without_its_password(logs: Path) -> None:
 
 
 def test_a_day_before_the_logs_names_their_first_day(logs: Path) -> None:
-    made = summary(run_night(logs, "2027-01-10", Carried(), keys=load(logs)[0]), about("2027-01-10"))
+    made = summary(run_night(logs, "2027-01-10", CarriedState(), keys=load(logs)[0]), about("2027-01-10"))
     assert made["verdict"] == "undecided" and f"the logs begin on {DAY}" in made["sentence"]
     assert f"`--date {DAY}`" in made["missing"]["remedy"] and "`--date all`" in made["missing"]["remedy"]

@@ -15,7 +15,7 @@ from roamcast.analytics.checks.report import Report
 from roamcast.analytics.engines.steps import all_steps
 from roamcast.analytics.model.days import HOUR, WHOLE
 from roamcast.analytics.model.options import Sizes
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import figures, kinds, percentiles
 from roamcast.analytics.report.formatting import duration, shown
@@ -186,7 +186,7 @@ def test_the_receivers_share_a_limit(listed_max: int, counts: list[int], monkeyp
 
 
 def test_an_empty_night() -> None:
-    made = summary(run_night([], DAY, Carried()), about())
+    made = summary(run_night([], DAY, CarriedState()), about())
     assert made["verdict"] == "undecided" and "there is no log of any station" in made["sentence"]
     assert made["latency"]["p50_us"] is None and len(made["hours"]) == 24
     assert text(made).startswith("UNDECIDED: ")
@@ -226,7 +226,7 @@ def test_hours_stations_and_hosts_add_up() -> None:
     simulation, _ = simulated.run("mixed", 11, skew=0)
     segments = simulated.stretched(simulation, 2)
     run = audit(segments)
-    made = summary(Night(run, Carried(WHOLE)), about(WHOLE))
+    made = summary(Night(run, CarriedState(WHOLE)), about(WHOLE))
     hours, stations = by_hand(run)
     assert [hour["deliveries"] for hour in made["hours"]] == hours.tolist()
     assert {row["station"]: row["deliveries"] for row in made["stations"] if row["deliveries"]} == stations
@@ -241,7 +241,7 @@ def test_hours_stations_and_hosts_add_up() -> None:
 def test_only_what_belongs_to_the_day_counts(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 11, skew=0)
     segments = simulated.stretched(simulation, 3)
-    whole = summary(Night(audit(segments), Carried(WHOLE)), about(WHOLE))
+    whole = summary(Night(audit(segments), CarriedState(WHOLE)), about(WHOLE))
     total, sent, handoffs = 0, 0, 0
     for day in ("2027-01-16", "2027-01-17", "2027-01-18"):
         run = run_night(segments, day, load_before(tmp_path, day), margin=4 * HOUR, grace=100 * simulated.DAY)
@@ -264,7 +264,7 @@ def test_percentiles_are_those_of_the_deliveries(seed: int) -> None:
     group = rng.integers(0, 5, 4_000)
     values = np.exp(rng.normal(8, 2, 4_000)).astype(np.int64)
     bucket = (np.log10(np.maximum(values, 1)) * 64).astype(np.int64)
-    found = percentiles.spread(group, bucket, np.ones(4_000, np.int64), 6)
+    found = percentiles.percentiles_of(group, bucket, np.ones(4_000, np.int64), 6)
     for i in range(5):
         for share, told_of in ((0.5, found.p50), (0.99, found.p99)):
             right = np.quantile(values[group == i], share, method="inverted_cdf")

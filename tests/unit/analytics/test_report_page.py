@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.leads import LEADS
@@ -65,7 +65,7 @@ def test_missing_logs_are_told_before_the_plots() -> None:
 
 
 def test_an_empty_night_has_no_broken_plots() -> None:
-    made = page(summary(run_night([], DAY, Carried()), about()))
+    made = page(summary(run_night([], DAY, CarriedState()), about()))
     assert len(SVG.findall(made)) == 1
     checked(made)
     assert "Nothing was delivered." in made
@@ -74,7 +74,7 @@ def test_an_empty_night_has_no_broken_plots() -> None:
 def test_a_busy_night_has_all_plots() -> None:
     made = page(
         summary(
-            Night(audit(Group(Shape(300, stations=3, hosts=10, moves=2, direct=0.0)).segments()), Carried(WHOLE)),
+            Night(audit(Group(Shape(300, stations=3, hosts=10, moves=2, direct=0.0)).segments()), CarriedState(WHOLE)),
             about(WHOLE),
         )
     )
@@ -119,7 +119,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,
-         "remedy": KINDS[kind].do, "examples": [example] * 100}
+         "remedy": KINDS[kind].remedy, "examples": [example] * 100}
         for kind in KINDS for severity in ("violation", "undecided", "info")
     ]  # fmt: skip
     made["stations"] = [{**made["stations"][0], "station": i, "id": bad} for i in range(1, 1_024)]

@@ -19,7 +19,7 @@ from roamcast.analytics.model import tables
 from roamcast.analytics.nightly import carried
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import publish as publishing
-from roamcast.analytics.report.summary import About
+from roamcast.analytics.report.summary import RunInfo
 from roamcast.analytics.storage.directory import DirectoryOutput
 from roamcast.analytics.storage.interface import PublishError
 from tests.unit.analytics.audit_world import story
@@ -38,7 +38,7 @@ def locked(out: Path) -> AbstractContextManager[None]:
     return DirectoryOutput(out).locked()
 
 
-def publish(out: Path, made: Night, run: About) -> Path:
+def publish(out: Path, made: Night, run: RunInfo) -> Path:
     publishing.publish(DirectoryOutput(out), made, run)
     return out / run.day
 

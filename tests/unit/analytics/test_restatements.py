@@ -11,7 +11,7 @@ from roamcast.analytics.model.days import DAY, HOUR, day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly import settling
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.middleware.model.delivery_log import EVENTS, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.segment import contents
@@ -222,14 +222,14 @@ def ann_sleeps() -> Days:
 
 
 @pytest.fixture(scope="module")
-def carried() -> Carried:
+def carried() -> CarriedState:
     return ann_sleeps().nights()[0].state
 
 
 @pytest.mark.full("past a message", "omits host ann", "omits a subscription", "an incarnation", "at position 6")
 @pytest.mark.long
 @pytest.mark.parametrize("lie", LIES)
-def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried: Carried) -> None:
+def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried: CarriedState) -> None:
     world = ann_sleeps()
     world.next_day()
     LIES[lie](world)
@@ -247,4 +247,4 @@ def test_events_of_a_later_release_do_not_keep_a_segment_unsettled(
 ) -> None:
     synthetic_logs.write(synthetic_logs.Shape(20, stations=1, hosts=2, moves=0, days=1), tmp_path)
     monkeypatch.setattr(contents, "EVENTS", EVENTS.keys() - {"restating"})
-    assert run_night(tmp_path, synthetic_logs.FIRST_DAY, Carried()).state.read_from == {(1, 1): 24}
+    assert run_night(tmp_path, synthetic_logs.FIRST_DAY, CarriedState()).state.read_from == {(1, 1): 24}

@@ -9,7 +9,7 @@ import pytest
 from roamcast.analytics.model.days import day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.ids import split_id
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import ORDER
 from tests.soak.histories.history import generate
@@ -28,7 +28,7 @@ def since(segments: Sequence[Segment], day: str) -> list[Segment]:
 def nights(segments: Sequence[Segment], days: Sequence[str]) -> Iterator[Night]:
     """Audit some days in order, without the segments of earlier ones."""
     segments = since(segments, days[0])
-    state = Carried()
+    state = CarriedState()
     for day in days:
         night = run_night(segments, day, state)
         state = night.state

@@ -10,7 +10,7 @@ import pytest
 from roamcast.analytics.engines.workspace import ref
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly import settling
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from tests.unit.analytics import simulated
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.night_series import day
@@ -25,7 +25,7 @@ GAPS = {
 
 def audited(segments: list[Segment]) -> Iterator[tuple[list[dict[str, Any]], set[tuple[int, int]], set[int]]]:
     """Yield each night's violations, its deliveries as (host, entry), and its undecided hosts."""
-    state = Carried()
+    state = CarriedState()
     for number in range(1, DAYS + 1):
         night = run_night(segments, day(number), state, margin=simulated.DAY // 6, grace=100 * simulated.DAY)
         state, workspace, clients = night.state, night.report.workspace, night.report.roster.clients

@@ -9,9 +9,9 @@ import pytest
 
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
-from roamcast.analytics.model.options import Before, Options
+from roamcast.analytics.model.options import LogContext, Options
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.positions import Positions
@@ -92,7 +92,7 @@ def test_runs_of_the_simulator_give_no_finding(part: int, seed: int) -> None:
         print(f"seed {chosen}")
         run = simulated_mails.LoggedRun(chosen, backup="", messages=30)
         rows = run.logs()
-        assert not (found := judged(rows, before=Before(ended=frozenset(run.checker.closed)))), found[:3]
+        assert not (found := judged(rows, before=LogContext(ended=frozenset(run.checker.closed)))), found[:3]
         mails += sum(event == "arrived" for line in rows.values() for _, event, _ in line)
         ends += bool(run.checker.closed)
     print(f"{mails} mails arrived; {ends} runs with ends of stations")
@@ -227,10 +227,10 @@ def by_night(rows: Rows, days: int) -> tuple[list[Night], list[Segment]]:
             segments.append(audit_events.segment(mine, header))
             segments[-1].closed = start + DAY
             prev = segments[-1].end
-    made, state = [], Carried()
+    made, state = [], CarriedState()
     for day in range(days):
         date = f"2027-01-{16 + day}"
-        made.append(run_night(segments, date, Carried.parsed(state.files().__getitem__), grace=100 * DAY))
+        made.append(run_night(segments, date, CarriedState.parsed(state.files().__getitem__), grace=100 * DAY))
         state = made[-1].state
         assert not state.provisional
     return made, segments

@@ -11,7 +11,7 @@ import pytest
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.engines.workspace import ref
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
-from roamcast.analytics.nightly.carried import STATE, Carried
+from roamcast.analytics.nightly.carried import STATE, CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import (
@@ -296,12 +296,12 @@ def test_a_state_that_lacks_subscriptions_makes_undecided_never_guilty(tmp_path:
     """As a version before topics has left it."""
     world = long_story()
     segments = world.days(3)
-    state = Carried()
+    state = CarriedState()
     for day in ("2027-01-15", "2027-01-16"):
         state = run_night(segments, day, state).state
     text = state.text().replace('"has_subscriptions":true,', "")
     assert text != state.text()
-    state = Carried.parsed((state.files() | {STATE: text.encode()}).__getitem__)
+    state = CarriedState.parsed((state.files() | {STATE: text.encode()}).__getitem__)
     assert not state.has_subscriptions
     for events in state.events.values():
         events.pop("subscribed", None)

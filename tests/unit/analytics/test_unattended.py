@@ -16,7 +16,7 @@ from roamcast.analytics.model.days import span
 from roamcast.analytics.overview.history import Day, History
 from roamcast.analytics.overview.page import page
 from roamcast.analytics.overview.publish import exposition
-from roamcast.analytics.report.reopened import Reopened
+from roamcast.analytics.report.reopened import ReopenedDay
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.directory import DirectoryOutput
 from tests.compat.releases import V0_1
@@ -38,7 +38,7 @@ TOTALS = Totals(
 )  # fmt: skip
 HISTORY = {
     "2027-01-10": Day(replace(TOTALS, verdict="violated", violations=2), HOSTILE, 7_000_000, []),
-    "2027-01-11": Day(TOTALS, HOSTILE, 8_000_000, [Reopened("2027-01-10", "violated", 2)]),
+    "2027-01-11": Day(TOTALS, HOSTILE, 8_000_000, [ReopenedDay("2027-01-10", "violated", 2)]),
     "2027-01-15": Day(replace(TOTALS, verdict="undecided", provisional=True, undecided=4), "", 9_000_000, []),
 }
 
