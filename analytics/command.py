@@ -41,7 +41,7 @@ FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 
 @dataclass(frozen=True, kw_only=True)
 class Request:
-    """The subject of an audit. The fields are the options of `roamcast-audit`."""
+    """What to audit. The fields are the options of `roamcast-audit`."""
 
     logs: str
     day: str
@@ -223,7 +223,7 @@ class Audit:
     def _publish(
         self, history: History, night: Night, about: RunInfo, start: CarriedState, again: ReopenedDay | None = None
     ) -> dict[str, Any]:
-        """Publish a day that began from the state `start`. With `again`, a later day's report tells of it."""
+        """Publish a day that began from the state `start`. With `again`, a later day's report announces it."""
         self._check_output(history, night)
         names, sources = self._names(night), Sources.of(night)
 

@@ -267,7 +267,8 @@ UNION ALL
 SELECT client, NULL, station, 'subscription_unknown', 'it may have subscriptions that are in no log', 0, true, 0, 0
 FROM {{ ref('unknown_subscribers') }}
 UNION ALL
-SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, wall < {{ margin_start }}, 0, {{ NEVER }}
+SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, wall < {{ margin_start }}, 0,
+    {{ NEVER }}
 FROM {{ ref('clients_ahead') }}
 UNION ALL
 SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',

@@ -167,8 +167,8 @@ WITH unacknowledged AS (
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
-        bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }}) AND x.n <= p.notice_base)
-            AS is_notified,
+        bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }})
+            AND x.n <= p.notice_base) AS is_notified,
         bool_or(x.n <= p.unverified) AS is_unverified
     FROM unacknowledged u
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
@@ -223,7 +223,8 @@ SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE outcome = 'pendi
 WITH passed AS (
 {% if any('doubts') %}
     SELECT u.client, u.message, u.by_journal, u.wall,
-        if(d.client IS NOT NULL OR (u.outcome = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing') AS outcome
+        if(d.client IS NOT NULL OR (u.outcome = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing')
+            AS outcome
     FROM {{ ref('undelivered') }} u
     LEFT JOIN {{ ref('doubtful_messages') }} d ON d.client = u.client AND d.message = u.message
     LEFT JOIN (
@@ -262,7 +263,7 @@ WHERE outcome = 'missing' AND NOT by_journal
 -- Example: bob's session 2 at station 2 has a base that covers m, and the segment with his session 1 at station 1 is
 -- missing.
 SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place, k.wall, k.reason,
-    if(k.previous_epoch > 0 AND k.previous_epoch < {{ E_LIMIT // 2 }} AND p.client IS NULL,
+    if(k.previous_epoch > 0 AND k.previous_epoch < {{ EPOCH_LIMIT // 2 }} AND p.client IS NULL,
         concat('the log of its earlier session ', k.previous_epoch, ' is missing'),
         'the log of the session that had to deliver it is incomplete') AS lack
 FROM {{ ref('skipped_undelivered') }} k
@@ -341,7 +342,8 @@ after_expiry AS (
     {% if any('carried_last_acks') %}
     -- The last acknowledgement stands in for a session that is no longer carried. It says nothing about a notice of an
     -- earlier day, because the session before that notice may have been running when another station expired the host.
-    ANTI JOIN (SELECT * FROM {{ ref('carried_last_acks') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client, epoch)) k
+    ANTI JOIN (
+        SELECT * FROM {{ ref('carried_last_acks') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client, epoch)) k
         ON k.client = s.client AND k.epoch < s.epoch AND k.slot = m.station
         AND k.n > {{ item('m.base', 'm.station') }} AND s.wall >= {{ unaudited_from }}
     {% endif %}

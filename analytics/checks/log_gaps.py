@@ -125,7 +125,7 @@ class _Log:
         return list({each.station: each for each in reversed(later)}.values())
 
     def _lost(self, findings: Sequence[Finding]) -> Doubt | None:
-        """A lost station takes its open segment with it, even if no finding shows that."""
+        """Return the gap of a lost station. Its open segment is lost with it, even if no finding shows that."""
         listed = [gap for gap in self.listed if gap.cause == LOG_LOST]
         declared = max(row["wall"] for row in self.roster.station_ends if row["slot"] == self.slot)
         if any(gap.is_final for gap in listed):

@@ -73,7 +73,7 @@ def _period(workspace: Workspace, options: Options) -> Period:
 
 
 def _repaired(workspace: Workspace, loaded: LoadedFiles, roster: Roster, options: Options) -> Roster:
-    """Take what missing segments or the carried state lack from the restatements, and return the new roster."""
+    """Adopt from the restatements what the logs or the carried state lack, and return the new roster."""
     before = completeness.with_ends(options.before, roster.station_ends, options.since)
     gaps = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options)
     repairs = gaps.repairs

@@ -82,7 +82,8 @@ outcomes AS (
         if(s.successor < coalesce(a.position, {{ NEVER }}), s.successor, NULL) AS overtaken_at,
         {{ among('p.slot', lost) }} OR {{ among('p.addressee', lost) }} AS is_excused
     FROM {{ ref('posts') }} p JOIN successors s ON s.post = p.log LEFT JOIN arrived a ON a.id = p.id)
-SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT is_excused AS is_in_flight FROM outcomes
+SELECT *, arrived_at IS NULL AND overtaken_at IS NULL AND addressee <> 0 AND NOT is_excused AS is_in_flight
+FROM outcomes
 
 -- check mail_numbers if any('posts') or any('arrivals')
 -- says station {station} has {what} {number} of station mail next to {previous} in its log

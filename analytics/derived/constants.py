@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.ingest.bounds import E_MAX, TIME_MAX
+from roamcast.analytics.ingest.bounds import EPOCH_MAX, TIME_MAX
 from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
 from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
-from roamcast.analytics.model.ids import E_BITS, N_BITS, NEVER, SLOT_BITS
+from roamcast.analytics.model.ids import EPOCH_BITS, N_BITS, NEVER, SLOT_BITS
 from roamcast.middleware.model.delivery_log import BEFORE, ENROLLED, EXPIRED, LEFT, PLACE_SHIFT, PLACE_ZERO
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import (
@@ -30,7 +30,7 @@ CONSTANTS: dict[str, Any] = {
     # Encodings
     "N_BITS": N_BITS,
     "N_LIMIT": 1 << N_BITS,
-    "E_LIMIT": 1 << E_BITS,
+    "EPOCH_LIMIT": 1 << EPOCH_BITS,
     "SLOT_LIMIT": 1 << SLOT_BITS,
     "PLACE_SHIFT": PLACE_SHIFT,
     "PLACE_LIMIT": 1 << PLACE_SHIFT,
@@ -44,7 +44,7 @@ CONSTANTS: dict[str, Any] = {
     "PER_DECADE": PER_DECADE,
     # Values in the logs
     "BEFORE": BEFORE,
-    "UNKNOWN_EPOCH": E_MAX,
+    "UNKNOWN_EPOCH": EPOCH_MAX,
     "JOINED_AT": JOINED_AT,
     "ENROLLED": ENROLLED,
     "EXPIRED": EXPIRED,

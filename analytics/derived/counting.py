@@ -15,7 +15,7 @@ from roamcast.analytics.model.options import Options
 
 @dataclass(frozen=True)
 class Counting(Phase):
-    """Where the night's own rows begin."""
+    """The point from which messages, deliveries and discards belong to this night."""
 
     counted_entries: Mapping[int, int]
     """The last entry of each origin that an earlier night has counted."""

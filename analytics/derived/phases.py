@@ -74,7 +74,7 @@ class Settling(Phase):
     settled: Mapping[int, int]
     """The first unsettled entry of each origin."""
     session_retention: int
-    """For how long a session is carried that no pending message needs."""
+    """The time for which a session is carried although no pending message needs it."""
 
 
 @dataclass(frozen=True)

@@ -32,7 +32,7 @@ WITH progress AS (
         SELECT client, {{ epoch_of('place') }}, NULL, {{ position_of('place') }}, NULL
         FROM {{ ref('entries') }} WHERE is_sent)
     GROUP BY client, epoch)
-SELECT (s.client * {{ E_LIMIT }} + s.epoch) * {{ SLOT_LIMIT }} + s.station AS session,
+SELECT (s.client * {{ EPOCH_LIMIT }} + s.epoch) * {{ SLOT_LIMIT }} + s.station AS session,
     s.client, s.host, s.epoch, s.station, s.opening, s.previous_epoch, s.cursor, s.gap <> 0 AS gap, s.base, s.spool,
     s.wall, s.seg, s.off,
     greatest(s.opening, p.acked) AS reported, greatest(s.opening, p.acked, p.taken) AS given,

@@ -17,7 +17,7 @@ IndexTask = Callable[[int], Iterable[pa.RecordBatch]]
 PartitionTask = Callable[[Iterable[pa.RecordBatch]], str | None]
 
 LineWriter = Callable[[str], None]
-"""Receives a line of progress."""
+"""Receives text for the operator, such as a line of progress."""
 
 
 def silent(_text: str) -> None:

@@ -77,7 +77,8 @@
     shiftright(greatest(least({{ position }}, {{ grid }}.highest) - {{ grid }}.lowest, 0), {{ grid }}.bits)
 {%- endmacro %}
 
-{#- The condition that `interval` contains `row`, which has client, epoch, position and its session's `interval_grids`. -#}
+{#- The condition that `interval` contains `row`, which has client, epoch, position and the columns of its session's
+    row in `interval_grids`. -#}
 {% macro in_interval(row, interval) -%}
     {{ interval }}.client = {{ row }}.client AND {{ interval }}.epoch = {{ row }}.epoch
     AND {{ interval }}.cell = {{ cell(row ~ '.position', row) }}

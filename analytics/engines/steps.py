@@ -12,10 +12,15 @@ A file holds steps. Each is a Jinja template of one query, which may use macros.
 A step whose condition is false is known to have no rows, so it is not run. A step reads another relation as
 `{{ ref('NAME') }}`. The templates' variables are in derived/phases.py.
 
+Conditions and `{% if %}` branches ask `any('NAME')` whether a relation has rows. That needs no query once a table is
+stored, but it needs one for a view or with a second argument, which is a SQL condition. Spark drops a join with an
+empty table by itself, but only after it has analysed that table's query and inputs. A branch spares it that work, so
+add one only if an ordinary night skips it.
+
 A comment directly follows each header, for a reader who has not seen the other steps. That of a relation or query
 starts with "One row" and says what one of its rows is. That of a check starts with "Finds", names the fault, and has a
 line that starts with "Example:" and gives a short history. Comments are whole lines. None may begin like a header,
-because it would start a new step.
+because it would start a new step. tests/unit/analytics/test_steps.py enforces these conventions.
 """
 
 from __future__ import annotations

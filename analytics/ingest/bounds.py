@@ -21,29 +21,31 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 SLOT_MAX = 1_023
 """The highest slot. A test checks that it agrees with transport/limits.py."""
 
-E_MAX = (1 << 22) - 1
+EPOCH_MAX = (1 << 22) - 1
+"""The highest epoch of a session."""
+
 TIME_MAX = 1 << 56
 """The latest time in microseconds, in the year 4253."""
 
 STAMP_MAX = (1 << 53) - 1
 """The latest timestamp of a live message in microseconds, in the year 2255."""
 
-_slot, _n, _e, _time = (0, SLOT_MAX), (0, N_MAX), (0, E_MAX), (0, TIME_MAX)
+_slot, _n, _epoch, _time = (0, SLOT_MAX), (0, N_MAX), (0, EPOCH_MAX), (0, TIME_MAX)
 _position, _host, _small = (1 - PLACE_ZERO, PLACE_ZERO - 1), (0, (SLOT_MAX + 1 << 32) - 1), (0, 127)
 _topic = (0, (1 << 63) - 1)
 
 BOUNDS = {
     "seq": (0, (1 << 31) - 1), "wall": _time, "hlc": _time, "position": _position, "slot": _slot, "heir": _slot,
     "cut": _n, "kind": _small, "what": _small, "gap": _small, "host": _host, "addressee": _topic, "number": _time,
-    "n": _n, "taken_e": _time, "taken_c": _position, "e": _e, "le": _e, "c": _position, "at": _position,
+    "n": _n, "taken_e": _time, "taken_c": _position, "e": _epoch, "le": _epoch, "c": _position, "at": _position,
     "stamp": (0, STAMP_MAX), "horizon": (0, STAMP_MAX), "reading": (0, STAMP_MAX), "delta": _time, "deadline": _time,
     "hosts": (0, (1 << 31) - 1), "cause": _small, "count": _n, "taken": _n, "handed": _n, "left": (-TIME_MAX, TIME_MAX),
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
-    "alone": _small, "life": _n, "wiped": _e, "ended": _small, "confirmed": _small, "tokens": _small, "home": _slot,
+    "alone": _small, "life": _n, "wiped": _epoch, "ended": _small, "confirmed": _small, "tokens": _small, "home": _slot,
 }  # fmt: skip
 """The lowest and the highest valid value of each column."""
 
-BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_e[1], sorted(set(Kind) - PRESENCE_KINDS))}
+BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_epoch[1], sorted(set(Kind) - PRESENCE_KINDS))}
 """The columns of `order` events that have a lower maximum for some kinds of entry, as (maximum, kinds)."""
 
 BY_EVENT = {

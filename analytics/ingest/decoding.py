@@ -246,7 +246,7 @@ def _summary(segment: Segment) -> str:
 
 
 def _restatement_bounds(segment: Segment) -> Iterator[dict[str, Any]]:
-    """Yield `SegmentFile.restatement_bounds`. Of an excess of restatements, only the last are used."""
+    """Yield `SegmentFile.restatement_bounds`. If there are too many, only the last ones are used."""
     for event in {RESTATING, RESTATED} & segment.events.keys():
         columns = segment.events[event]
         last = chosen(columns, np.arange(rows(columns)) >= rows(columns) - RESTATEMENT_BOUNDS_MAX)

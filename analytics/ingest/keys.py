@@ -129,7 +129,7 @@ def _endorsed(trusted: set[str], endorsements: Mapping[str, str]) -> list[str]:
 
 
 def _authoritative_files(texts: Mapping[str, bytes], root: str) -> tuple[list[KeysFile], list[Finding]]:
-    """Return the files that speak for their stations, and the findings about those that cannot be used or ignored."""
+    """Return the key files that count for their stations, and a finding for each damaged or conflicting one."""
     found: list[Finding] = []
     files: dict[str, KeysFile] = {}
     for name, data in sorted(texts.items()):
@@ -182,6 +182,7 @@ def _entries(file: KeysFile) -> set[tuple[Station, str]]:
 
 
 def _disagreements(station: Station, own: set[str], vouched: Mapping[str, str], others: bool) -> Iterator[Finding]:
+    """Yield a finding for each key that only the peers list, or only the station although there are `others`."""
     _, id, slot = station
     for key in sorted(vouched.keys() - own):
         text = f"station {vouched[key]} lists the key {key} for station {slot} ({id}), which does not list it itself"

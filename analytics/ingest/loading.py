@@ -49,7 +49,7 @@ class LoadedFiles:
     carried: int
     """The number of carried segments. Their `file` is -1, -2 and so on."""
     findings: list[dict[str, Any]]
-    """About the files that are not used."""
+    """The findings about the files that are not used."""
 
     @property
     def first_later_day(self) -> str:

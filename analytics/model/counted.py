@@ -32,7 +32,7 @@ class CountedPositions:
     """The end of the night's day, or 0 if no positions are known."""
 
     def plain(self) -> dict[str, Any]:
-        """Return all but `sessions` for JSON."""
+        """Return the fields as JSON values, without `sessions`."""
         return {"entries": sorted(self.entries.items()), "segments": self.segments, "until": self.until}
 
     @classmethod
@@ -56,7 +56,7 @@ class CountedPositions:
 
 
 def merge_ranges(ranges: Iterable[Iterable[int]]) -> tuple[SegmentRange, ...]:
-    """Return the same segments as the fewest stretches, sorted."""
+    """Return the same segments as the fewest ranges, sorted."""
     result: list[SegmentRange] = []
     for slot, generation, first, last in sorted(tuple(map(int, each)) for each in ranges):
         if result and result[-1][:2] == (slot, generation) and first <= result[-1][3] + 1:

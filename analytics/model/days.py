@@ -7,14 +7,14 @@ from datetime import UTC, date, datetime, timedelta
 
 HOUR = 3_600_000_000
 DAY = 24 * HOUR
-"""us"""
+"""`HOUR` and `DAY` are in microseconds."""
 
 WHOLE = "all"
-"""In place of a day: a run over all that there is."""
+"""Stands in place of a day for one run over all logs."""
 
 
 def today() -> date:
-    """The UTC day it is."""
+    """Return the current UTC day."""
     return datetime.now(UTC).date()
 
 
@@ -46,7 +46,7 @@ def day_of(time: int) -> str:
 
 
 def span(day: str) -> tuple[int, int]:
-    """Begin and end of a UTC day, us."""
+    """Return the start of a UTC day and that of the next one, in microseconds since 1970."""
     begin = datetime.combine(date.fromisoformat(day), datetime.min.time(), UTC)
     end = begin + timedelta(days=1)
     return int(begin.timestamp()) * 1_000_000, int(end.timestamp()) * 1_000_000

@@ -24,6 +24,7 @@ class Doubt:
 
     host: int = 0
     incarnation: int = 0
+    """The client that cannot be checked. `host` is 0 in the row of a gap itself."""
     station: int = 0
     """The slot of the station whose log lacks something, or 0 if that is unknown."""
     first_segment: int = 0
@@ -32,6 +33,7 @@ class Doubt:
     cause: str
     """A kind of finding."""
     witness: str
+    """The description that the report shows."""
     since: str
     """The UTC day of the cause."""
     until: int = NEVER

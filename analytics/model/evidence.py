@@ -1,6 +1,6 @@
 """The audit's input: verified log segments with their events as columns.
 
-See docs/reference/delivery-log.md. A reader makes one `Segment` per file; ingest joins them. No file is read here.
+See docs/reference/delivery-log.md. ingest/reading.py makes one `Segment` per file.
 """
 
 from __future__ import annotations
@@ -10,36 +10,37 @@ from dataclasses import dataclass, field
 from typing import Any
 
 OK, OPEN, TORN, DAMAGED, FORGED, UNSIGNED = "closed", "open", "torn", "damaged", "forged", "unsigned"
-"""Status of a file. Of a damaged file the blocks before the damage count; of a forged one nothing does."""
+"""The statuses of a file. The blocks of a damaged file count up to the damage, and nothing of a forged file counts."""
 
 FOREIGN = "foreign"
-"""Status of a file with neither the name nor the first bytes of a segment."""
+"""The status of a file with neither the name nor the first bytes of a segment."""
 
 JOURNAL_STATUSES = (OK, UNSIGNED, OPEN, TORN)
 """The statuses in which an agent leaves its segments, also if it is killed."""
 
 Columns = Mapping[str, Any]
-"""Column -> array; a ragged column NAME is NAME_len (per row) and NAME (flattened); text is a list of text."""
+"""The events of one kind, as an array for each column. A column of text is a list of strings. A column NAME whose
+values are lists is two arrays: NAME has all their items, and NAME_len has the length of each list."""
 
 
 @dataclass(slots=True)
 class Segment:
-    """One file: its header, its events as far as they hold, and how sound it is."""
+    """One file, with its header, its usable events by kind, and its status."""
 
     header: Mapping[str, Any]
     events: Mapping[str, Columns]
     status: str = OK
     path: str = ""
     end: bytes = b""
-    """Chain behind the last data block."""
+    """The value of the hash chain after the last data block."""
     closed: int = 0
-    """When it was closed, us; 0: it was not."""
+    """The time at which it was closed, in microseconds since 1970, or 0 if it was not."""
     count: int = field(default=0)
-    """Events in it, without those of kinds that only a later release knows."""
+    """The number of its events, without those of kinds that only a later release knows."""
 
     @property
     def station(self) -> int:
-        """Slot of the station that wrote it; 0: a journal."""
+        """The slot of the station that wrote it, or 0 for a journal."""
         return int(self.header.get("slot") or 0) if self.is_station else 0
 
     @property
@@ -49,7 +50,7 @@ class Segment:
 
     @property
     def is_station(self) -> bool:
-        """Whether a station wrote it (else an agent: it is a journal)."""
+        """Whether a station wrote it. Otherwise it belongs to an agent's journal."""
         return str(self.header.get("writer", "station")) == "station"
 
     @property
@@ -65,23 +66,24 @@ class SegmentFile(Segment):
     file: int = 0
     """The value of the column `file` in its events."""
     used: Mapping[str, int] = field(default_factory=dict)
-    """Event -> the number of rows that this run uses."""
+    """The number of events of each kind that this run uses."""
     wall_first: int = 0
     wall_last: int = 0
+    """The earliest and the latest time of those events, in microseconds since 1970, or 0 if there are none."""
     restatement_bounds: Sequence[Mapping[str, Any]] = ()
     """The events that begin and end restatements, in order: their columns, with `event`, `row` and `wall`."""
 
 
 def rows(columns: Columns) -> int:
-    """The number of events."""
+    """Return the number of events."""
     return len(columns["wall"]) if columns else 0
 
 
 def without_copies(segments: Iterable[SegmentFile]) -> list[SegmentFile]:
     """Sort segments by writer, generation and seq, and leave out files that are the same segment under another name.
 
-    Two segments of one number that end differently both stay: the check of segments reports the fork. Of two copies
-    with one end the sounder one stays (a copy may have been cut).
+    If two segments have the same number but different hashes, both stay, and the completeness check reports the fork.
+    If two files are copies of one segment, the more complete one stays, because a copy may have been truncated.
     """
     best: dict[tuple[Any, ...], SegmentFile] = {}
     by_integrity = [OK, UNSIGNED, OPEN, TORN, DAMAGED, FORGED]

@@ -6,7 +6,9 @@ from roamcast.middleware.model.delivery_log import PLACE_SHIFT, PLACE_ZERO
 from roamcast.middleware.model.rows import HOST_BITS, PRESENCE, owner_of, wildcard_of
 
 SLOT_BITS = 10
-E_BITS = 22
+EPOCH_BITS = 22
+"""The widths of a station's slot and of a session's epoch."""
+
 N_BITS = 44
 """An entry's id is `slot << N_BITS | n`."""
 
@@ -35,8 +37,8 @@ def place_text(place: int) -> str:
     """Return a place at a host in words."""
     if place < 0:
         return "an unknown place"
-    e, position = split_place(place)
-    return f"session {e}, position {position}" if e else "a place before its first session"
+    epoch, position = split_place(place)
+    return f"session {epoch}, position {position}" if epoch else "a place before its first session"
 
 
 def topic_text(topic: int) -> str:

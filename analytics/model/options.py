@@ -12,7 +12,10 @@ from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
 
 MARGIN = 600_000_000
+"""The microseconds by which the stations' clocks may differ."""
+
 GRACE = DAY
+"""The microseconds for which a log must continue before the absence of an event from it counts."""
 
 Head = tuple[int, str]
 """(seq, chain end in hex) of a segment."""
@@ -21,15 +24,15 @@ LastSend = tuple[int, int]
 """(sequence number, the time at which it was sent or 0 if that is unknown)"""
 
 LastAck = tuple[int, int]
-"""(n, e): an entry of some origin, and the session that delivered it."""
+"""(n, epoch): the last entry of some origin that a client has acknowledged, and the session that delivered it."""
 
 ContinuedSegment = tuple[int, int, int, str]
-"""(slot, generation, seq, chain end in hex) of a segment."""
+"""(slot, generation, seq, chain end in hex) of a segment that one of a later day continues."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogContext:
-    """Facts about the logs, apart from the segments that the run reads."""
+    """What is known about the logs from earlier nights and from the headers of later segments."""
 
     heads: Mapping[tuple[int, int], Head] = field(default_factory=dict)
     """(slot, generation) -> the last segment that earlier nights have verified."""

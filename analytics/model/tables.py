@@ -131,7 +131,7 @@ SEGMENTS = _schema(
     ("prev", pa.binary()), ("end", pa.binary()), ("status", _text), ("events", _i64), ("opened", _i64),
     ("closed", _i64), ("wall_first", _i64), ("wall_last", _i64), ("note", _text), ("path", _text), ("peers", _text),
 )  # fmt: skip
-"""One row per file. `peers`: JSON of the header's {slot: [seq, end in hex]}. `slot` 0 in journals."""
+"""One row per file. `peers`: the header's {slot: [seq, end in hex]}, as JSON. `slot` is 0 for a journal."""
 
 GIVEN = _schema(
     ("client", _i32), ("row", _i64), ("e", _i64), ("c", _i64), ("slot", _i32), ("n", _i64), ("host32", _i64),
@@ -203,7 +203,7 @@ TABLES: dict[str, pa.Schema] = {
 
 
 def table(schema: pa.Schema, columns: Mapping[str, Any]) -> pa.Table:
-    """Make a table of columns (arrays or lists of equal length) that are given by name, in the schema's types."""
+    """Return a table with the schema's types. `columns` has arrays or lists of equal length, by name."""
     return pa.table([pa.array(columns[field.name], type=field.type) for field in schema], schema=schema)
 
 

@@ -16,11 +16,11 @@ VERDICTS = pa.schema([
     pa.field("host", pa.string()), pa.field("verdict", pa.string()), pa.field("violations", pa.int64()),
     pa.field("undecided", pa.int64()), pa.field("pending", pa.int64()), pa.field("why", pa.string()),
 ])  # fmt: skip
-"""One row per host. `why`: the first witness of what decided it."""
+"""One row per host. `why` is the text of the first finding that decided the verdict."""
 
 
 def verdict(violations: int, undecided: int) -> str:
-    """A violation counts whatever is missing; without one, nothing that is missing may be taken for innocence."""
+    """Return the verdict for these numbers of findings. A violation decides it even if evidence is missing too."""
     return VIOLATED if violations else UNDECIDED if undecided else CLEAN
 
 
@@ -47,6 +47,6 @@ def per_host(names: Sequence[str], findings: pa.Table, pending: dict[int, int]) 
 
 
 def overall(findings: pa.Table) -> str:
-    """The verdict of the run."""
+    """Return the verdict of the run."""
     severities = findings.column("severity").to_pylist()
     return verdict(severities.count(VIOLATION), severities.count(UNDECIDED))

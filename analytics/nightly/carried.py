@@ -51,7 +51,7 @@ class CarriedState:
     held_since: str = ""
     """The first of the consecutive provisional days that end with this one. Empty if this day is not provisional."""
     cut: int = 0
-    """The cut W in microseconds. Every message that was sent before it is settled, or in the backlog."""
+    """The cut in microseconds since 1970. Every message that was sent before it is settled, or in the backlog."""
     heads: dict[Log, tuple[int, str]] = field(default_factory=dict)
     """The last accepted segment of each log, as (seq, end of the hash chain in hexadecimal)."""
     read_from: dict[Log, int] = field(default_factory=dict)

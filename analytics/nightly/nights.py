@@ -223,7 +223,10 @@ def _about_state(report: Report, carried: CarriedState, day: str) -> Iterator[di
 
 
 def _repair_findings(report: Report, state_before: Callable[[str], CarriedState]) -> Iterator[dict[str, Any]]:
-    """Yield a finding for each host of which the night has recovered something, with the days to audit again."""
+    """Yield a finding for each host that the previous state lacked, or of which it lacked a subscription.
+
+    The finding names the days to audit again. See `missing_from_state` in derived/restatements.sql.
+    """
     if not report.workspace.any("missing_from_state"):
         return
     sql = f"SELECT host, topic, slot, n FROM {ref('missing_from_state')} ORDER BY host, topic"

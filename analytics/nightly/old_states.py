@@ -13,7 +13,7 @@ SCHEMA = 1
 
 
 def host_fields(plain: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of `CarriedState` that are now stored as Parquet."""
+    """Return the fields of `CarriedState` that the current format stores as Parquet."""
     return {
         "counted": CountedPositions.before({(slot, generation): seq for slot, generation, seq in plain["read_from"]}),
         "numbers": {(host, incarnation): (number, 0) for host, incarnation, number in plain["numbers"]},
@@ -31,7 +31,10 @@ def host_fields(plain: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _doubts(plain: Mapping[str, Any]) -> Iterator[Doubt]:
-    """These states do not say when evidence went missing. Lost stations follow from their `closed` events."""
+    """Yield the state's missing evidence, dated on the state's own day because the format has no other date.
+
+    Lost stations need no row, because they follow from their `closed` events.
+    """
     day = plain["day"]
     for slot in filter(None, plain.get("mail_unsure", ())):
         witness = f"an earlier version has stopped waiting for a part of the log of station {slot}"

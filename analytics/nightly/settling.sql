@@ -151,7 +151,8 @@ ORDER BY f.id
 -- session that has delivered an unsettled entry which the next base fails to cover, because the next night may find it
 -- repeated.
 WITH marked AS (
-    SELECT *, {{ each(item('base', '#') ~ ' >= greatest(1, least(pending#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
+    SELECT *,
+        {{ each(item('base', '#') ~ ' >= greatest(1, least(pending#, ' ~ lookup('#', settled, 0) ~ '))', ' OR ') }}
         OR (gap AND wall >= {{ margin_start }}) AS covers_unsettled
     FROM {{ ref('logged_sessions') }}
     LEFT JOIN (
@@ -169,8 +170,8 @@ linked AS (
 SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall, seen
 FROM (
     SELECT *,
-        min(if((has_unsettled OR (covers_unsettled AND seen AND wall >= {{ until - session_retention }})) AND NOT is_needed,
-            session, NULL)) OVER (PARTITION BY client) AS first_suspect
+        min(if((has_unsettled OR (covers_unsettled AND seen AND wall >= {{ until - session_retention }}))
+            AND NOT is_needed, session, NULL)) OVER (PARTITION BY client) AS first_suspect
     FROM (SELECT *, next_seen IS NULL OR coalesce(next_seen = next_unsettled, false) AS is_needed FROM linked))
 WHERE is_needed OR session >= first_suspect
 

@@ -1,4 +1,4 @@
-"""The totals of all audited days, and the reopened days that no report has told of yet.
+"""The totals of all audited days, and the reopened days that no report has announced yet.
 
 Both are kept in OUT/index.json, so that a night need not read every report. A day is removed from that file before it
 is published, and a day that the file lacks is read from its report. A killed run therefore leaves nothing stale.
@@ -33,7 +33,7 @@ class Day:
     audited: int
     """The end of the run that published it, in microseconds since 1970."""
     reopened: list[ReopenedDay]
-    """The earlier days that its report tells of."""
+    """The earlier days that its report announces."""
 
     @classmethod
     def of(cls, report: Mapping[str, Any]) -> Day:
@@ -61,15 +61,15 @@ class History:
                 self.days[day] = known.get(day) or Day.of(self._read(f"{day}/{JSON}"))
 
     def reported_by(self, day: str) -> list[ReopenedDay]:
-        """Return the reopened days that the present report of `day` tells of."""
+        """Return the reopened days that the present report of `day` announces."""
         return self._merged(self.days[day].reopened if day in self.days else [])
 
     def to_report(self, day: str) -> list[ReopenedDay]:
-        """Return `reported_by(day)`, and the reopened days before `day` that no report has told of."""
+        """Return `reported_by(day)`, and the reopened days before `day` that no report has announced."""
         return self._merged([*self.reported_by(day), *(each for each in self._unreported if each.day < day)])
 
     def begin(self, day: str, reopened: ReopenedDay | None = None) -> None:
-        """Prepare the publication of a day. If it is `reopened`, remember that until a report tells of it."""
+        """Prepare the publication of a day. If it is `reopened`, remember that until a report announces it."""
         self.days.pop(day, None)
         self._unreported += [reopened] if reopened else []
         self._save()

@@ -345,5 +345,5 @@ EVIDENCE = (*CAUSES, *CONSEQUENCES)
 
 
 def kind_of(name: str) -> Kind:
-    """The texts of a kind; of one that is not known here, its name."""
+    """Return the texts of a kind of finding. An unknown kind gets only a title, which is made from its name."""
     return KINDS.get(name) or Kind(name.replace("_", " ").capitalize(), "", "")

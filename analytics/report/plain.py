@@ -14,15 +14,19 @@ from roamcast.analytics.report.formatting import counted, duration, sentence, sh
 from roamcast.analytics.report.kinds import kind_of
 
 HOSTS = 10
+"""The number of hosts that are shown."""
+
 NAME_MAX = 24
+"""The number of characters that a table shows of a name."""
+
 LINES = 20
-"""Of the list of what is missing, and stations."""
+"""The number of rows that each list of missing evidence and each table of stations shows."""
 
 UNPUBLISHED = "Nothing was written, because the day precedes all logs and all audited days. Check --date."
 
 
 def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
-    """Lines, ended by a line end. written: paths of what was written."""
+    """Return the summary as text that ends with a newline. `written` has the paths of the published pages."""
     parts = [headline(summary)]
     if remedy := summary["missing"]["remedy"]:
         parts.append(f"What to do: {remedy}")

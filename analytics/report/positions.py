@@ -119,7 +119,7 @@ class Positions:
         return self._host(rows[0]["client"]) if is_entry and rows and rows[0]["client"] is not None else ""
 
     def send_info_of(self, finding: Mapping[str, Any], prefix: str = "") -> SendInfo | None:
-        """Return how the message of one of the findings was sent, if a log has that. "other_" selects its other one."""
+        """Return who sent a finding's message and when, if a log shows that. The prefix "other_" selects `other`."""
         place, slot, n = kind_of(finding["kind"]).place, finding[f"{prefix}slot"], finding[f"{prefix}n"]
         if place in (MAIL, LIVE):
             rows = [

@@ -41,6 +41,7 @@ WORST, SLOWEST = 100, 12
 """The lengths of the lists of the worst and the slowest hosts."""
 
 NAMES_MAX = 100
+"""The number of hosts that `evidence` lists by name."""
 
 PAST_DEADLINE = ("late", "behind", "expired")
 """The causes that mean that a message missed its deadline."""
@@ -78,7 +79,7 @@ def summary(
     figures: Figures | None = None,
     names: Names | None = None,
 ) -> dict[str, Any]:
-    """Return the content of report.json. `reopened` has the earlier days that this report tells of."""
+    """Return the content of report.json. `reopened` has the earlier days that this report announces."""
     report = night.report
     figures = figures or Figures(report)
     names = names or Names.of(report)
@@ -297,7 +298,7 @@ def _why(content: Mapping[str, Any]) -> str:
 
 
 def basis(report: Report) -> dict[str, Any]:
-    """Return the entry `evidence` of report.json."""
+    """Return the entry `evidence` of report.json: what the verdict rests on, and the faults that this cannot show."""
     hosts = report.hosts.num_rows
     journals = len({report.roster.names[row["client"]] for row in report.workspace.fetch("journaled_clients")})
     unverified = sum(row["count"] for row in report.workspace.fetch("unlogged_tokens"))

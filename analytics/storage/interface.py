@@ -18,7 +18,7 @@ class PublishError(Exception):
 
 
 class Remote(Protocol):
-    """A picklable way into a `SharedFolder`. Its files count only once they are adopted."""
+    """A picklable handle with which a task writes to a `SharedFolder`. Its files count only once they are adopted."""
 
     def can_create(self, name: str) -> bool:
         """Return whether this process sees the folder, and may write the file."""
@@ -32,7 +32,7 @@ class SharedFolder(Protocol):
     """A `Create` whose folder other machines can write to as well."""
 
     is_reachable: bool
-    """False once one of them has found that it cannot."""
+    """False once a task has failed to write to the folder."""
 
     def __call__(self, name: str, /) -> AbstractContextManager[BinaryIO]:
         """See `Create`."""

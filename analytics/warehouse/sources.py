@@ -26,9 +26,9 @@ class Sources:
 
     group: str
     segments: tuple[SegmentRange, ...]
-    """Including those that reached the day through the carried state."""
+    """The stations' segments, including those that reached the day through the carried state."""
     journals: tuple[JournalSegment, ...] = ()
-    """The undamaged ones on which rows can depend: of hosts with a violation or with expired messages."""
+    """The undamaged journal segments of hosts with a violation or with expired messages, on which rows depend."""
     start: str = ""
     """The digest of the previous day's positions, if the rows are known to continue from them."""
     end: str = ""

@@ -1,1 +1,1 @@
-"""The Spark engine and its parts: Java discovery, the session, staged events and worker tasks."""
+"""The Spark engine and its parts: Java discovery, the session and its settings, jobs, and intermediate tables."""
