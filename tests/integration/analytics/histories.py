@@ -5,9 +5,9 @@ from __future__ import annotations
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import A, B, C, positions, resume
+from tests.unit.analytics.audit_world import A, B, C, resume, swap_positions
 from tests.unit.analytics.live_world import LiveWorld
-from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld, again
+from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld, attach_with_spool
 
 DAYS = ("2027-01-15", "2027-01-16")
 
@@ -21,52 +21,52 @@ def eventful(restated: bool = False) -> list[Segment]:
     world = EventfulWorld()
     for host in (A, C, B):
         world.enrol(host)
-    world.spread()
+    world.replicate()
     for host, station in ((A, 1), (C, 1), (B, 2)):
         world.attach(host, station)
-    subscription = world.say(A, Kind.SUB)
+    subscription = world.send_on(A, Kind.SUB)
     for topic in (FAMILY, FAMILY | C):
-        world.say(B, Kind.SUB, topic)
-    world.everybody()
+        world.send_on(B, Kind.SUB, topic)
+    world.deliver_all()
 
     world.now += DAY
     if restated:
         world.log(1, "restating", len(world.order[1]), list(world.vector[1]))
         world.log(1, "restated", len(world.order[1]), list(world.vector[1]), [3, 1, 0])
     first = world.send(C)
-    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    resume(world, C, 2, world.received_vector(C), world.received_vector(C), alone=True)
     world.number[C] -= 1
     second = world.send(C)
-    world.spread()
+    world.replicate()
     for station, entry in ((1, second), (2, first)):
         world.log(station, "duplicate", len(world.order[station]), *entry)
-    world.everybody()
+    world.deliver_all()
 
     for host in (A, C):
-        world.say(host, Kind.TOPIC, FAMILY | host)
-        world.everybody()
+        world.send_on(host, Kind.TOPIC, FAMILY | host)
+        world.deliver_all()
 
     cause = world.send(A)
-    world.everybody()
+    world.deliver_all()
     world.send(C, to=B)
-    world.everybody()
-    effect = world.say(B, Kind.TOPIC)
-    world.everybody()
-    positions(world, 1, cause, effect)
+    world.deliver_all()
+    effect = world.send_on(B, Kind.TOPIC)
+    world.deliver_all()
+    swap_positions(world, 1, cause, effect)
 
     question = world.live(A)
-    world.hand(question, 2, B)
-    world.hand(world.live(B), 1, A)
-    world.hand(question, 1)
+    world.deliver_live(question, 2, B)
+    world.deliver_live(world.live(B), 1, A)
+    world.deliver_live(question, 1)
     for number in (1, 2):
         world.log(1, "posted", number, 2, 0, 9, [])
     for position, number in enumerate((2, 1), 1):
         world.log(2, "arrived", position, 1, number)
 
-    again(world, C, *effect)
+    attach_with_spool(world, C, *effect)
     world.ended(A, subscription, 2, BEFORE, BEFORE)
     skipped = world.send(B)
-    world.spread()
+    world.replicate()
     world.attach(A, 2)
     world.change(2, "session", {"host": A, "e": 2}, base=[0, world.vector[2][1], skipped[1]])
     journal = [segment for segment in world.segments(size=1000, journals=(B,)) if not segment.is_station]

@@ -103,7 +103,7 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngin
     for _ in range(2):
         world.log(1, "expiry", *world.send(C), world.now)
         world.number[C] += 1
-    world.spread()
+    world.replicate()
     night = run_whole(world.segments(), Options(before=LogContext(ended=frozenset({3}))), engine=Mirrored(spark))
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
 

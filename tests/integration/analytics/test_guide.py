@@ -30,7 +30,7 @@ def test_the_queries(
     monkeypatch.setattr(cli, "today", lambda: date.max)
     world = three_days()
     world.send(A, to=C)
-    world.spread()
+    world.replicate()
     world.log(1, "member", C, 0, LEFT, [])
     folders = upload(world, tmp_path / "logs")
     assert audit(tmp_path, f"{DAYS[0]}..{DAYS[2]}") == 0

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.soak.histories.checker import judge_on
+from tests.soak.histories.checker import check_on
 
 
 @pytest.mark.long
 def test_spark_agrees_with_the_truth_and_with_the_local_engine(spark, tmp_path) -> None:
-    assert judge_on(spark, 10, tmp_path).failures == []
+    assert check_on(spark, 10, tmp_path).failures == []

@@ -256,7 +256,7 @@ def test_a_task_that_fails_is_one_line(spark: SparkEngine) -> None:
     assert "a bug in a task" in str(raised.value) and "\n" not in str(raised.value)
 
 
-def test_places_that_cannot_be(spark: SparkEngine, tmp_path: Path) -> None:
+def test_unusable_locations_are_refused(spark: SparkEngine, tmp_path: Path) -> None:
     with pytest.raises(EngineError, match="no such directory"):
         LogFolder(spark, str(tmp_path / "none"))
     with pytest.raises(UnsupportedLocation, match="nowhere://"):
@@ -315,7 +315,7 @@ def test_with_the_packaged_java_and_another_python_first(tmp_path: Path) -> None
 
 @pytest.mark.spark
 def test_what_keeps_spark_from_starting_is_one_line(tmp_path: Path) -> None:
-    told = alone(tmp_path, master="nonsense")
-    assert told.startswith("EngineError: Spark does not start on master nonsense: Master must") and "\n" not in told
-    told = alone(tmp_path, JAVA_HOME=str(tmp_path))
-    assert told.startswith(f"EngineError: JAVA_HOME={tmp_path} is no Java that starts") and "\n" not in told
+    reason = alone(tmp_path, master="nonsense")
+    assert reason.startswith("EngineError: Spark does not start on master nonsense: Master must") and "\n" not in reason
+    reason = alone(tmp_path, JAVA_HOME=str(tmp_path))
+    assert reason.startswith(f"EngineError: JAVA_HOME={tmp_path} is no Java that starts") and "\n" not in reason

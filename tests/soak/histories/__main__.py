@@ -11,13 +11,13 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from tests.soak.histories.checker import Outcome, judge_locally, judge_on
+from tests.soak.histories.checker import Outcome, check_locally, check_on
 
 
-def _judged(seed: int) -> Outcome:
+def _checked(seed: int) -> Outcome:
     """Let the search go on after a seed in which a core or the audit has raised an error."""
     try:
-        return judge_locally(seed)
+        return check_locally(seed)
     except Exception:
         return Outcome(f"seed {seed}", [traceback.format_exc(limit=-3)])
 
@@ -42,9 +42,9 @@ def main() -> int:
     seeds = range(arguments.seed, arguments.seed + arguments.count)
     if not arguments.spark:
         with ProcessPoolExecutor(arguments.jobs) as pool:
-            return _show(pool.map(_judged, seeds))
+            return _show(pool.map(_checked, seeds))
     with tempfile.TemporaryDirectory() as folder, SparkEngine.started(f"{folder}/spark", events=0) as engine:
-        return _show(judge_on(engine, seed, Path(folder, str(seed))) for seed in seeds)
+        return _show(check_on(engine, seed, Path(folder, str(seed))) for seed in seeds)
 
 
 if __name__ == "__main__":

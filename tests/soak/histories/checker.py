@@ -70,24 +70,24 @@ class Result:
         return [row for row in self.findings if row["severity"] == severity]
 
 
-class Judge:
+class Checker:
     """The audits of one history. `source_of` turns segments into the audit's input.
 
-    The nights before a fault are taken from the judge of the `honest` history, if they have the same input.
+    The nights before a fault are taken from the checker of the `correct` history, if they have the same input.
     """
 
     def __init__(
         self,
         history: History,
         source_of: Callable[..., Source] = source,
-        honest: Judge | None = None,
+        correct: Checker | None = None,
     ) -> None:
         self.history = history
         self.nights: list[Result] = []
         logs = source_of(history.segments, state_before=self._state_before)
         for number, day in enumerate(history.calendar.days):
-            if honest is not None and _input_of(day, honest.history) == _input_of(day, history):
-                self.nights.append(honest.nights[number])
+            if correct is not None and _input_of(day, correct.history) == _input_of(day, history):
+                self.nights.append(correct.nights[number])
             else:
                 self.nights.append(Result.of(audit_night(logs, day, self._state_before(day))))
         self.whole = Result.of(audit_whole(logs))
@@ -279,37 +279,37 @@ class Judge:
 
 @dataclass
 class Outcome:
-    """The judgement of one seed."""
+    """The result of checking one seed."""
 
     summary: str
     failures: list[str]
 
 
-def judge_locally(seed: int) -> Outcome:
+def check_locally(seed: int) -> Outcome:
     """Audit a seed's history without a fault and with one."""
-    honest = Judge(generate(seed))
-    failures = honest.failures()
-    if (history := with_fault(honest.history)) is None:
-        return Outcome(honest.summary(), failures)
-    faulty = Judge(history, honest=honest)
+    correct = Checker(generate(seed))
+    failures = correct.failures()
+    if (history := with_fault(correct.history)) is None:
+        return Outcome(correct.summary(), failures)
+    faulty = Checker(history, correct=correct)
     return Outcome(
-        f"{honest.summary()}; {faulty.summary()}", failures + [f"with the fault, {text}" for text in faulty.failures()]
+        f"{correct.summary()}; {faulty.summary()}", failures + [f"with the fault, {text}" for text in faulty.failures()]
     )
 
 
-def judge_on(engine: Engine, seed: int, logs: Path) -> Outcome:
+def check_on(engine: Engine, seed: int, logs: Path) -> Outcome:
     """Audit the signed files of a seed's history with a fault, and also compare the results with the local engine's."""
-    honest = generate(seed)
-    history = with_fault(honest) or honest
+    correct = generate(seed)
+    history = with_fault(correct) or correct
     upload(history, logs)
     trusted, doubts = keys.load(LogFolder(engine, str(logs)), None)
-    judge = Judge(
+    checker = Checker(
         history, lambda _, **more: source(logs, engine=engine, keys=trusted, doubts=doubts, sizes=Sizes(), **more)
     )
-    local = Judge(history)
-    pairs = zip([*judge.nights, judge.whole], [*local.nights, local.whole], strict=True)
+    local = Checker(history)
+    pairs = zip([*checker.nights, checker.whole], [*local.nights, local.whole], strict=True)
     differing = [f"the engines differ on {one.day}" for one, other in pairs if one.essence() != other.essence()]
-    return Outcome(judge.summary(), judge.failures() + differing)
+    return Outcome(checker.summary(), checker.failures() + differing)
 
 
 def _input_of(day: str, history: History) -> list[tuple[Any, ...]]:

@@ -124,15 +124,15 @@ def generate(seed: int, kind: str = "", number: int = 0) -> History:
     return History(seed, run, folders, fault, fault.harm() if kind else None)
 
 
-def with_fault(honest: History) -> History | None:
+def with_fault(correct: History) -> History | None:
     """Return the same history with a fault whose victim acknowledges past it, or None if no try has that result."""
-    rng = stream(honest.seed, "fault")
-    counts = honest.fault.opportunities
-    kinds = [kind for kind in IN_LOGS + IN_FRAMES * has_journals(honest.seed) if counts[kind]]
+    rng = stream(correct.seed, "fault")
+    counts = correct.fault.opportunities
+    kinds = [kind for kind in IN_LOGS + IN_FRAMES * has_journals(correct.seed) if counts[kind]]
     rng.shuffle(kinds)
     for kind in [each for each in kinds for _ in range(min(TRIES, counts[each]))]:
         try:
-            history = generate(honest.seed, kind, rng.randint(1, counts[kind]))
+            history = generate(correct.seed, kind, rng.randint(1, counts[kind]))
         except InvariantError:
             continue  # a core has noticed the fault and stopped
         if history.harm and history.shows(history.harm):

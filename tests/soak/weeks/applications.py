@@ -1,4 +1,4 @@
-"""The applications of a run. They converse in rounds, and record what they sent and received."""
+"""The applications of a run. They exchange messages in rounds, and record what they sent and received."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Applications:
         self.awake: dict[str, Agent] = {}
         self.days: tuple[int, ...] = (0,)
         """The days that the stations' clocks show."""
-        self.doomed = ""
+        self.station_to_lose = ""
         """The station whose open segment will be lost."""
         stations.enrol(ABSENT)
 
@@ -47,7 +47,7 @@ class Applications:
         if host in self.awake:
             self.awake.pop(host).close()
 
-    def converse(self) -> None:
+    def exchange_messages(self) -> None:
         """Let the hosts that are awake send, and receive and acknowledge all that is pending for them."""
         rng, agents = self._rng, list(self.awake.values())
         for agent in agents:
@@ -78,6 +78,8 @@ class Applications:
                 message, station = "{}:{}".format(*event.id), agent.status["station"]
                 sent, installation = self._sent[event.key], self._installations[agent.name]
                 self._history.received.append(
-                    Received(message, sent, agent.name, station, self.days, station == self.doomed, installation)
+                    Received(
+                        message, sent, agent.name, station, self.days, station == self.station_to_lose, installation
+                    )
                 )
             event.ack()

@@ -43,11 +43,11 @@ class Nights:
                 report = Audit(engine, output, Request(logs=str(self._logs), day=self._history.date(day))).run()
             show(f"day {day}: {report['verdict']}, {report['counts']['deliveries']} deliveries")
             is_late = day in (self._plan.late, self._plan.late + 1)
-            yield from (f"night {day}: {text}" for text in self._judge(day, report, is_late))
+            yield from (f"night {day}: {text}" for text in self._check_day(day, report, is_late))
             self._delete_settled(report)
         for day in range(self._first, DAYS):  # late uploads have changed some days since their own night
-            yield from (f"day {day} at the end: {text}" for text in self._judge(day, self._report(day), False))
-        yield from self._judge_warehouse()
+            yield from (f"day {day} at the end: {text}" for text in self._check_day(day, self._report(day), False))
+        yield from self._check_warehouse()
         if not self._deleted or report["settled"]["before"] < self._history.date(DAYS - 8):
             yield f"the audit does not let go of old segments: {report['settled']}"
 
@@ -65,18 +65,18 @@ class Nights:
                 path.unlink()
                 self._deleted += 1
 
-    # ---- the judge ----
+    # ---- the checks ----
 
-    def _judge(self, day: int, report: dict[str, Any], is_late: bool) -> Iterator[str]:
+    def _check_day(self, day: int, report: dict[str, Any], is_late: bool) -> Iterator[str]:
         history = self._history
         findings = [(group["severity"], group["kind"], group["count"]) for group in report["findings"]]
         if report["verdict"] not in self._right_verdicts(day, is_late):
             yield f"{report['verdict']}: {findings}"
-        accused = {
+        violations = {
             (row["host"], row["message"]) for row in self._rows("findings", day) if row["severity"] == "violation"
         }
-        if accused != ({(history.victim, history.skipped)} if day == self._plan.planted else set()):
-            yield f"the violations are {accused}"
+        if violations != ({(history.victim, history.skipped)} if day == self._plan.planted else set()):
+            yield f"the violations are {violations}"
 
         rows = self._rows("deliveries", day)
         published = {_delivery(row) for row in rows if row["kind"] in OF_APPLICATIONS}
@@ -137,7 +137,7 @@ class Nights:
         is_settled = is_repeated and self._begins_in_settled_messages(self._plan.reinstall)
         return not (received.in_lost_segment or is_settled) and min(received.sent.days) >= self._first
 
-    def _judge_warehouse(self) -> Iterator[str]:
+    def _check_warehouse(self) -> Iterator[str]:
         history = self._history
         received, rows = defaultdict(list), defaultdict(list)
         for each in history.received:

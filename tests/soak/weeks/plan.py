@@ -15,7 +15,7 @@ class Plan:
     seed: int
     loss: int
     """A station is destroyed with its open segment, and declared lost."""
-    homecoming: int
+    return_day: int
     """The hosts return that fell asleep at that station."""
     joining: int
     """A new station joins."""
@@ -41,7 +41,7 @@ class Plan:
         return cls(
             seed=seed,
             loss=loss,
-            homecoming=loss + rng.choice((3, 3, 5, 8)),
+            return_day=loss + rng.choice((3, 3, 5, 8)),
             joining=loss + rng.randint(1, 5),
             reinstall=rng.randint(1, 10),
             crash=rng.choice(others),

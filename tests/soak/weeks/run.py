@@ -59,13 +59,13 @@ class _Weeks:
             self._step_clock(self._at(0) + 30, -STEP_S, (day - 1, day))
         stations.set_clocks(self._at(9))
         self._morning()
-        self.apps.converse()
+        self.apps.exchange_messages()
         self.history.stations.append(len(stations.members))
         stations.close_segments_at(self._at(15))
         if day == plan.loss:
             self._lose_station()
         self._roam()
-        self.apps.converse()
+        self.apps.exchange_messages()
         if day == plan.step_ahead:
             self._step_clock(self._at(24) - STEP_S + 30, STEP_S, (day, day + 1))
         if day == plan.planted - 1:
@@ -92,7 +92,7 @@ class _Weeks:
             stations.start()
         if self.day == plan.reinstall:
             apps.install(self.rng.choice(ROAMERS), "s2")
-        if self.day == plan.homecoming:
+        if self.day == plan.return_day:
             for host in (SLEEPER, ARRIVAL):
                 apps.attach(host, self.rng.choice(("s1", "s2")))
         if self.day == plan.planted:
@@ -113,17 +113,17 @@ class _Weeks:
         self.apps.days = days
         for offset in (0, seconds, 0):
             self.stations.step_clock(station, offset)
-            self.apps.converse()
+            self.apps.exchange_messages()
         self.apps.days = (self.day,)
 
     def _lose_station(self) -> None:
         stations, apps, lost = self.stations, self.apps, self.stations.station("s3")
         self.history.uploads[-1] |= stations.upload([lost])
         stations.wait_in_step()
-        apps.doomed = lost.id
+        apps.station_to_lose = lost.id
         apps.attach(ARRIVAL, lost.id)
         apps.install(NEWCOMER, lost.id)
-        apps.converse()
+        apps.exchange_messages()
         for host in (SLEEPER, ARRIVAL):
             apps.sleep(host)
         lost.kill()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import VIOLATED
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, positions
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, swap_positions
 
 UNDECIDED = "undecided"
 DAY = 86_400_000_000
@@ -15,7 +15,7 @@ DAY = 86_400_000_000
 
 @dataclass
 class Case:
-    """One thing that is wrong, and what the audit must say of it."""
+    """One fault, and the findings that the audit must report for it."""
 
     change: Callable[[World], None]
     kinds: set[str]
@@ -40,9 +40,9 @@ def base_of_second(world: World, vector: list[int]) -> None:
 
 
 def one_more(world: World) -> None:
-    """Cid sends, and bob is given it."""
+    """Cid broadcasts, and all hosts acknowledge that."""
     world.send(C)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
 
@@ -56,7 +56,7 @@ def spool(*pairs: int) -> Callable[[World], None]:
     return lambda world: world.change(2, "session", {"host": A, "e": 2}, spool=list(pairs), at=-len(pairs) // 2 - 1)
 
 
-def again(world: World) -> None:
+def ordered_twice(world: World) -> None:
     row = world.find(2, "order", slot=1, n=5)
     last = max(other[2][0] for other in world.logs[2] if other[1] == "order")
     world.log(2, "order", last + 1, *row[2][1:])
@@ -92,7 +92,7 @@ def foreign(world: World) -> None:
 
 
 def third_session(world: World) -> None:
-    """Bob's second session counts what the third one gives."""
+    """The base of bob's second session covers a message that his third one delivers."""
     world.attach(B, 2)
     world.ack(B)
     world.change(2, "session", {"host": B, "e": 2}, base=[0, 9, 9])
@@ -101,7 +101,7 @@ def third_session(world: World) -> None:
     world.attach(B, 2)
     world.change(2, "session", {"host": B, "e": 3}, base=[0, 5, n - 1])
     world.ack(B)
-    world.spread()
+    world.replicate()
     world.change(2, "session", {"host": B, "e": 2}, base=[0, 5, n])
     assert slot == 2
 
@@ -160,13 +160,13 @@ CASES: dict[str, Case] = {
         without_row, {"positions_missing", "evidence"}, "station 2 has no position 7", UNDECIDED,
         {"ann", "bob"},
     ),
-    "ordered twice": Case(again, {"ordered_twice"}, "station 2 ordered 1:5 again at 10"),
+    "ordered twice": Case(ordered_twice, {"ordered_twice"}, "station 2 ordered 1:5 again at 10"),
     "fifo": Case(
-        lambda w: positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob received 1:5 at",
+        lambda w: swap_positions(w, 2, (1, 4), (1, 5)), {"fifo_sender", "fifo_origin"}, "host bob received 1:5 at",
         hosts={"bob"}
     ),
     "causal": Case(
-        lambda w: positions(w, 1, (1, 3), (2, 2)), {"causal"}, "; bob, who sent 2:2 at", hosts={"ann", "cid"}
+        lambda w: swap_positions(w, 1, (1, 3), (2, 2)), {"causal"}, "; bob, who sent 2:2 at", hosts={"ann", "cid"}
     ),
     "stamp": Case(
         lambda w: w.change(2, "order", {"slot": 2, "n": 2}, stamp=[1, 2]), {"stamp_understated"},

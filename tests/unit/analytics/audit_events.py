@@ -1,4 +1,4 @@
-"""Events as rows -> segments as the audit reads them; for tests."""
+"""The conversion of event rows into the segments that the audit reads."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Row = tuple[int, str, Sequence[Any]]
 
 
 def columns(rows: Iterable[tuple[int, int, Sequence[Any]]], event: str) -> dict[str, Any]:
-    """(seq, wall, values) of one event as columns."""
+    """Convert the (seq, wall, values) rows of one kind of event to columns."""
     rows = list(rows)
     made: dict[str, Any] = {
         "seq": np.array([row[0] for row in rows], np.int64),
@@ -36,7 +36,7 @@ def columns(rows: Iterable[tuple[int, int, Sequence[Any]]], event: str) -> dict[
 
 
 def segment(rows: Sequence[Row], header: dict[str, Any], status: str = "closed") -> Segment:
-    """One segment of these events; its chain end is a digest of them."""
+    """Return a segment of these events. A digest of them stands in for the end of its hash chain."""
     by_event: dict[str, list[tuple[int, int, Sequence[Any]]]] = defaultdict(list)
     for seq, (wall, event, values) in enumerate(rows):
         by_event[event].append((seq, wall, values))
@@ -54,7 +54,7 @@ def segment(rows: Sequence[Row], header: dict[str, Any], status: str = "closed")
 
 
 def segments(rows: Sequence[Row], size: int, **header: Any) -> list[Segment]:
-    """One writer's events, `size` to a segment, chained."""
+    """Return one writer's events as chained segments of `size` events each."""
     made: list[Segment] = []
     for seq, at in enumerate(range(0, max(1, len(rows)), size), 1):
         prev = made[-1].end if made else b""

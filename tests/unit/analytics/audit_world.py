@@ -1,4 +1,4 @@
-"""A small group with honest logs: two stations, three hosts, a handoff, mail. Tests then change one thing."""
+"""A model of two stations and three hosts that writes correct logs, in which tests then change one thing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from roamcast.middleware.model.delivery_log import EVENTS
 from tests.unit.analytics import audit_events
 
 NOON = 1_800_014_400_000_000
-"""us; 12:00 of 2027-01-15, UTC"""
+"""12:00 UTC on 2027-01-15, in microseconds."""
 
 A, B, C = 1 << 32 | 1, 2 << 32 | 1, 1 << 32 | 2
 NAMES = {A: "ann", B: "bob", C: "cid"}
@@ -21,12 +21,12 @@ STEP = 1_000_000
 
 
 class World:
-    """Logs of two stations as rows [wall, event, values] that may be changed."""
+    """The logs of two stations, as rows [wall, event, values] that a test may change."""
 
     def __init__(self) -> None:
         self.now = NOON
         self.left_out: dict[int, tuple[int, int]] = {}
-        """Station -> a message that it never orders."""
+        """For each station, a message that it never orders."""
         self.logs: dict[int, list[list[Any]]] = {1: [], 2: []}
         self.journal: dict[int, list[list[Any]]] = {A: [], B: [], C: []}
         self.rows: dict[tuple[int, int], list[Any]] = {}
@@ -68,8 +68,8 @@ class World:
         self.vector[station][message[0]] = message[1]
         self.hlc[station] = max(self.hlc[station], facts[6])
 
-    def spread(self) -> None:
-        """Every station orders what it does not have."""
+    def replicate(self) -> None:
+        """Let every station order the entries that it lacks."""
         for station in self.logs:
             for message in self.rows:
                 if message not in self.order[station] and message != self.left_out.get(station):
@@ -85,10 +85,10 @@ class World:
         self._make(station, 3, host, 0, 0, (0, 0), 0)
 
     def attach(self, host: int, station: int, gap: bool = False) -> None:
-        """A new session, at the same or another station; what the host has acknowledged is not given again."""
+        """Begin a new session at a station. What the host has acknowledged is not delivered again."""
         le, c = self.e[host], self.acked.get(host, 0)
         if le:
-            self.base[host] = self.had(host)
+            self.base[host] = self.received_vector(host)
             if self.at[host] != station:
                 self.log(self.at[host], "handoff", host, INCARNATION[host], le + 1, station)
         self.log(station, "host", host, NAMES[host])
@@ -97,15 +97,15 @@ class World:
         self.log(station, "session", *who, le + 1, -1, le, c if le else 0, gap, list(self.base[host]), [])
         self.log(station, "ack", *who, le + 1, -1)
 
-    def had(self, host: int) -> list[int]:
-        """What the host has, as a vector."""
+    def received_vector(self, host: int) -> list[int]:
+        """Return the vector of the entries that the host has acknowledged."""
         vector = list(self.base[host])
         for slot, n in self.order[self.at[host]][: max(0, self.acked[host])]:
             vector[slot] = max(vector[slot], n)
         return vector
 
     def ack(self, host: int) -> None:
-        """The host is given all that its station has ordered, and acknowledges it."""
+        """Let the host receive and acknowledge all that its station has ordered."""
         station, before = self.at[host], max(0, self.acked[host])
         for position, message in enumerate(self.order[station], 1):
             facts = self.rows[message]
@@ -117,11 +117,11 @@ class World:
         self.log(station, "ack", host, INCARNATION[host], self.e[host], self.acked[host])
 
     def is_meant(self, host: int, position: int, facts: list[Any]) -> bool:
-        """Whether a message that stands at a position of the host's station is for it."""
+        """Return whether the entry at a position of the host's station is for that host."""
         return bool(facts[2] == 0 or (facts[2] == 1 and facts[9] == host))
 
     def send(self, host: int, to: int = 0) -> tuple[int, int]:
-        """The host sends; its station orders the message at once."""
+        """Let the host broadcast or send a direct message, which its station orders at once. Return its id."""
         self.number[host] += 1
         taken = (self.e[host], self.acked[host])
         self.journal[host].append([self.now, "sent", [self.number[host], *taken, NAMES.get(to, "")]])
@@ -131,7 +131,7 @@ class World:
     # ---- what the audit reads ----
 
     def find(self, station: int, event: str, **wanted: Any) -> list[Any]:
-        """The one row of a log with these values."""
+        """Return the only row of a station's log that has these values."""
         names = list(EVENTS[event])
         found = [
             row
@@ -148,7 +148,7 @@ class World:
             row[2][list(EVENTS[event]).index(name)] = value
 
     def segments(self, size: int = 9, journals: tuple[int, ...] = ()) -> list[Segment]:
-        """The logs, cut into closed segments; each names the heads of the other station."""
+        """Return the logs as closed segments. The last one of each log names the head of the other log."""
         made: dict[int, list[Segment]] = {}
         for slot, log in self.logs.items():
             rows = [(wall, event, tuple(values)) for wall, event, values in log]
@@ -167,7 +167,7 @@ class World:
         return [segment for line in made.values() for segment in line]
 
     def days(self, count: int) -> list[Segment]:
-        """The logs, one closed segment for each station and UTC day."""
+        """Return the logs as one closed segment for each station and UTC day."""
         made: list[Segment] = []
         first = min(row[0] for log in self.logs.values() for row in log) // DAY
         for slot, log in self.logs.items():
@@ -184,32 +184,34 @@ class World:
 
 
 def story(left_out: dict[int, tuple[int, int]] | None = None) -> World:
-    """Ann and cid at station 1, bob at 2. Messages 1:3 (ann), 2:2 (bob, after it), 1:4 (mail ann to bob), 1:5 (ann).
+    """Return a correct history with a handoff. Ann and cid are at station 1, and bob is at station 2.
 
-    Ann moves to station 2 without having been given 2:3 and sends 2:4 there; everybody acknowledges everything.
+    Ann broadcasts 1:3, and bob answers with 2:2. Ann sends bob the direct message 1:4 and broadcasts 1:5, and bob
+    broadcasts 2:3. Ann moves to station 2 before she has received that, and broadcasts 2:4 there. In the end, every
+    host has acknowledged everything.
     """
     world = World()
     world.left_out = left_out or {}
     for host in (A, C, B):
         world.enrol(host)
-    world.spread()
+    world.replicate()
     for host, station in ((A, 1), (C, 1), (B, 2)):
         world.attach(host, station)
     assert world.send(A) == (1, 3)
-    world.spread()
+    world.replicate()
     world.ack(B)
     assert world.send(B) == (2, 2)
-    world.spread()
+    world.replicate()
     world.ack(A)
     assert world.send(A, to=B) == (1, 4)
     assert world.send(A) == (1, 5)
-    world.spread()
+    world.replicate()
     world.ack(B)
     assert world.send(B) == (2, 3)
     world.attach(A, 2)
     world.ack(A)
     assert world.send(A) == (2, 4)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     return world
@@ -219,8 +221,8 @@ def of_severity(report: Report, *severities: str) -> list[dict[str, object]]:
     return [row for row in report.findings.to_pylist() if row["severity"] in severities]
 
 
-def positions(world: World, station: int, first: tuple[int, int], second: tuple[int, int]) -> None:
-    """A station orders two messages the other way round."""
+def swap_positions(world: World, station: int, first: tuple[int, int], second: tuple[int, int]) -> None:
+    """Exchange the positions of two messages in a station's order."""
     rows = [world.find(station, "order", slot=slot, n=n) for slot, n in (first, second)]
     rows[0][2][0], rows[1][2][0] = rows[1][2][0], rows[0][2][0]
 
@@ -242,14 +244,14 @@ def resent_broadcast() -> tuple[World, tuple[int, int], tuple[int, int]]:
     """Return a world in which cid has sent one broadcast through both stations, and the two entries."""
     world = story()
     first = world.send(C)
-    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    resume(world, C, 2, world.received_vector(C), world.received_vector(C), alone=True)
     world.number[C] -= 1
     second = world.send(C)
-    world.spread()
+    world.replicate()
     for station, entry in ((1, second), (2, first)):
         world.log(station, "duplicate", len(world.order[station]), *entry)
     world.send(C)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     return world, first, second

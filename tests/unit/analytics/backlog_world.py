@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import A, B, C
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
+from tests.unit.analytics.topic_world import DAY, TopicWorld, attached_world
 
 AWAY = 20
 """The day on which bob returns, counted from 0."""
@@ -13,16 +13,16 @@ SUB, MAIL, CAUSE, EFFECT, ON_TOPIC = (2, 2), (1, 3), (1, 4), (2, 3), (1, 5)
 
 
 def bob_sleeps() -> TopicWorld:
-    """Bob subscribes and falls asleep. Cid writes to him and broadcasts, ann replies, and cid speaks on the topic."""
-    world = begun()
+    """Bob subscribes and falls asleep. Cid writes to him and broadcasts, ann replies, and cid publishes."""
+    world = attached_world()
     world.attach(A, 2)
-    assert world.say(B, Kind.SUB) == SUB
-    world.everybody()
+    assert world.send_on(B, Kind.SUB) == SUB
+    world.deliver_all()
     assert (world.send(C, to=B), world.send(C)) == (MAIL, CAUSE)
-    world.spread()
+    world.replicate()
     world.ack(A)
-    assert (world.send(A), world.say(C, Kind.TOPIC)) == (EFFECT, ON_TOPIC)
-    world.spread()
+    assert (world.send(A), world.send_on(C, Kind.TOPIC)) == (EFFECT, ON_TOPIC)
+    world.replicate()
     for host in (A, C):
         world.ack(host)
     world.now += AWAY * DAY

@@ -12,7 +12,7 @@ VOID = {"meta", "br", "link", "img"}
 SVG = re.compile(r"<svg.*?</svg>", re.DOTALL)
 
 
-class Whole(HTMLParser):
+class NestingParser(HTMLParser):
     """Fails if elements do not nest."""
 
     def __init__(self) -> None:
@@ -40,10 +40,10 @@ class Whole(HTMLParser):
             self.words.append(data)
 
 
-def checked(made: str) -> Whole:
-    """The page, if it is sound."""
+def checked(made: str) -> NestingParser:
+    """Assert that a page is small, well formed and self-contained, and return what it contains."""
     assert len(made.encode()) < BYTES_MAX
-    parser = Whole()
+    parser = NestingParser()
     parser.feed(made)
     parser.close()
     assert not parser.open

@@ -1,4 +1,4 @@
-"""A small group with honest logs in which hosts also speak live: ann and cid at station 1, bob at 2."""
+"""The model of audit_world.py, with live messages."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from typing import Any
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World
 
 DELTA, DEADLINE = 60_000_000, 40_000_000
-"""us; rows of `World` are a second apart."""
+"""Microseconds. The rows of `World` are a second apart."""
 
 Name = tuple[int, int]
 """(slot, stamp)"""
 
 
 class LiveWorld(World):
-    """`live` takes a message; `hand` hands it down at a station, to hosts that have journals."""
+    """`live` accepts a live message, and `deliver_live` delivers it at a station and into the hosts' journals."""
 
     def __init__(self) -> None:
         super().__init__()
         self.past: dict[int, dict[int, int]] = {1: {}, 2: {}}
-        """Station -> slot -> newest stamp that came before."""
+        """For each station and origin, the newest timestamp in the past of that station's next live message."""
         self.lives: dict[Name, list[Any]] = {}
 
     def live(self, host: int, to: int = 0) -> Name:
@@ -37,7 +37,7 @@ class LiveWorld(World):
         self.lives[station, stamp] = facts
         return station, stamp
 
-    def hand(self, name: Name, station: int, *hosts: int, reading: int = 0) -> list[Any]:
+    def deliver_live(self, name: Name, station: int, *hosts: int, reading: int = 0) -> list[Any]:
         self.now += 1_000
         slot, stamp = name
         row = [self.now, "handed", [slot, stamp, len(self.order[station]), reading or stamp + 2_000, len(hosts) or 1]]
@@ -45,10 +45,10 @@ class LiveWorld(World):
         self.past[station] = {station: 0, **self.past[station], slot: stamp}
         self.past[station] = {slot: stamp for slot, stamp in self.past[station].items() if stamp}
         for host in hosts:
-            self.hear(host, name)
+            self.receive_live(host, name)
         return row
 
-    def hear(self, host: int, name: Name, left: int = 100_000) -> list[Any]:
+    def receive_live(self, host: int, name: Name, left: int = 100_000) -> list[Any]:
         given = [self.e[host], max(0, self.acked[host]), *name, self.number[host], left]
         row = [self.now, "heard", given]
         self.journal[host].append(row)
@@ -58,27 +58,27 @@ class LiveWorld(World):
         self.log(station, "missed", cause, slot, count)
 
 
-def lively() -> tuple[LiveWorld, Name, Name]:
-    """Bob broadcasts 2:2; ann speaks live (x); bob is given that and answers live (y); all hand both down."""
+def live_story() -> tuple[LiveWorld, Name, Name]:
+    """Return a history and its two live messages. After bob's broadcast 2:2, ann sends x, which bob answers with y."""
     world = LiveWorld()
     for host in (A, C, B):
         world.enrol(host)
-    world.spread()
+    world.replicate()
     for host, station in ((A, 1), (C, 1), (B, 2)):
         world.attach(host, station)
     assert world.send(B) == (2, 2)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     x = world.live(A)
-    world.hand(x, 1, C)
-    world.hand(x, 2, B)
+    world.deliver_live(x, 1, C)
+    world.deliver_live(x, 2, B)
     y = world.live(B)
-    world.hand(y, 1, A, C)
+    world.deliver_live(y, 1, A, C)
     world.miss(2, 6, 3, slot=1)
     world.miss(2, 11, 1)
     assert world.send(A) == (1, 3)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     return world, x, y

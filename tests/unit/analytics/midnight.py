@@ -51,7 +51,7 @@ def both_nights(segments: list[Segment], **options: Any) -> tuple[Night, Night]:
     return first, run_night(segments, DAYS[1], first.state, **options)
 
 
-def nights(world: World, midnight: int, clocks: Mapping[int, Clock]) -> tuple[Night, Night]:
+def nights_with_clocks(world: World, midnight: int, clocks: Mapping[int, Clock]) -> tuple[Night, Night]:
     """Audit both days. `clocks` has the wrong clocks by slot, and by host for the hosts that keep a journal."""
     segments = []
     for slot, rows in world.logs.items():
@@ -62,5 +62,5 @@ def nights(world: World, midnight: int, clocks: Mapping[int, Clock]) -> tuple[Ni
     return both_nights(segments)
 
 
-def doubts(both: tuple[Night, Night]) -> list[list[object]]:
+def kinds_by_night(both: tuple[Night, Night]) -> list[list[object]]:
     return [[row["kind"] for row in of_severity(night.report, "violation", "undecided")] for night in both]

@@ -12,10 +12,12 @@ from tests.unit.analytics.auditing import run_night
 
 
 def day(number: int) -> str:
+    """Return the date of a day, counted from the first day of the worlds."""
     return str(date(2027, 1, 15) + timedelta(number))
 
 
 def found(night: Night) -> list[tuple[str, str, tuple[int, int]]]:
+    """Return the kind, the host and the message of each finding."""
     return [(row["kind"], row["host"], (row["slot"], row["n"])) for row in night.report.findings.to_pylist()]
 
 
@@ -24,6 +26,7 @@ def delivered(night: Night) -> int:
 
 
 def nights(segments: list[Segment], numbers: Iterable[int], state: CarriedState | None = None) -> list[Night]:
+    """Audit the days with these numbers. The state passes through its stored form between two nights."""
     made = []
     for number in numbers:
         made.append(run_night(segments, day(number), state or CarriedState()))
@@ -32,6 +35,7 @@ def nights(segments: list[Segment], numbers: Iterable[int], state: CarriedState 
 
 
 def without(segments: list[Segment], *gone: tuple[int, int]) -> list[Segment]:
+    """Return the segments without those of some (station, seq)."""
     return [segment for segment in segments if (segment.station, segment.header["seq"]) not in gone]
 
 

@@ -1,4 +1,4 @@
-"""Nights to make reports of; for tests."""
+"""Audited nights and their summaries, for the tests of reports and metrics."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def about(day: str = DAY, run: str = "r1", **more: Any) -> RunInfo:
 
 
 def night(world: World, whole: bool = True, size: int = 9, **more: Any) -> Night:
-    """The night of a story. whole: its logs reach midnight."""
+    """Audit the day of a history. Unless it is `whole`, its logs end before midnight."""
     segments = world.segments(size=size, **more)
     for slot in world.logs:
         last = [segment for segment in segments if segment.station == slot][-1]
@@ -31,12 +31,12 @@ def night(world: World, whole: bool = True, size: int = 9, **more: Any) -> Night
 
 
 def skipped(world: World) -> World:
-    """Ann's second session counts as had what she was never given: two messages are lost."""
+    """Let the base of ann's second session cover two messages that she never received."""
     world.change(2, "session", {"host": A, "e": 2}, base=[0, 5, 3])
     return world
 
 
-def told(world: World | None = None, **more: Any) -> dict[str, Any]:
+def summary_of(world: World | None = None, **more: Any) -> dict[str, Any]:
     return summary(night(world or story(), **more), about())
 
 

@@ -14,7 +14,7 @@ from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.topic_world import TOPIC, TopicWorld
 
 
-class Days(TopicWorld):
+class RestatingWorld(TopicWorld):
     """Ann is at station 1 and subscribed, bob at station 2, and cid, if enrolled, at station 1."""
 
     def __init__(self, hosts: Sequence[int] = (A, B, C)) -> None:
@@ -22,19 +22,19 @@ class Days(TopicWorld):
         self.subs: dict[int, dict[int, tuple[int, int]]] = {A: {}, B: {}, C: {}}
         for host in hosts:
             self.enrol(host)
-            self.spread()
+            self.replicate()
             self.attach(host, host >> 32)
         self.subscribe(A)
 
     def subscribe(self, host: int, topic: int = TOPIC) -> None:
-        self.subs[host][topic] = self.say(host, Kind.SUB, topic)
-        self.spread()
+        self.subs[host][topic] = self.send_on(host, Kind.SUB, topic)
+        self.replicate()
         self.ack(host)
 
     def traffic(self, *readers: int) -> list[tuple[int, int]]:
         """Bob broadcasts and publishes."""
-        sent = [self.send(B), self.say(B, Kind.TOPIC)]
-        self.spread()
+        sent = [self.send(B), self.send_on(B, Kind.TOPIC)]
+        self.replicate()
         for host in readers:
             self.ack(host)
         return sent
@@ -51,7 +51,7 @@ class Days(TopicWorld):
 
     def _restate(self, station: int, host: int, position: int) -> None:
         e, home = self.e[host], self.at.get(host, host >> 32)
-        who, passed = ((host, INCARNATION[host]), self.had(host)) if e else ((host, 0), self.base[host])
+        who, passed = ((host, INCARNATION[host]), self.received_vector(host)) if e else ((host, 0), self.base[host])
         self.log(station, "host", host, NAMES[host])
         self.log(station, "restated_host", *who, position, 0, 0, e, home, 0, self.number[host], passed)
         for topic, sub in self.subs[host].items():

@@ -36,7 +36,7 @@ def store(segments: list[Segment], directory: Path) -> list[Path]:
 
 
 def encoded(segment: Segment, header: SegmentHeader, sign: Callable[[bytes], bytes] | None = None) -> bytes:
-    """The bytes of one segment, with a trailer unless it is open."""
+    """Return the file of a decoded segment, with a trailer unless it is open."""
     encoder = SegmentEncoder(header)
     data = encoder.head()
     encoder.accept(data)
@@ -70,7 +70,7 @@ def _rows(event: str, columns: dict[str, Any]) -> list[tuple[Any, ...]]:
 
 
 def encode(log: list[list[Any]], header: SegmentHeader, closed: int | None, sign: Any = None) -> bytes:
-    """A file of these events, in blocks of four; closed None: without a trailer."""
+    """Return a segment file of these event rows, in blocks of four. If `closed` is None, it has no trailer."""
     encoder = SegmentEncoder(header)
     made = encoder.head()
     encoder.accept(made)
@@ -86,7 +86,7 @@ def encode(log: list[list[Any]], header: SegmentHeader, closed: int | None, sign
 
 
 def write(world: World, directory: Path, group: str = "g") -> list[Path]:
-    """Two segments per station."""
+    """Write a world's logs as two unsigned segments per station, and return their paths."""
     paths = []
     for slot, log in world.logs.items():
         prev = b""

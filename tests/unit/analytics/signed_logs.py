@@ -25,7 +25,7 @@ def folder(logs: Path, slot: int) -> Path:
     return logs / "g" / f"s{slot}-{slot:016x}"
 
 
-def tell(logs: Path, slot: int, **lists: tuple[str, ...]) -> None:
+def upload_keys(logs: Path, slot: int, **lists: tuple[str, ...]) -> None:
     """Station `slot` uploads these keys: s1=(...), s2=(...)."""
     stations = tuple(StationKeys(id, int(id[1:]), known) for id, known in lists.items())
     (folder(logs, slot) / "keys.json").write_text(keys_text(KeysFile("g", f"s{slot}", 5, stations)))
@@ -42,7 +42,7 @@ def upload(root: Path) -> Path:
         data = encode(log, header, MIDNIGHT, SECRETS[slot].sign)
         (folder(root, slot) / "00000001.rclog").write_bytes(data)
     for slot in (1, 2):
-        tell(root, slot, s1=(PUBLICS[1],), s2=(PUBLICS[2],))
+        upload_keys(root, slot, s1=(PUBLICS[1],), s2=(PUBLICS[2],))
     return root
 
 

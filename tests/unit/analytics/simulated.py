@@ -15,17 +15,17 @@ from tests.unit.analytics import audit_events
 
 DAY = 86_400_000_000
 FIRST_DAY = 1_800_057_600_000_000
-"""us; begin of 2027-01-16, UTC"""
+"""The start of 2027-01-16 in UTC, in microseconds."""
 
 
 def run(scenario: str, seed: int, **overrides: Any) -> tuple[Simulation, str]:
-    """Play one seed. Returns the simulation and the promise that its own judge found broken, if any."""
+    """Play one seed. Return the simulation, and the guarantee that its checker found broken, if any."""
     simulation = Simulation(seed, draw(scenario, seed, overrides))
     return simulation, play(scenario, seed, simulation).rule
 
 
 def logs(simulation: Simulation, size: int = 100, first: Sequence[audit_events.Row] = ()) -> list[Segment]:
-    """Every station's log, `size` events to a segment. first: rows at the beginning of each."""
+    """Return every station's log in segments of `size` events. Each log begins with the rows `first`."""
     made: list[Segment] = []
     for slot, node in simulation.stations.items():
         rows = [*first, *((wall, event.event, event.values) for wall, event in node.log)]
@@ -36,9 +36,9 @@ def logs(simulation: Simulation, size: int = 100, first: Sequence[audit_events.R
 
 
 def stretched(simulation: Simulation, days: int, evenly: bool = False) -> list[Segment]:
-    """The same with its time stretched over `days` days from FIRST_DAY on, one segment per station and day.
+    """Return the logs with their times stretched over `days` days from `FIRST_DAY`, in a segment per station and day.
 
-    `evenly`, each day has as many events, so that midnights fall into the traffic.
+    With `evenly`, all days have equally many events, so that midnights fall into the traffic.
     """
     walls = sorted(wall for node in simulation.stations.values() for wall, _ in node.log)
     begin, length = min(walls), max(walls) - min(walls) + 1

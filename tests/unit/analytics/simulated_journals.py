@@ -1,4 +1,4 @@
-"""Runs of the simulator in which every agent keeps a witness journal, as the audit reads it: in memory, at once."""
+"""Runs of the simulator in which every agent keeps a journal in memory."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from tests.mutation.harness import mutated
 from tests.unit.analytics import audit_events
 
 Key = tuple[str, int, int]
-"""(host, incarnation, life)"""
+"""(host, incarnation, the number of the agent's start)"""
 
 
 class Folders:
-    """The journals of one run; what a life of an agent has written under one incarnation is a segment."""
+    """The journals of one run. There is a segment for each start of an agent and each incarnation."""
 
     def __init__(self) -> None:
         self.rows: dict[Key, list[audit_events.Row]] = {}
         self.opened: dict[Key, int] = {}
         self.whole: set[Key] = set()
-        self.lives = 0
+        self.starts = 0
 
     def segments(self) -> list[Segment]:
-        """In the order in which they were begun. Those of processes that were killed have no end."""
+        """Return the segments in the order in which they were begun. Those of killed processes stay open."""
         made, seqs = [], defaultdict[tuple[str, int], int](int)
         for key, rows in self.rows.items():
             name, incarnation, _ = key
@@ -47,7 +47,7 @@ class Folders:
 def journaled(
     scenario: str, seed: int, patch: pytest.MonkeyPatch, mutants: frozenset[str] = frozenset(), **overrides: Any
 ) -> tuple[Simulation, Folders, str]:
-    """Play one seed. Returns the simulation, its journals, and the promise that its own judge found broken, if any."""
+    """Play one seed. Return the simulation, its journals, and the guarantee that its checker found broken, if any."""
     simulation = Simulation(seed, draw(scenario, seed, overrides))
     folders = keep_journals(simulation, patch)
     with mutated(*mutants):
@@ -61,22 +61,22 @@ def keep_journals(simulation: Simulation, patch: pytest.MonkeyPatch) -> Folders:
     folders = Folders()
 
     class Folder:
-        """In place of a `SegmentFolder`."""
+        """Stands in for a `SegmentFolder`."""
 
         problem, unwritten = None, 0
 
         def __init__(self, _path: Path, header: Any) -> None:
-            folders.lives += 1
-            self._life, self._header = folders.lives, header
+            folders.starts += 1
+            self._start, self._header = folders.starts, header
 
         def write(self, events: Sequence[Any], now: int, owner: int) -> None:
-            key = self._header(1, b"", "", 0).id, owner, self._life
+            key = self._header(1, b"", "", 0).id, owner, self._start
             folders.opened.setdefault(key, now)
             rows = folders.rows.setdefault(key, [])
             rows += [(wall, event, values) for event, wall, values in events]
 
         def close(self, _wall: int, whole: bool) -> None:
-            folders.whole |= {key for key in folders.rows if key[2] == self._life and whole}
+            folders.whole |= {key for key in folders.rows if key[2] == self._start and whole}
 
     class Core(journal.JournalingCore):
         """Writes at the end of each tick."""
@@ -99,5 +99,5 @@ def close_journals(simulation: Simulation) -> None:
 
 
 def names(simulation: Simulation) -> list[audit_events.Row]:
-    """What tells the audit how the hosts are called: for the beginning of a station's log."""
+    """Return the events that give the hosts their names, for the beginning of a station's log."""
     return [(WALL_ZERO - 1, "host", (host.number, host.name)) for host in simulation.hosts]

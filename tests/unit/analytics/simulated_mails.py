@@ -37,7 +37,7 @@ class LoggedRun(UnicastRun):
         rows += ([NOON + self.world.now, event.event, list(event.values)] for event in log.events(writes))
 
     def logs(self) -> Rows:
-        """All that is there in the end; those that have burned down are gone, and the others tell."""
+        """Run to the end and return the logs. A destroyed station has none, and the others log its loss."""
         self.run()
         gone = {slot for slot, node in self.nodes.items() if node.gone}
         rows = {slot: self.rows.get(slot, []) for slot in self.nodes if slot not in gone}

@@ -14,7 +14,7 @@ from tests.unit.analytics.states import load_before, save
 FIRST = date(2027, 1, 16)
 DAYS = 4
 MARGIN = 4 * 3_600_000_000
-"""us; what takes milliseconds in the simulator takes an hour here."""
+"""Microseconds. What takes milliseconds in the simulator takes an hour once it is stretched."""
 
 GRACE = 100 * simulated.DAY
 

@@ -1,4 +1,4 @@
-"""Hand-made histories: an honest one, and for each kind of finding a twin with one thing changed, and its witness."""
+"""The audit finds each fault that is planted in a hand-made history, and calls the correct history clean."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from tests.unit.analytics.anomalies import (
     base_of_second,
     foreign,
 )
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, not_clean, of_severity, positions, story
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, not_clean, of_severity, story, swap_positions
 from tests.unit.analytics.auditing import audit, deliveries
 
 
-def test_the_honest_one_is_clean() -> None:
+def test_the_correct_history_is_clean() -> None:
     report = audit(story().segments())
     assert report.findings.to_pylist() == []
     assert report.verdict == CLEAN and not not_clean(report)
     assert deliveries(report) == 3 * 5 + 1  # five broadcasts for three, one mail
 
 
-def test_the_honest_one_is_clean_by_its_journals() -> None:
+def test_the_correct_history_is_clean_by_its_journals() -> None:
     report = audit(story().segments(journals=(A, B, C)))
     assert report.findings.to_pylist() == []
     assert report.verdict == CLEAN and not not_clean(report)
@@ -58,15 +58,15 @@ def test_an_expiry_explains_a_gap() -> None:
     assert row["kind"] == "discontinuity" and "2 messages discarded" in row["witness"]
 
 
-def test_what_only_stamps_order_is_told_and_no_violation() -> None:
+def test_what_only_stamps_order_is_reported_and_no_violation() -> None:
     world = story()
     assert world.send(B) == (2, 5)
-    world.spread()
+    world.replicate()
     assert world.send(C) == (1, 6)  # cid had not been given 2:5, but its station had ordered it
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
-    positions(world, 2, (2, 5), (1, 6))
+    swap_positions(world, 2, (2, 5), (1, 6))
     report = audit(world.segments())
     assert report.verdict == CLEAN
     assert {row["kind"] for row in of_severity(report, "info")} == {"causal_stamp"}
@@ -76,7 +76,7 @@ def test_what_only_stamps_order_is_told_and_no_violation() -> None:
 def test_what_is_not_acknowledged_yet_is_pending() -> None:
     world = story()
     world.send(C)
-    world.spread()
+    world.replicate()
     report = audit(world.segments())
     assert report.verdict == CLEAN
     assert [row["pending"] for row in report.hosts.to_pylist()] == [1, 1, 1]
@@ -109,7 +109,7 @@ def test_the_same_file_under_two_names_changes_nothing() -> None:
 
 def test_the_result_does_not_depend_on_buckets_or_the_order_of_files() -> None:
     world = story()
-    positions(world, 1, (1, 3), (2, 2))
+    swap_positions(world, 1, (1, 3), (2, 2))
     line = world.segments()
     assert audit(line).findings.equals(audit(list(reversed(line)), sizes=Sizes()).findings)
 

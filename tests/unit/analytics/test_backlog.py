@@ -16,14 +16,14 @@ from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, positions, resume
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, resume, swap_positions
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.backlog_world import AWAY, CAUSE, EFFECT, MAIL, ON_TOPIC, SUB, bob_sleeps, replay
 from tests.unit.analytics.night_series import day, delivered, found
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.segment_files import store
 from tests.unit.analytics.states import as_of_0_3, load_before, save
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
+from tests.unit.analytics.topic_world import DAY, TopicWorld, attached_world
 
 
 def second_night(world: TopicWorld, first: Night, journals: tuple[int, ...] = ()) -> Night:
@@ -51,17 +51,17 @@ def test_an_absent_host_does_not_hold_the_cut_back(first: Night, tmp_path: Path)
 def test_a_host_that_returns_after_weeks_is_checked_and_clean(first: Night, how: str, monkeypatch) -> None:
     world = bob_sleeps()
     if how == "token":
-        resume(world, B, 1, world.had(B), world.had(B))
+        resume(world, B, 1, world.received_vector(B), world.received_vector(B))
     elif how == "spool":
         replay(world, MAIL, CAUSE, EFFECT, ON_TOPIC)
     elif how == "new incarnation":
         monkeypatch.setitem(INCARNATION, B, 78)
-        world.base[B], world.e[B] = world.had(B), 0
+        world.base[B], world.e[B] = world.received_vector(B), 0
         world.attach(B, 1)
     elif how == "handoff":
         world.attach(B, 1)
     world.send(A)
-    world.everybody()
+    world.deliver_all()
     night = second_night(world, first, journals=(B,) if how == "handoff" else ())
     assert found(night) == [] and night.state.backlog is None
     assert delivered(night) == 3 + (3 if how == "new incarnation" else 4)
@@ -114,16 +114,16 @@ def test_a_settled_message_that_a_later_session_repeats_is_found(first: Night, t
 
 
 def test_a_journal_shows_the_loss_of_the_first_message_of_a_day() -> None:
-    world = begun()
+    world = attached_world()
     world.send(A)
-    world.everybody()
+    world.deliver_all()
     state = run_night(world.days(1), day(0), CarriedState()).state
     world.now += DAY
     lost = world.send(A)
-    world.everybody()
+    world.deliver_all()
     world.journal[C].pop()
     world.send(A)
-    world.everybody()
+    world.deliver_all()
     journal = [segment for segment in world.segments(1000, (C,)) if not segment.is_station]
     assert ("claim_not_given", "cid", lost) in found(run_night(world.days(2) + journal, day(1), state))
 
@@ -140,7 +140,7 @@ def test_a_backlog_out_of_causal_order_is_proved_from_the_settled_logs(first: Ni
 
 def test_a_station_that_ordered_the_backlog_wrongly_is_found_again_at_the_host() -> None:
     world = bob_sleeps()
-    positions(world, 1, CAUSE, EFFECT)
+    swap_positions(world, 1, CAUSE, EFFECT)
     night = run_night(world.days(1), day(0), CarriedState())
     assert ("causal", "", CAUSE) in found(night)
     world.attach(B, 1)
@@ -152,24 +152,24 @@ def test_a_subscription_that_ends_meanwhile_takes_its_messages_out_of_the_backlo
     world = bob_sleeps()
     world.attach(B, 1)
     world.ended(B, SUB, 2, BEFORE, BEFORE)
-    world.everybody()
+    world.deliver_all()
     night = second_night(world, first)
     assert (found(night), delivered(night), night.state.backlog) == ([], 3, None)
 
 
 def test_an_unsubscription_in_the_backlog_keeps_its_place() -> None:
-    world = begun()
-    world.say(B, Kind.SUB)
-    world.everybody()
+    world = attached_world()
+    world.send_on(B, Kind.SUB)
+    world.deliver_all()
     for host, kind in ((C, Kind.TOPIC), (B, Kind.UNSUB), (C, Kind.TOPIC), (B, Kind.SUB), (C, Kind.TOPIC)):
-        world.say(host, kind)
-        world.spread()
+        world.send_on(host, kind)
+        world.replicate()
     night = run_night(world.days(1), day(0), CarriedState())
     quiet = run_night(world.days(2), day(1), night.state)
     assert quiet.state.backlog == night.state.backlog
     world.now += AWAY * DAY
     world.attach(B, 1)
-    world.everybody()
+    world.deliver_all()
     night = second_night(world, quiet, journals=(B,))
     assert (found(night), delivered(night), night.state.backlog) == ([], 4, None)
 
@@ -193,7 +193,7 @@ def test_a_host_that_an_older_version_left_behind_is_undecided_until_it_has_caug
     world.log(2, "ack", B, INCARNATION[B], 1, world.order[2].index(MAIL) + 1)
     world.now += DAY
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
     for number in (AWAY, AWAY + 1):
         night = run_night(world.days(AWAY + 2), day(number), state)
@@ -232,7 +232,7 @@ def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: Ca
         world.base[B] = list(world.vector[1])
     world.attach(B, 1, gap=host == "is notified")
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     night = run_night(world.days(AWAY + 2), day(AWAY + 1), expired)
     assert found(night) == [("discontinuity" if host == "is notified" else "below_window", "bob", (0, 0))]
     assert not night.state.doubts

@@ -1,4 +1,4 @@
-"""The command `roamcast-audit`: exit codes, what it writes and says; wrongly used, run twice."""
+"""The command `roamcast-audit`: its exit codes and output, usage errors, and repeated runs."""
 
 from __future__ import annotations
 
@@ -56,14 +56,14 @@ def report(logs: Path, day: str = DAY) -> dict[str, object]:
 @pytest.mark.quick
 def test_a_clean_day(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert audit(logs, "--date", DAY) == 0
-    told = capsys.readouterr().out
-    assert told.startswith("CLEAN") and f"{DAY}/report.html" in told
+    printed = capsys.readouterr().out
+    assert printed.startswith("CLEAN") and f"{DAY}/report.html" in printed
     assert report(logs)["verdict"] == "clean"
     assert (logs.parent / "out" / DAY / "report.html").read_text().lower().startswith("<!doctype html>")
 
 
 @pytest.mark.quick
-def test_a_broken_promise(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_broken_guarantee(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     world = story()
     world.change(2, "session", {"host": A, "e": 2}, base=[0, 5, 3])
     for path in write(world, logs):
@@ -73,11 +73,13 @@ def test_a_broken_promise(logs: Path, capsys: pytest.CaptureFixture[str]) -> Non
 
 
 @pytest.mark.parametrize("name", ["noise.rclog", "empty.rclog", "a b%20c.rclog"])
-def test_a_bad_file_is_told_and_the_day_is_undecided(logs: Path, name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_bad_file_is_reported_and_the_day_is_undecided(
+    logs: Path, name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     (logs / name).write_bytes(b"" if name == "empty.rclog" else random.Random(0).randbytes(3000))
     assert audit(logs, "--date", DAY) == 4
-    told = capsys.readouterr().out
-    assert told.startswith("UNDECIDED") and name in told
+    printed = capsys.readouterr().out
+    assert printed.startswith("UNDECIDED") and name in printed
 
 
 def test_a_foreign_file_is_listed_and_the_day_is_clean(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -184,7 +186,7 @@ def test_the_same_night_again_is_the_same_but_for_how_it_was_run(logs: Path) -> 
     assert texts[0] == texts[1]
 
 
-def test_a_day_is_judged_again_when_more_has_come(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_day_is_audited_again_when_more_has_come(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     late = sorted(logs.iterdir())[0]
     content = late.read_bytes()
     late.unlink()
@@ -235,7 +237,7 @@ def test_what_cannot_be_run(logs: Path, capsys: pytest.CaptureFixture[str]) -> N
     assert "cannot be written" in capsys.readouterr().err
 
 
-def test_a_damaged_state_is_told(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_damaged_state_is_reported(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert audit(logs, "--date", DAY) == 0
     (logs.parent / "out" / DAY / "state.json").write_text("{")
     assert audit(logs, "--date", NEXT) == 3

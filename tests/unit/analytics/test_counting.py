@@ -13,7 +13,7 @@ from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import NAMES, STEP, A, B, C, World, resume, story
-from tests.unit.analytics.midnight import Clock, both_nights, doubts, nights, redated
+from tests.unit.analytics.midnight import Clock, both_nights, kinds_by_night, nights_with_clocks, redated
 
 
 def busy() -> tuple[World, int]:
@@ -22,7 +22,7 @@ def busy() -> tuple[World, int]:
     begin = world.now
     for turn in range(8):
         world.send((A, B, C)[turn % 3])
-        world.spread()
+        world.replicate()
         for host in NAMES:
             world.ack(host)
         world.attach(C, 2 - turn % 2)
@@ -60,8 +60,8 @@ CLOCKS = {
 @pytest.mark.parametrize("clocks", CLOCKS.values(), ids=CLOCKS)
 def test_a_wrong_clock(clocks: Mapping[int, Clock]) -> None:
     world, midnight = busy()
-    both = nights(world, midnight, clocks)
-    assert doubts(both) == [[], []]
+    both = nights_with_clocks(world, midnight, clocks)
+    assert kinds_by_night(both) == [[], []]
     check_counted_once(world, both)
 
 
@@ -73,7 +73,7 @@ def test_a_clock_that_returns_before_a_segment_is_opened_on_the_next_day(size: i
     segments = redated(world.logs[2], midnight, lambda _: 0, slot=2, id="station2")
     segments += redated(world.logs[1], midnight, stepping(-32, 3_600, 12), lag=size, slot=1, id="station1")
     both = both_nights(segments)
-    assert doubts(both) == [[], []]
+    assert kinds_by_night(both) == [[], []]
     check_counted_once(world, both)
 
 
@@ -88,19 +88,19 @@ def test_clocks_that_step_within_segments(seed: int) -> None:
         clock = stepping(draw.randint(-20, 12), draw.choice([-20, -8, 25, 3_600]), draw.randint(3, 20))
         segments += redated(rows, midnight, clock, lag=draw.randint(1, 8), slot=slot, id=f"station{slot}")
     both = both_nights(segments)
-    assert doubts(both) == [[], []]
+    assert kinds_by_night(both) == [[], []]
     check_counted_once(world, both)
 
 
 def test_a_message_that_a_token_reported_and_that_is_delivered_again_after_midnight() -> None:
     world = story()
     world.send(B)
-    world.spread()
-    acknowledged = world.had(C)
+    world.replicate()
+    acknowledged = world.received_vector(C)
     resume(world, C, 2, world.vector[2], acknowledged)
     midnight = world.now + 1
     resume(world, C, 2, acknowledged, acknowledged)
     world.ack(C)
-    both = nights(world, midnight, {})
-    assert doubts(both) == [[], []]
+    both = nights_with_clocks(world, midnight, {})
+    assert kinds_by_night(both) == [[], []]
     check_counted_once(world, both)

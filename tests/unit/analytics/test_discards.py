@@ -18,26 +18,26 @@ from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.night_series import day, nights, without
 from tests.unit.analytics.reports import samples
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun, reinstall, replace_device
+from tests.unit.analytics.topic_world import DAY, TopicWorld, attached_world, reinstall, replace_device
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, upload
 
-Told = list[tuple[str, str, int]]
+Reported = list[tuple[str, str, int]]
 
 
 def three_wait() -> TopicWorld:
     """A direct message, a broadcast and a topic message wait for bob."""
-    world = begun()
-    world.say(B, Kind.SUB)
-    world.everybody()
+    world = attached_world()
+    world.send_on(B, Kind.SUB)
+    world.deliver_all()
     world.send(C, to=B)
-    others_talk(world)
+    others_send(world)
     return world
 
 
-def others_talk(world: TopicWorld) -> None:
+def others_send(world: TopicWorld) -> None:
     world.send(C)
-    world.say(C, Kind.TOPIC)
-    world.spread()
+    world.send_on(C, Kind.TOPIC)
+    world.replicate()
     for host in (A, C):
         world.ack(host)
 
@@ -51,7 +51,7 @@ def come_back(world: TopicWorld) -> None:
     world.attach(B, 2, gap=True)
 
 
-def told(night: Night) -> Told:
+def reported(night: Night) -> Reported:
     return [(row["kind"], row["host"], row["count"]) for row in night.report.findings.to_pylist()]
 
 
@@ -62,7 +62,7 @@ DISCARDED, NOTIFIED = ("discarded", "bob", 3), ("discontinuity", "bob", 3)
 def test_an_expiry_is_in_every_output_of_its_day(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     world = three_wait()
     expire(world)
-    others_talk(world)
+    others_send(world)
     world.now += DAY
     come_back(world)
     upload(world, tmp_path / "logs")
@@ -92,11 +92,11 @@ def test_the_nights_and_one_run_give_the_same_numbers(device: str, monkeypatch: 
     world = three_wait()
     world.now += DAY
     expire(world)
-    others_talk(world)
+    others_send(world)
     world.now += DAY
     replace_device(world, monkeypatch, 1) if device == "a new device" else come_back(world)
-    assert list(map(told, nights(world.days(3), range(3)))) == [[], [DISCARDED], [NOTIFIED]]
-    assert told(run_whole(world.days(3))) == [DISCARDED, NOTIFIED]
+    assert list(map(reported, nights(world.days(3), range(3)))) == [[], [DISCARDED], [NOTIFIED]]
+    assert reported(run_whole(world.days(3))) == [DISCARDED, NOTIFIED]
 
 
 @pytest.mark.full("was revoked or erased")
@@ -104,17 +104,17 @@ def test_the_nights_and_one_run_give_the_same_numbers(device: str, monkeypatch: 
 @pytest.mark.parametrize("cause", ["was revoked or erased", "left the group"])
 def test_an_end_just_before_midnight_counts_once_and_so_does_a_late_message(cause: str) -> None:
     """The next night reads all of it again. Station 1 accepts one more message before it learns of the end."""
-    world = begun()
+    world = attached_world()
     world.now = NOON + DAY // 2 - 60_000_000
     world.send(C, to=B)
-    others_talk(world)
+    others_send(world)
     world.log(2, "member", B, *((INCARNATION[B], LEFT, [0, 1, 1]) if "left" in cause else (0, LEFT, [])))
     world.now = NOON + DAY // 2
     world.send(C, to=B)
     world.log(1, "member", B, 0, LEFT, [])
-    others_talk(world)
+    others_send(world)
     audited = nights(world.days(2), range(2))
-    assert list(map(told, audited)) == [[("discarded", "bob", 2)], [("discarded", "bob", 1)]]
+    assert list(map(reported, audited)) == [[("discarded", "bob", 2)], [("discarded", "bob", 1)]]
     assert all(cause in night.report.findings["witness"][0].as_py() for night in audited)
 
 
@@ -122,16 +122,16 @@ def test_an_end_just_before_midnight_counts_once_and_so_does_a_late_message(caus
 def test_each_of_two_expiries_has_its_own_number() -> None:
     world = three_wait()
     expire(world)
-    others_talk(world)
+    others_send(world)
     come_back(world)
     world.now += DAY
     world.send(C, to=B)
-    world.spread()
+    world.replicate()
     expire(world)
     come_back(world)
     second = [("discarded", "bob", 1), ("discontinuity", "bob", 1)]
-    assert list(map(told, nights(world.days(3), range(3)))) == [[DISCARDED, NOTIFIED], second, []]
-    assert sorted(told(run_whole(world.days(3)))) == sorted([DISCARDED, NOTIFIED, *second])
+    assert list(map(reported, nights(world.days(3), range(3)))) == [[DISCARDED, NOTIFIED], second, []]
+    assert sorted(reported(run_whole(world.days(3)))) == sorted([DISCARDED, NOTIFIED, *second])
 
 
 @pytest.mark.long
@@ -139,11 +139,11 @@ def test_a_new_device_inherits_all_but_the_topic_messages(monkeypatch: pytest.Mo
     world = three_wait()
     world.now += DAY
     old = INCARNATION[B]
-    reinstall(world, monkeypatch, world.had(B))
+    reinstall(world, monkeypatch, world.received_vector(B))
     world.log(2, "member", B, old, EXPIRED, list(world.vector[2]))
-    others_talk(world)
+    others_send(world)
     audited = nights(world.days(3), range(3))
-    assert list(map(told, audited)) == [[], [("discarded", "bob", 1)], []]
+    assert list(map(reported, audited)) == [[], [("discarded", "bob", 1)], []]
     assert "changed to a new device: 1 waiting message discarded" in audited[1].report.findings["witness"][0].as_py()
 
 
@@ -156,13 +156,13 @@ def test_provisional_and_skipped_nights_report_a_discard_once() -> None:
     come_back(world)
     provisional = nights(without(world.days(4), (1, 2)), range(4))
     assert provisional[2].state.provisional
-    assert [[each for each in told(night) if each[0].startswith("disc")] for night in provisional] == [
+    assert [[each for each in reported(night) if each[0].startswith("disc")] for night in provisional] == [
         [],
         [DISCARDED],
         [],
         [NOTIFIED],
     ]
-    assert list(map(told, nights(world.days(4), (0, 2, 3)))) == [[], [DISCARDED], [NOTIFIED]]
+    assert list(map(reported, nights(world.days(4), (0, 2, 3)))) == [[], [DISCARDED], [NOTIFIED]]
 
 
 def test_the_state_of_an_earlier_release_makes_the_number_unknown() -> None:

@@ -1,4 +1,4 @@
-"""Missing evidence over many nights: it accuses nobody, hides no later loss, and is never called clean."""
+"""Missing evidence over many nights causes no false violation, hides no later loss, and is never called clean."""
 
 from __future__ import annotations
 
@@ -16,14 +16,22 @@ from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, resume
 from tests.unit.analytics.night_series import day, delivered, found, nights, violations, without
 from tests.unit.analytics.reports import about
-from tests.unit.analytics.restating_world import Days
+from tests.unit.analytics.restating_world import RestatingWorld
 from tests.unit.analytics.states import as_of_0_3
-from tests.unit.analytics.topic_world import DAY, FAMILY, TOPIC, TopicWorld, begun, skip_ahead, talk
+from tests.unit.analytics.topic_world import (
+    DAY,
+    FAMILY,
+    TOPIC,
+    TopicWorld,
+    attached_world,
+    broadcast_at_noon,
+    skip_ahead,
+)
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
 
-def told(night: Night) -> dict[str, Any]:
+def summary_of(night: Night) -> dict[str, Any]:
     return summary(night, about(day=night.state.day))
 
 
@@ -38,14 +46,14 @@ AFTER_LOSS, TOPIC_AFTER_LOSS = (1, 4), (1, 5)
 
 def station_is_lost() -> TopicWorld:
     """On day 1 ann joins bob at station 2. Both acknowledge a message and sleep, and the station is lost."""
-    world = begun()
-    world.say(B, Kind.SUB)
-    world.everybody()
+    world = attached_world()
+    world.send_on(B, Kind.SUB)
+    world.deliver_all()
     world.now += DAY
     world.attach(A, 2)
-    talk(world, 1, A, B, C)
+    broadcast_at_noon(world, 1, A, B, C)
     world.log(1, "closed", 2, 0, world.vector[1][2])
-    assert (talk(world, 2, C), world.say(C, Kind.TOPIC)) == (AFTER_LOSS, TOPIC_AFTER_LOSS)
+    assert (broadcast_at_noon(world, 2, C), world.send_on(C, Kind.TOPIC)) == (AFTER_LOSS, TOPIC_AFTER_LOSS)
     world.now = NOON + 11 * DAY
     return world
 
@@ -66,7 +74,7 @@ def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: Carried
     for host in (A, B):
         world.attach(host, 1)
         world.ack(host)
-    back, later = map(told, nights(survivors(world), (11, 12), after_loss))
+    back, later = map(summary_of, nights(survivors(world), (11, 12), after_loss))
 
     assert (back["verdict"], back["counts"]["deliveries"]) == ("clean", 3)
     assert listed(back) == [(host, "log_lost", day(1), count) for host, count in (("", 0), ("ann", 1), ("bob", 1))]
@@ -91,18 +99,18 @@ def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: Carri
 @pytest.mark.long
 @pytest.mark.parametrize("days", [0, 2], ids=["same day", "after a restatement"])
 def test_a_lost_station_may_have_ended_only_the_subscriptions_of_its_own_hosts(days: int) -> None:
-    world = Days()
+    world = RestatingWorld()
     world.subscribe(B)
     world.next_day()
     world.ended(B, world.subs[B].pop(TOPIC), 1, world.acked[B], world.acked[B])
     closed = world.log(1, "closed", 2, 0, world.vector[1][2])[2]
     world.attach(B, 1)
-    world.attached(B)
+    world.announce_presence(B)
     for _ in range(days):
         world.next_day([1])
         world.logs[1][-1][2][-1] = closed
     world.now += DAY // 2
-    message = world.say(C, Kind.TOPIC)
+    message = world.send_on(C, Kind.TOPIC)
     for host in (A, B):
         world.skip(host, 1)
     assert violations(nights(survivors(world), range(1, days + 2))[-1]) == {("missing", "ann", message)}
@@ -111,7 +119,7 @@ def test_a_lost_station_may_have_ended_only_the_subscriptions_of_its_own_hosts(d
 @pytest.mark.long
 def test_a_sleeper_of_a_lost_station_may_return_as_a_new_incarnation(after_loss: CarriedState) -> None:
     world = station_is_lost()
-    world.log(1, "session", A, INCARNATION[A] - 1, 1, -1, 0, 0, False, world.had(A), [])
+    world.log(1, "session", A, INCARNATION[A] - 1, 1, -1, 0, 0, False, world.received_vector(A), [])
     world.log(1, "ack", A, INCARNATION[A] - 1, 1, len(world.order[1]))
     [night] = nights(survivors(world), [11], after_loss)
     assert (found(night), delivered(night)) == ([], 1)
@@ -151,7 +159,7 @@ def test_a_state_of_an_older_version_gets_its_doubts(after_loss: CarriedState) -
 def test_the_first_night_after_an_unaudited_loss_names_the_lost_log() -> None:
     world = station_is_lost()
     world.attach(B, 1)
-    report = told(*nights(survivors(world), [11]))
+    report = summary_of(*nights(survivors(world), [11]))
     assert report["verdict"] == "undecided" and "station station2 was lost" in report["sentence"]
     assert not any("report the fault" in group["remedy"] for group in report["findings"])
 
@@ -163,13 +171,13 @@ def test_the_backlog_of_a_host_that_was_enrolled_in_a_lost_segment_is_not_called
     world.attach(C, 1)
     world.now += DAY
     world.enrol(B)
-    world.spread()
+    world.replicate()
     world.log(1, "closed", 2, 0, 1)
-    talk(world, 2, C)
+    broadcast_at_noon(world, 2, C)
     world.now += DAY
     world.attach(B, 1)
     world.ack(B)
-    talk(world, 4, B, C)
+    broadcast_at_noon(world, 4, B, C)
     *_, back, later = nights(survivors(world), (1, 2, 3, 4))
     assert (found(back), found(later), delivered(later)) == ([("below_window", "bob", (0, 0))], [], 2)
 
@@ -178,7 +186,7 @@ def test_the_backlog_of_a_host_that_was_enrolled_in_a_lost_segment_is_not_called
 
 
 def test_nights_after_a_restatement_are_clean_while_the_gap_is_awaited() -> None:
-    world = Days()
+    world = RestatingWorld()
     for _ in range(2):
         world.next_day()
         world.traffic(A, B, C)
@@ -187,7 +195,7 @@ def test_nights_after_a_restatement_are_clean_while_the_gap_is_awaited() -> None
     world.skip(B, 2)
     gap, after, planted = nights(without(world.days(4), (2, 2)), (1, 2, 3))
 
-    report = told(after)
+    report = summary_of(after)
     assert (gap.report.verdict, report["verdict"], report["provisional"]) == ("undecided", "clean", True)
     assert (report["missing"]["stations"], listed(report)[0]) == ([2], ("", "segment_missing", day(1), 0))
     assert violations(planted) == set(found(planted)) == {("missing", "bob", broadcast)}
@@ -195,15 +203,15 @@ def test_nights_after_a_restatement_are_clean_while_the_gap_is_awaited() -> None
     assert (found(arrived), arrived.state.provisional, arrived.state.doubts) == ([], False, ())
 
 
-def ann_sleeps_through_a_gap(*, broadcasts: bool = True) -> Days:
+def ann_sleeps_through_a_gap(*, broadcasts: bool = True) -> RestatingWorld:
     """Station 1's segment of day 1 will be missing. Ann, who is there, last acknowledged on day 0. It is day 2."""
-    world = Days()
+    world = RestatingWorld()
     world.subscribe(A, FAMILY)
     world.next_day()
-    world.say(B, Kind.TOPIC, FAMILY | B)
+    world.send_on(B, Kind.TOPIC, FAMILY | B)
     if broadcasts:
         world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(B)
     world.next_day()
     return world
@@ -214,7 +222,7 @@ def awaiting() -> CarriedState:
     return nights(without(ann_sleeps_through_a_gap().days(2), (1, 2)), [1])[0].state
 
 
-def after_gap(world: Days, state: CarriedState, *numbers: int) -> list[Night]:
+def after_gap(world: RestatingWorld, state: CarriedState, *numbers: int) -> list[Night]:
     return nights(without(world.days(4), (1, 2)), numbers, state)
 
 
@@ -223,15 +231,15 @@ def test_a_gap_excuses_nothing_that_the_host_reports_not_to_have(awaiting: Carri
     world.skip(A, 2)
     [night] = after_gap(world, awaiting, 2)
     assert violations(night) == {("missing", "ann", (2, 3))}
-    assert told(night)["coverage"]["deliveries"]["unchecked"] == 1
+    assert summary_of(night)["coverage"]["deliveries"]["unchecked"] == 1
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("has_received", [True, False])
 def test_a_token_shows_whether_a_lost_station_had_delivered_a_message(has_received: bool) -> None:
-    world = begun()
-    talk(world, 0, A, B, C)
-    acked, message = world.had(B), talk(world, 1, A, C)
+    world = attached_world()
+    broadcast_at_noon(world, 0, A, B, C)
+    acked, message = world.received_vector(B), broadcast_at_noon(world, 1, A, C)
     world.log(1, "closed", 2, 0, world.vector[1][2])
     world.now += 2 * DAY
     world.log(1, "token", B, INCARNATION[B], 2, list(world.vector[1]) if has_received else acked)
@@ -245,7 +253,7 @@ def test_a_topic_message_from_the_missing_part_of_an_order_is_undecided_on_its_d
     world.attach(A, 1)
     world.ack(A)
     back, later = after_gap(world, awaiting, 2, 3)
-    coverage = told(back)["coverage"]
+    coverage = summary_of(back)["coverage"]
     assert (coverage["unchecked_hosts"], coverage["deliveries"]["unchecked"], found(later)) == (["ann"], 1, [])
 
 
@@ -264,21 +272,21 @@ def test_the_doubts_of_a_skipped_night_fall_to_the_next(awaiting: CarriedState, 
 
 
 def test_hosts_whose_sessions_began_before_the_logs_are_not_called_clean() -> None:
-    world = begun()
-    talk(world, 0, A, B, C)
-    talk(world, 1, A, B, C)
+    world = attached_world()
+    broadcast_at_noon(world, 0, A, B, C)
+    broadcast_at_noon(world, 1, A, B, C)
     world.attach(C, 1)
     for number in (8, 9, 9):
-        talk(world, number, A, B, C)
+        broadcast_at_noon(world, number, A, B, C)
     for host in (A, B):
         world.log(1, "host", host, {A: "ann", B: "bob"}[host])
     world.now = NOON + 10 * DAY
     for host in (A, B):
         world.attach(host, 1)
-    talk(world, 10, A, B, C)
+    broadcast_at_noon(world, 10, A, B, C)
     *_, blind, seeing = nights(without(world.days(11), (1, 1), (2, 1)), (1, 8, 9, 10))
 
-    coverage = told(blind)["coverage"]
+    coverage = summary_of(blind)["coverage"]
     assert (blind.report.verdict, coverage["unchecked_hosts"]) == ("undecided", ["ann", "bob"])
     assert (coverage["hosts"], coverage["deliveries"]) == (
         {"checked": 1, "unchecked": 2},
@@ -290,21 +298,21 @@ def test_hosts_whose_sessions_began_before_the_logs_are_not_called_clean() -> No
 @pytest.mark.long
 @pytest.mark.parametrize("stations", [(), (1, 2)], ids=["not restated", "restated"])
 def test_a_backlog_from_before_the_logs_is_undecided_on_each_day_of_its_delivery(stations: tuple[int, ...]) -> None:
-    world = Days()
+    world = RestatingWorld()
     world.send(C)
     world.send(C)
-    world.spread()
+    world.replicate()
     world.ack(A)
     world.ack(C)
     world.next_day(stations)
     for host in (A, C):
         world.attach(host, 1)
-    talk(world, 1, A, C)
+    broadcast_at_noon(world, 1, A, C)
     world.now += 8 * DAY
     world.attach(B, 2)
     world.log(2, "ack", B, INCARNATION[B], 2, len(world.order[2]) - 2)
     for number in (10, 11):
-        talk(world, number, A, B, C)
+        broadcast_at_noon(world, number, A, B, C)
     *_, begins, finishes, later = nights(without(world.days(12), (1, 1), (2, 1)), (1, 8, 9, 10, 11))
     assert (found(begins), found(later)) == ([("below_window", "bob", (0, 0))], [])
     assert found(finishes) == found(begins)
@@ -312,27 +320,27 @@ def test_a_backlog_from_before_the_logs_is_undecided_on_each_day_of_its_delivery
 
 @pytest.mark.long
 def test_subscriptions_from_before_the_logs_are_not_called_clean() -> None:
-    world = begun()
-    world.say(B, Kind.SUB)
-    talk(world, 0, A, B, C)
-    talk(world, 1, A, B, C)
+    world = attached_world()
+    world.send_on(B, Kind.SUB)
+    broadcast_at_noon(world, 0, A, B, C)
+    broadcast_at_noon(world, 1, A, B, C)
     for host in (A, B, C):
         world.attach(host, 1)
-    world.say(A, Kind.SUB)
-    world.everybody()
+    world.send_on(A, Kind.SUB)
+    world.deliver_all()
     world.now = NOON + 9 * DAY
-    world.say(C, Kind.TOPIC)
-    world.everybody()
+    world.send_on(C, Kind.TOPIC)
+    world.deliver_all()
     night = nights(without(world.days(10), (1, 1), (2, 1)), (1, 8, 9))[-1]
-    assert told(night)["coverage"]["unchecked_hosts"] == ["bob", "cid"]
+    assert summary_of(night)["coverage"]["unchecked_hosts"] == ["bob", "cid"]
 
 
 def segment_goes_missing() -> TopicWorld:
     """Station 2's segment of day 1 has a message that bob acknowledges there, and that ann sleeps through."""
-    world = begun()
-    talk(world, 0, A, B, C)
-    talk(world, 1, B, C)
-    talk(world, 2, C)
+    world = attached_world()
+    broadcast_at_noon(world, 0, A, B, C)
+    broadcast_at_noon(world, 1, B, C)
+    broadcast_at_noon(world, 2, C)
     world.now = NOON + 9 * DAY
     return world
 
@@ -351,17 +359,17 @@ def test_a_log_that_was_given_up_excuses_only_its_own_messages(given_up: Carried
 
 @pytest.mark.long
 def test_a_log_that_was_given_up_may_have_held_the_end_of_a_subscription() -> None:
-    world = begun()
-    subscription = world.say(B, Kind.SUB)
-    world.everybody()
+    world = attached_world()
+    subscription = world.send_on(B, Kind.SUB)
+    world.deliver_all()
     world.now += DAY
     world.ended(B, subscription, 1, world.acked[B], world.acked[B])
     world.now += 8 * DAY
-    world.say(C, Kind.TOPIC)
-    world.spread()
+    world.send_on(C, Kind.TOPIC)
+    world.replicate()
     skip_ahead(world, B, 1)
     night = nights(without(world.days(10), (2, 2)), (1, 8, 9))[-1]
-    assert (night.report.verdict, told(night)["coverage"]["unchecked_hosts"]) == ("undecided", ["bob"])
+    assert (night.report.verdict, summary_of(night)["coverage"]["unchecked_hosts"]) == ("undecided", ["bob"])
 
 
 def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(given_up: CarriedState) -> None:
@@ -369,14 +377,14 @@ def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(gi
     world.attach(A, 2)
     world.ack(A)
     [night] = nights(without(world.days(10), (2, 2)), [9], given_up)
-    coverage = told(night)["coverage"]
+    coverage = summary_of(night)["coverage"]
     assert (night.report.verdict, coverage["unchecked_hosts"]) == ("undecided", ["ann"])
     assert coverage["deliveries"] == {"checked": 1, "unchecked": 1}
 
 
 @pytest.mark.long
 def test_station_mail_in_a_log_that_was_given_up_is_excused_and_later_mail_is_not() -> None:
-    world = begun()
+    world = attached_world()
     for number, (days, position) in enumerate([(0, 1), (1, 2), (9, 3), (10, 0), (10, 4)], 1):
         world.now = max(world.now, NOON + days * DAY)
         world.log(1, "posted", number, 2, 0, 9, [])

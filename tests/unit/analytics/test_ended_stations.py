@@ -1,4 +1,4 @@
-"""Stations that ended: what their logs must still say, and what is not waited for. Incarnations in their order."""
+"""The logs that the audit expects of retired and lost stations, and the order of incarnations."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from tests.tiers import sample_size
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, World, of_severity, resent_broadcast, resume, story
 from tests.unit.analytics.auditing import audit, deliveries
-from tests.unit.analytics.live_world import lively
+from tests.unit.analytics.live_world import live_story
 from tests.unit.analytics.night_series import nights_of_world
 from tests.unit.analytics.simulated_nights import DAYS, nights
 
@@ -51,9 +51,9 @@ def kinds(report: Report, severity: str) -> set[object]:
 def moved_with_an_unacknowledged_message() -> tuple[World, list[int]]:
     """Return a world in which cid has received a broadcast at station 1 and moved, and cid's acknowledged vector."""
     world = story()
-    acked = world.had(C)
+    acked = world.received_vector(C)
     world.send(B)
-    world.spread()
+    world.replicate()
     resume(world, C, 2, world.vector[1], acked)
     return world, acked
 
@@ -94,21 +94,21 @@ def test_a_base_below_the_acknowledgement_is_a_violation() -> None:
 def test_a_base_beyond_the_order_of_the_former_station_is_a_violation() -> None:
     world = story()
     world.send(B)
-    resume(world, C, 2, world.vector[2], world.had(C))
+    resume(world, C, 2, world.vector[2], world.received_vector(C))
     assert kinds(audit(world.segments()), "violation") == {"missing"}
 
 
 def skipped_at_an_attach(logs_token: bool) -> World:
     """Return a world in which station 2 starts cid's session after a broadcast that cid has not received."""
     world = story()
-    had = world.had(C)
+    had = world.received_vector(C)
     world.send(B)
-    world.spread()
+    world.replicate()
     resume(world, C, 2, world.vector[2], had)
     if logs_token:
         world.log(2, "token", C, INCARNATION[C], world.e[C], had)
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(C)
     return world
 
@@ -131,7 +131,7 @@ def test_the_verdict_says_that_the_token_was_not_logged() -> None:
 def test_latency_starts_before_the_origin_orders_a_message() -> None:
     world = story()
     slot, n = world.send(A)
-    world.spread()
+    world.replicate()
     world.ack(B)
     world.find(slot, "order", slot=slot, n=n)[0] = world.now = world.now + 1  # it has waited for the second copy
     assert NEGATIVE not in audit(world.segments()).latencies.column("bucket").to_pylist()
@@ -152,14 +152,14 @@ def resent_and_unread() -> tuple[World, tuple[int, int], tuple[int, int]]:
     """
     world = story()
     at_two = world.send(B)
-    resume(world, B, 1, world.had(B), world.had(B), alone=True)
+    resume(world, B, 1, world.received_vector(B), world.received_vector(B), alone=True)
     world.number[B] -= 1
     return world, world.send(B), at_two
 
 
 def exchange(world: World, at_one: tuple[int, int], at_two: tuple[int, int]) -> None:
     """Let each station order the other's entry, as a duplicate."""
-    world.spread()
+    world.replicate()
     for station, entry in ((1, at_two), (2, at_one)):
         world.log(station, "duplicate", world.order[station].index(entry) + 1, *entry)
 
@@ -171,7 +171,7 @@ def found(world: World, **options: Any) -> set[tuple[object, object]]:
 def test_a_base_that_covers_one_entry_covers_the_message() -> None:
     world, at_one, at_two = resent_and_unread()
     world.ack(C)
-    had = world.had(C)
+    had = world.received_vector(C)
     exchange(world, at_one, at_two)
     resume(world, C, 2, had, had)
     world.log(2, "ack", C, INCARNATION[C], 2, len(world.order[2]))
@@ -187,7 +187,7 @@ def test_a_resent_message_that_is_skipped_under_either_id_is_missing(slot: int) 
     world, at_one, at_two = resent_and_unread()
     exchange(world, at_one, at_two)
     world.attach(C, 2)
-    base = world.had(C)
+    base = world.received_vector(C)
     base[slot] += 1
     world.change(2, "session", {"host": C, "e": 2}, base=base)
     assert found(world) == {("missing", "cid")}
@@ -211,11 +211,11 @@ def test_a_station_that_suppresses_both_entries_loses_the_message() -> None:
 def test_an_answer_to_a_message_that_the_station_wrongly_suppressed_is_out_of_order() -> None:
     world = story()
     question = world.send(C)
-    world.spread()
+    world.replicate()
     world.log(1, "duplicate", len(world.order[1]), *question)
     world.ack(B)
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(C)
     assert found(world) == {("causal", "cid")}
 
@@ -255,7 +255,7 @@ def test_a_duplicate_that_arrives_after_its_message_was_settled(is_suppressed: b
     world.now += simulated.DAY
     world.number[B] -= 1
     late = world.send(B)
-    world.spread()
+    world.replicate()
     for station in (1, 2) if is_suppressed else (1,):
         world.log(station, "duplicate", len(world.order[station]), *late)
     for host in (A, B, C):
@@ -268,13 +268,13 @@ def test_a_duplicate_that_arrives_after_its_message_was_settled(is_suppressed: b
 def test_a_session_may_go_on_at_a_station_that_the_host_has_left() -> None:
     """Station 1 has not noticed the failover, and logs a late acknowledgement of what cid had received there."""
     world = story()
-    acked = world.had(C)
+    acked = world.received_vector(C)
     world.send(B)
-    world.spread()
+    world.replicate()
     received = len(world.order[1])
     resume(world, C, 2, world.vector[1], acked, alone=True)
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(C)
     late = world.log(1, "ack", C, INCARNATION[C], 1, received)
     assert found(world) == set()
@@ -312,14 +312,14 @@ def test_a_duplicate_may_be_larger_by_the_encoding_of_its_id(growth: int, is_vio
     world = story()
     for _ in range(24):
         world.send(C)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     first = world.send(C)
-    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    resume(world, C, 2, world.received_vector(C), world.received_vector(C), alone=True)
     world.number[C] -= 1
     second = world.send(C)
-    world.spread()
+    world.replicate()
     assert first[1] >= 24 > second[1]
     for station, duplicate in ((1, second), (2, first)):
         world.log(station, "duplicate", len(world.order[station]), *duplicate)
@@ -330,9 +330,9 @@ def test_a_duplicate_may_be_larger_by_the_encoding_of_its_id(growth: int, is_vio
 def test_a_failover_does_not_excuse_the_loss_of_another_message() -> None:
     world, _, _ = resent_broadcast()
     lost = world.send(B)
-    resume(world, C, 1, world.had(C), world.had(C), alone=True)
+    resume(world, C, 1, world.received_vector(C), world.received_vector(C), alone=True)
     world.send(B)
-    resume(world, C, 2, world.vector[2], world.had(C), alone=True)
+    resume(world, C, 2, world.vector[2], world.received_vector(C), alone=True)
     found = of_severity(audit(world.segments()), "violation")
     assert ("missing", "cid", *lost) in {(row["kind"], row["host"], row["slot"], row["n"]) for row in found}
 
@@ -345,16 +345,16 @@ def without_entries(world: World, station: int, *entries: tuple[int, int]) -> li
 
 def test_a_duplicate_is_no_delivery_if_the_log_lacks_the_first_entry() -> None:
     """Cid sends a message, a live one and a second message. Its resent first message arrives after them all."""
-    world, _, _ = lively()
+    world, _, _ = live_story()
     first = world.send(C)
-    world.spread()
-    world.hand(world.live(C), 2, B)
+    world.replicate()
+    world.deliver_live(world.live(C), 2, B)
     world.send(C)
-    world.spread()
-    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    world.replicate()
+    resume(world, C, 2, world.received_vector(C), world.received_vector(C), alone=True)
     world.number[C] -= 2
     again = world.send(C)
-    world.spread()
+    world.replicate()
     for station in (1, 2):
         world.log(station, "duplicate", len(world.order[station]), *again)
     report = audit(without_entries(world, 2, first))
@@ -365,13 +365,13 @@ def test_the_entries_of_a_resent_refusal_have_no_order() -> None:
     """Station 2 refuses bob's message, and station 1 refuses it again after his next one."""
     world = story()
     first = world.send(B)
-    world.spread()
+    world.replicate()
     world.send(B)
-    world.spread()
-    resume(world, B, 1, world.had(B), world.had(B), alone=True)
+    world.replicate()
+    resume(world, B, 1, world.received_vector(B), world.received_vector(B), alone=True)
     world.number[B] -= 2
     again = world.send(B)
-    world.spread()
+    world.replicate()
     for station in (1, 2):
         world.log(station, "duplicate", len(world.order[station]), *again)
         for slot, n in (first, again):

@@ -17,7 +17,7 @@ from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, resume, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.topic_world import OTHER, TOPIC, begun
+from tests.unit.analytics.topic_world import OTHER, TOPIC, attached_world
 
 
 def violations(report: Report) -> set[object]:
@@ -26,14 +26,14 @@ def violations(report: Report) -> set[object]:
 
 def audit_end_of_second_sub(topic: int) -> Report:
     """Ann's second SUB, on `topic`, ends while a message under her first SUB is unacknowledged. She never gets it."""
-    world = begun()
-    world.say(A, Kind.SUB)
-    world.everybody()
-    message = world.say(B, Kind.TOPIC)
-    world.spread()
-    second = world.say(A, Kind.SUB, topic)
+    world = attached_world()
+    world.send_on(A, Kind.SUB)
+    world.deliver_all()
+    message = world.send_on(B, Kind.TOPIC)
+    world.replicate()
+    second = world.send_on(A, Kind.SUB, topic)
     world.ended(A, second, world.e[A], world.acked[A], len(world.order[1]), topic)
-    world.everybody()
+    world.deliver_all()
     world.journal[A] = [row for row in world.journal[A] if row[1] != "given" or tuple(row[2][2:4]) != message]
     return audit(world.segments(journals=(A,)))
 
@@ -51,7 +51,7 @@ def logs_with_a_third_station(*, joins_late: bool, step: int = STEP) -> list[Seg
     """
     world = story()
     last = world.send(B)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     order = world.order[1]
@@ -89,9 +89,9 @@ def audit_gap_after_a_join(*, join_arrives_first: bool) -> Report:
     world.log(2, "ack", C, new, 1, JOINED_AT)
     world._make(2, Kind.JOIN, C, new, 1, (1, JOINED_AT), 0)
     if join_arrives_first:
-        world.spread()
+        world.replicate()
     world.log(1, "member", C, former, EXPIRED, list(world.vector[1]))
-    world.spread()
+    world.replicate()
     world.log(2, "session", C, new, 2, -1, 1, JOINED_AT, True, list(world.vector[2]), [])
     world.log(2, "ack", C, new, 2, -1)
     return audit(world.segments())
@@ -116,7 +116,7 @@ def test_a_loss_does_not_explain_gaps_for_ever(pause: int, kind: str) -> None:
     assert "1 station was lost; no log shows whether" in evidence["sentence"]
 
 
-def test_the_verdict_says_that_it_cannot_judge_a_lost_state() -> None:
+def test_the_verdict_says_that_it_cannot_check_a_lost_state() -> None:
     evidence = basis(audit_gap_after_a_join(join_arrives_first=False))
     assert evidence["state_lost"] == ["cid"] and "began anew with StateLost (cid)" in evidence["sentence"]
     assert basis(audit(story().segments()))["state_lost"] == []
@@ -125,13 +125,13 @@ def test_the_verdict_says_that_it_cannot_judge_a_lost_state() -> None:
 def test_a_new_device_may_inherit_acknowledgements_from_a_missing_log() -> None:
     world = story()
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(A)  # at station 2
     new = INCARNATION[A] - 1
     world.log(1, "session", A, new, 1, JOINED_AT, 0, 0, False, list(world.vector[1]), [])
     world.log(1, "ack", A, new, 1, JOINED_AT)
     world._make(1, Kind.JOIN, A, new, 1, (1, JOINED_AT), 0)
-    world.spread()
+    world.replicate()
     assert audit(world.segments()).verdict == CLEAN
     assert audit([segment for segment in world.segments() if segment.station == 1]).verdict == UNDECIDED
 
@@ -145,7 +145,7 @@ def audit_a_dropped_resend(*, is_lost: bool) -> Report:
     if is_lost:
         world.log(2, "closed", 1, 0, n - 1)
     else:
-        world.spread()
+        world.replicate()
     for host in (A, C):
         resume(world, host, 2, world.vector[2], world.vector[2], alone=True)
     world.number[A] -= is_lost
@@ -176,7 +176,7 @@ def test_a_journal_may_have_a_message_that_only_a_lost_station_had(is_lost: bool
 def test_a_lost_station_may_have_assigned_an_id_again_after_a_rollback(to: int, is_lost: bool) -> None:
     world = story()
     slot, n = world.send(B, to=to)
-    world.spread()
+    world.replicate()
     world.journal[C].append([world.now, "given", [world.e[C], world.acked[C], slot, n, 77, 99]])
     given = list(world.journal[C])
     world.ack(C)
@@ -201,7 +201,7 @@ def test_a_loss_does_not_explain_a_send_that_disappears_later(loss_is_earlier: b
         world.log(1, "closed", 3, 0, 0)
     world.number[C] += 1
     world.send(C)
-    world.spread()
+    world.replicate()
     report = audit(world.segments(), Options(before=LogContext(ended=frozenset({3}))))
     found = [(row["kind"], row["severity"]) for row in report.findings.to_pylist()]
     assert found == [("send_lost", "violation" if loss_is_earlier else "info")]

@@ -15,19 +15,19 @@ from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.restating_world import Days, received, violations
+from tests.unit.analytics.restating_world import RestatingWorld, received, violations
 from tests.unit.analytics.topic_world import OTHER
 
 
-def expire(world: Days, host: int = A) -> None:
+def expire(world: RestatingWorld, host: int = A) -> None:
     """The host's station decides its expiry, and publishes that in an entry."""
     station = world.at[host]
     world.log(station, "member", host, INCARNATION[host], EXPIRED, list(world.vector[station]))
     world._make(station, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
-    world.spread()
+    world.replicate()
 
 
-def come_back(world: Days, host: int = A) -> None:
+def come_back(world: RestatingWorld, host: int = A) -> None:
     """The host is notified of a gap, and has no subscriptions."""
     world.base[host] = list(world.vector[world.at[host]])
     world.subs[host].clear()
@@ -35,9 +35,9 @@ def come_back(world: Days, host: int = A) -> None:
     world.attach(host, world.at[host], gap=True)
 
 
-def ann_returns() -> Days:
+def ann_returns() -> RestatingWorld:
     """Ann expires on the first day. She returns and subscribes again on the second, and stays in that session."""
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.traffic(B)
     expire(world)
     world.next_day()
@@ -53,7 +53,7 @@ def findings(night: Night) -> list[tuple[Any, ...]]:
     return [(row["kind"], row["host"]) for row in of_severity(night.report, "violation", "undecided")]
 
 
-def night_after(world: Days, states: list[CarriedState]) -> Night:
+def night_after(world: RestatingWorld, states: list[CarriedState]) -> Night:
     def state_before(day: str) -> CarriedState:
         return next((state for state in reversed(states) if state.day < day), CarriedState())
 
@@ -79,9 +79,9 @@ def states() -> list[CarriedState]:
     return [night.state for night in nights[:3]]
 
 
-def loses_a_topic_message(world: Days) -> Days:
-    world.say(B, Kind.TOPIC)
-    world.spread()
+def loses_a_topic_message(world: RestatingWorld) -> RestatingWorld:
+    world.send_on(B, Kind.TOPIC)
+    world.replicate()
     world.skip(A, 1)
     return world
 
@@ -112,7 +112,7 @@ def test_a_restatement_repairs_a_forgotten_host(states: list[CarriedState]) -> N
 
 
 def test_a_subscription_that_only_one_station_restates_is_not_clean_on_any_night() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     for _ in range(2):
         world.next_day((2,))
         world.subs[A][OTHER] = (1, 1)
@@ -125,7 +125,7 @@ def test_a_subscription_that_only_one_station_restates_is_not_clean_on_any_night
 
 
 def test_a_host_that_only_a_restatement_has_is_not_clean() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.base[C] = [0, 0, 0]
     world.next_day((1,))
     [row] = of_severity(audit(world.days(2)), "violation")
@@ -133,11 +133,11 @@ def test_a_host_that_only_a_restatement_has_is_not_clean() -> None:
 
 
 def test_a_subscription_that_the_application_makes_before_it_returns_is_checked() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     expire(world)
     place = world.e[A], world.acked[A]
     come_back(world)
-    slot, n = world.say(A, Kind.SUB)
+    slot, n = world.send_on(A, Kind.SUB)
     world.rows[slot, n][7:9] = place
     world.change(1, "order", {"slot": slot, "n": n}, taken_e=place[0], taken_c=place[1])
     world.ack(A)
@@ -146,7 +146,7 @@ def test_a_subscription_that_the_application_makes_before_it_returns_is_checked(
 
 
 def test_a_later_expiry_excuses_no_loss() -> None:
-    world = loses_a_topic_message(Days((A, B)))
+    world = loses_a_topic_message(RestatingWorld((A, B)))
     world.traffic(B)
     expire(world)
     come_back(world)
@@ -163,10 +163,10 @@ def test_an_expiry_explains_only_one_gap(states: list[CarriedState]) -> None:
 @pytest.mark.parametrize("kind", [Kind.MAIL, Kind.REFUSED])
 def test_a_message_is_carried_until_a_station_has_its_acknowledgement(kind: Kind) -> None:
     """The journal has the direct message already, and never has a refusal."""
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.number[B] += 1
     world._make(2, kind, B, INCARNATION[B], world.number[B], (1, -1), A)
-    world.spread()
+    world.replicate()
     world.ack(A)
     ack = world.logs[1].pop()
     world.next_day(())
@@ -178,7 +178,7 @@ def test_a_message_is_carried_until_a_station_has_its_acknowledgement(kind: Kind
 
 
 def test_a_session_that_only_a_send_has_confirmed_keeps_its_backlog() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.logs[1] = [row for row in world.logs[1] if row[1] != "ack"]
     world.acked[A] = -1
     for _ in range(2):
@@ -205,7 +205,7 @@ def test_one_run_is_undecided_if_a_lost_station_has_taken_its_last_segment_with_
 
 
 def test_a_brief_session_does_not_renew_an_old_expiry() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     expire(world)
     come_back(world)
     world.traffic(A, B)
@@ -216,11 +216,11 @@ def test_a_brief_session_does_not_renew_an_old_expiry() -> None:
 
 
 def test_a_first_session_that_begins_at_an_expiry_needs_a_notice() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.enrol(C)
-    world.spread()
+    world.replicate()
     world.send(B, to=C)
-    world.spread()
+    world.replicate()
     world.base[C] = list(world.vector[1])
     world.log(1, "member", C, 0, EXPIRED, world.base[C])
     for _ in range(2):
@@ -231,9 +231,9 @@ def test_a_first_session_that_begins_at_an_expiry_needs_a_notice() -> None:
 
 
 def test_what_waits_in_a_spool_at_an_expiry_is_discarded_and_not_lost() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     message = world.send(B, to=A)
-    world.spread()
+    world.replicate()
     world.attach(A, 2)
     world.change(2, "session", {"host": A, "e": 2}, at=-2, spool=list(message), base=list(world.vector[2]))
     world.change(2, "ack", {"host": A, "e": 2}, c=-2)

@@ -1,4 +1,4 @@
-"""Directories of real segment files: whole, cut anywhere, changed, and what is no segment at all."""
+"""Directories of real segment files that are intact, truncated or changed, or that are no segments at all."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.unit.analytics.segment_files import (
 from tests.unit.analytics.states import load_before, path_of, provisional_days, save
 
 
-def test_files_say_what_rows_said(tmp_path: Path) -> None:
+def test_files_give_the_same_result_as_segments_in_memory(tmp_path: Path) -> None:
     write(story(), tmp_path)
     report = audit(tmp_path)
     assert report.findings.to_pylist() == [] and report.verdict == "clean"
@@ -61,7 +61,7 @@ def test_a_file_cut_or_changed_anywhere_is_never_clean(tmp_path: Path, seed: int
         assert named
 
 
-def test_bad_files_are_listed_and_the_others_judged(tmp_path: Path) -> None:
+def test_bad_files_are_listed_and_the_others_audited(tmp_path: Path) -> None:
     write(story(), tmp_path)
     (tmp_path / "empty.rclog").write_bytes(b"")
     (tmp_path / "noise.rclog").write_bytes(bytes(range(256)) * 9)

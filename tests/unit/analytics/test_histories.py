@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.soak.histories.checker import judge_locally
+from tests.soak.histories.checker import check_locally
 
 FOUND_FAULTS = {
     2: "a subscription that follows a gap",
@@ -36,11 +36,11 @@ FOUND_FAULTS = {
 @pytest.mark.long
 @pytest.mark.parametrize("number", FOUND_FAULTS)
 def test_a_history_that_has_found_a_fault(number: int) -> None:
-    assert judge_locally(number).failures == []
+    assert check_locally(number).failures == []
 
 
 @pytest.mark.long
 @pytest.mark.seeded
 @pytest.mark.parametrize("offset", range(6))
 def test_the_nights_agree_with_the_truth(seed: int, offset: int) -> None:
-    assert judge_locally(seed * 1_000 + offset).failures == []
+    assert check_locally(seed * 1_000 + offset).failures == []

@@ -1,4 +1,4 @@
-"""Signed logs of a station that lies: numbers that cannot be end no run, take no memory, and are told."""
+"""Impossible values in a signed log are reported. They neither stop a run nor exhaust its memory."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.tiers import sample_size
 from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.live_world import LiveWorld, lively
+from tests.unit.analytics.live_world import LiveWorld, live_story
 from tests.unit.analytics.topic_world import TOPIC, TopicWorld, topics
 
 POWERS = [sign * 2**power + more for power in (31, 32, 39, 40, 44, 62) for sign in (1, -1) for more in (0, -1)]
@@ -51,14 +51,14 @@ def ended_topics() -> TopicWorld:
 
 
 def live() -> LiveWorld:
-    """Live messages, also such that nobody tells of."""
-    world, x, _ = lively()
-    world.hand((2, x[1] + 9), 1, C)
+    """Return a history with live messages, including some that are only counted or whose acceptance is not logged."""
+    world, x, _ = live_story()
+    world.deliver_live((2, x[1] + 9), 1, C)
     world.log(1, "untold", 5, 6)
     return world
 
 
-def test_no_number_ends_a_run(seed: int) -> None:
+def test_no_value_in_a_log_stops_the_audit(seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(sample_size(full=2, long=25, soak=150)):
         world = rng.choice([story, ended_topics, live])()
@@ -73,15 +73,15 @@ def test_no_number_ends_a_run(seed: int) -> None:
 @pytest.mark.full("slot", "hlc")
 @pytest.mark.long
 @pytest.mark.parametrize("column", ["slot", "n", "position", "kind", "taken_e", "hlc"])
-def test_what_cannot_be_is_told_with_its_row(column: str) -> None:
+def test_an_impossible_value_is_reported_with_its_row(column: str) -> None:
     segments = story().segments(size=1000)
     orders = segments[0].events["order"]
     segments[0].events = {**segments[0].events, "order": {**orders, column: np.array(orders[column])}}
     segments[0].events["order"][column][2] = 2**62
     report = audit(segments)
     row = orders["seq"][2]
-    told = [each["witness"] for each in report.findings.to_pylist() if each["kind"] == "segment_damaged"]
-    assert len(told) == 1 and f"(row {row} has an impossible value: order)" in told[0]
+    reported = [each["witness"] for each in report.findings.to_pylist() if each["kind"] == "segment_damaged"]
+    assert len(reported) == 1 and f"(row {row} has an impossible value: order)" in reported[0]
     assert report.verdict != "clean"
 
 

@@ -9,19 +9,27 @@ from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.night_series import day, delivered, found, nights, violations
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun, reinstall, replace_device, skip_ahead, talk
+from tests.unit.analytics.topic_world import (
+    DAY,
+    TopicWorld,
+    attached_world,
+    broadcast_at_noon,
+    reinstall,
+    replace_device,
+    skip_ahead,
+)
 
 
 @pytest.mark.parametrize("second_rank", [1, 0], ids=["settled join", "abandoned join"])
 def test_the_third_incarnation_gets_the_backlog(second_rank: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    world = begun()
+    world = attached_world()
     replace_device(world, monkeypatch, second_rank)
     world.now += DAY
     replace_device(world, monkeypatch, second_rank + 1)
     world.send(C, to=B)
-    world.everybody()
+    world.deliver_all()
     world.send(C, to=B)
-    world.spread()
+    world.replicate()
     world.now += DAY
     world.ack(B)
     state, pending = CarriedState(), []
@@ -58,15 +66,15 @@ UNCHECKED = [("below_window", "bob", (0, 0))]
 )
 def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs, reads, expected, monkeypatch) -> None:
     """Bob gets one message a day. His floor `lags` behind all of them, or is up to date."""
-    world = begun()
+    world = attached_world()
     old_floor = list(world.vector[2])
     for number in range(len(expected)):
         world.send(C, to=B)
-        world.spread()
+        world.replicate()
         if number <= installs:
             world.ack(B)
         if number == installs:
-            reinstall(world, monkeypatch, old_floor if lags else world.had(B))
+            reinstall(world, monkeypatch, old_floor if lags else world.received_vector(B))
         if number >= reads:
             world.ack(B)
         world.now += DAY
@@ -79,32 +87,32 @@ def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs,
 @pytest.mark.parametrize("sleeper", [A, B], ids=["another host's", "its own"])
 def test_an_older_backlog_does_not_end_the_doubt_about_repeats(sleeper: int, monkeypatch) -> None:
     """At station 2, a message from a backlog precedes two repeats. The new device takes one repeat a day."""
-    world = begun()
+    world = attached_world()
     world.attach(B, 1)
     world.attach(A, 2)
-    floor = world.had(B)
+    floor = world.received_vector(B)
     world.send(A, to=sleeper)
     first = len(world.order[2])
     world.send(C, to=B)
     world.send(C, to=B)
     world.ack(B)
-    world.spread()
+    world.replicate()
     reinstall(world, monkeypatch, floor)
     for cursor in (first + 1, first + 2):
         world.now += DAY
         world.log(2, "ack", B, INCARNATION[B], 1, cursor)
     for _ in range(2):
         world.send(C, to=B)
-        world.spread()
+        world.replicate()
         world.ack(B)
         world.now += DAY
     assert findings_by_night(world, 0, 1, 2, 3) == [[], UNCHECKED, UNCHECKED, []]
 
 
 def sleeps_before_a_repeat(monkeypatch: pytest.MonkeyPatch) -> TopicWorld:
-    world = begun()
-    floor = world.had(B)
-    talk(world, 0, A, B, C)
+    world = attached_world()
+    floor = world.received_vector(B)
+    broadcast_at_noon(world, 0, A, B, C)
     reinstall(world, monkeypatch, floor)
     world.now += DAY
     return world
@@ -115,13 +123,13 @@ def sleeps_before_a_repeat(monkeypatch: pytest.MonkeyPatch) -> TopicWorld:
 def test_repeats_make_exactly_one_night_undecided(event: str, monkeypatch) -> None:
     world = sleeps_before_a_repeat(monkeypatch)
     if event == "second reinstall":
-        reinstall(world, monkeypatch, world.had(B), rank=2)
+        reinstall(world, monkeypatch, world.received_vector(B), rank=2)
     world.ack(B)
     world.now += DAY
     if event == "handoff":
         world.attach(B, 1)
     for number in (2, 3):
-        talk(world, number, A, B, C)
+        broadcast_at_noon(world, number, A, B, C)
     numbers = (0, 2, 3) if event == "skipped night" else (0, 1, 2)
     assert findings_by_night(world, *numbers) == [[], UNCHECKED, []]
 
@@ -129,7 +137,7 @@ def test_repeats_make_exactly_one_night_undecided(event: str, monkeypatch) -> No
 @pytest.mark.long
 def test_the_doubt_about_repeats_excuses_no_other_message(monkeypatch) -> None:
     world = sleeps_before_a_repeat(monkeypatch)
-    waiting = talk(world, 1, A, C)
+    waiting = broadcast_at_noon(world, 1, A, C)
     world.now += DAY
     skip_ahead(world, B, 2)
     *_, night = nights(world.days(3), range(3))
@@ -139,15 +147,15 @@ def test_the_doubt_about_repeats_excuses_no_other_message(monkeypatch) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("is_notified", [False, True], ids=["inherits", "gap notice"])
 def test_a_sleeping_subscriber_is_reinstalled_without_a_doubt(is_notified: bool, monkeypatch) -> None:
-    world = begun()
-    world.say(B, Kind.SUB)
-    world.everybody()
-    world.say(C, Kind.TOPIC)
-    talk(world, 0, A, C)
+    world = attached_world()
+    world.send_on(B, Kind.SUB)
+    world.deliver_all()
+    world.send_on(C, Kind.TOPIC)
+    broadcast_at_noon(world, 0, A, C)
     world.now += DAY
     if is_notified:
         replace_device(world, monkeypatch, 1)
     else:
-        reinstall(world, monkeypatch, world.had(B))
-    talk(world, 2, A, B, C)
+        reinstall(world, monkeypatch, world.received_vector(B))
+    broadcast_at_noon(world, 2, A, B, C)
     assert {kind for night in findings_by_night(world, 0, 1, 2) for kind, _, _ in night} <= {"discontinuity"}

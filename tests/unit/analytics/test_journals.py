@@ -1,4 +1,4 @@
-"""What journals have and stations do not claim, and what an agent had not written when it was killed."""
+"""Journals that have more than the stations' logs show, and journals of agents that were killed."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from tests.unit.analytics.midnight import MIDNIGHT
 from tests.unit.analytics.reports import DAY
 
 
-def test_what_a_journal_has_and_no_station_claims_is_told() -> None:
+def test_what_a_journal_has_and_no_station_claims_is_reported() -> None:
     world = story()
     slot, n = world.send(C)
-    world.spread()
+    world.replicate()
     position = len(world.order[2])
     world.journal[B].append([world.now, "given", [1, position, slot, n, 12, 1]])
     report = audit(world.segments(journals=(B,)))
@@ -26,7 +26,7 @@ def test_what_a_journal_has_and_no_station_claims_is_told() -> None:
 
 
 @pytest.mark.parametrize("killed", [True, False])
-def test_what_an_agent_had_not_written_when_it_was_killed_the_stations_tell(killed: bool) -> None:
+def test_the_stations_logs_fill_the_hole_that_a_killed_agent_leaves(killed: bool) -> None:
     world = story()
     given = [row for row in world.journal[C] if row[1] == "given"]
     for row in given[2:4]:
@@ -38,17 +38,17 @@ def test_what_an_agent_had_not_written_when_it_was_killed_the_stations_tell(kill
         journal[0].status = "open"
     report = audit(segments)
     assert report.verdict == (CLEAN if killed else VIOLATED)
-    told = [row["witness"] for row in of_severity(report, "info") if row["kind"] == "journal_hole"]
+    reported = [row["witness"] for row in of_severity(report, "info") if row["kind"] == "journal_hole"]
     assert (
-        told
+        reported
         == ["the journal of cid has a hole where its agent was killed: the stations' logs are used for 2 messages"][
-            : len(told)
+            : len(reported)
         ]
     )
-    assert bool(told) == killed
+    assert bool(reported) == killed
 
 
-def test_what_came_again_in_a_later_session_counts_where_it_was_given_first() -> None:
+def test_a_message_that_a_later_session_repeats_counts_at_its_first_delivery() -> None:
     """Taken in a session, acknowledged in the next one, where the other station has another order."""
     world = story()
     given = [row for row in world.journal[A] if row[1] == "given"]
@@ -60,7 +60,7 @@ def test_what_came_again_in_a_later_session_counts_where_it_was_given_first() ->
     assert audit(world.segments(journals=(A,))).verdict == CLEAN
 
 
-def test_a_journal_that_begins_with_a_send_begins_behind_what_was_given_before() -> None:
+def test_a_journal_that_begins_with_a_send_need_not_have_earlier_deliveries() -> None:
     world = story()
     journal = world.journal[B]
     sent = next(i for i, row in enumerate(journal) if row[1] == "sent")
@@ -86,7 +86,7 @@ def test_a_journal_that_is_not_whole_is_not_used(how: str) -> None:
     assert not of_severity(report, "violation")
 
 
-def test_a_journal_alone_acquits_no_station() -> None:
+def test_a_journal_alone_does_not_prove_a_station_correct() -> None:
     """A session counts a message as had that it has not given; only a journal, which anybody can write, has it."""
     world = story()
     world.change(2, "session", {"host": A, "e": 2}, base=[0, 5, 3])
@@ -104,13 +104,13 @@ def test_a_journal_alone_acquits_no_station() -> None:
 
 
 @pytest.mark.parametrize("reconnects", [False, True])
-def test_a_journal_that_is_ahead_of_the_logs_accuses_nobody(reconnects: bool) -> None:
+def test_a_journal_that_is_ahead_of_the_logs_causes_no_violation(reconnects: bool) -> None:
     world = story()
     uploaded = {slot: list(log) for slot, log in world.logs.items()}
     if reconnects:
         world.attach(C, 2)
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(C)
     world.logs = uploaded
     segments = world.segments(size=1000, journals=(C,))
@@ -125,7 +125,7 @@ def test_a_journal_that_is_ahead_of_the_logs_accuses_nobody(reconnects: bool) ->
 def test_a_session_just_after_midnight_by_the_stations_clock_leaves_the_day_clean() -> None:
     world = story()
     world.send(B)
-    world.spread()
+    world.replicate()
     world.now = MIDNIGHT
     world.attach(C, 2)
     world.ack(C)

@@ -1,4 +1,4 @@
-"""Whose signature counts: keys beside the uploads, keys that contradict each other or are not there, pinned ones."""
+"""The keys that the audit trusts: uploaded ones, which may be missing or contradictory, and pinned ones."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.unit.analytics.auditing import engine, run_night
 from tests.unit.analytics.midnight import MIDNIGHT
 from tests.unit.analytics.reports import DAY
 from tests.unit.analytics.segment_files import encode
-from tests.unit.analytics.signed_logs import PUBLICS, SECRETS, audited, folder, load, tell, upload
+from tests.unit.analytics.signed_logs import PUBLICS, SECRETS, audited, folder, load, upload, upload_keys
 
 OTHER = "ab" * 32
 
@@ -51,7 +51,7 @@ def test_hidden_folders_are_not_read(logs: Path, scheme: str) -> None:
     fsspec.filesystem("memory").rm(str(root), recursive=True)
 
 
-def test_honest_uploads_are_clean(logs: Path) -> None:
+def test_correct_uploads_are_clean(logs: Path) -> None:
     assert audited(logs).report.verdict == "clean" and not kinds(audited(logs))
     known, found = load(logs)
     assert pickle.loads(pickle.dumps(known)) == known
@@ -115,7 +115,7 @@ def test_keys_that_are_not_there_are_named(logs: Path) -> None:
 def test_what_a_station_and_the_others_say_must_agree(
     logs: Path, said: tuple[str, ...], found: dict[str, set[int]]
 ) -> None:
-    tell(logs, 2, s1=(PUBLICS[1],), s2=said)
+    upload_keys(logs, 2, s1=(PUBLICS[1],), s2=said)
     night = audited(logs)
     assert night.report.verdict == "undecided"
     assert found.items() <= kinds(night).items()
@@ -131,7 +131,7 @@ def test_a_station_in_another_slot_is_a_contradiction(logs: Path) -> None:
     assert audited(logs).report.verdict == "undecided"
 
 
-def test_one_station_alone_needs_no_witness(logs: Path) -> None:
+def test_the_key_of_a_single_station_needs_no_confirmation(logs: Path) -> None:
     only = {f"g/{folder(logs, 1).name}/keys.json": (folder(logs, 1) / "keys.json").read_bytes()}
     assert keys.from_uploads(only)[1] == []
 
@@ -167,7 +167,7 @@ def test_with_pinned_keys_nothing_else_counts(logs: Path, tmp_path_factory: pyte
         path.unlink()
     pinned.write_text(keys_text(KeysFile("g", "s1", 5, both)))
     assert audited(logs, pinned).report.verdict == "clean"
-    tell(logs, 1, s1=(PUBLICS[1],), s2=(PUBLICS[2],))
+    upload_keys(logs, 1, s1=(PUBLICS[1],), s2=(PUBLICS[2],))
     pinned.write_text(keys_text(KeysFile("g", "s1", 5, both[:1])))
     assert kinds(audited(logs, pinned))["keys_missing"] == {2}
     pinned.write_text("{}")
@@ -177,13 +177,13 @@ def test_with_pinned_keys_nothing_else_counts(logs: Path, tmp_path_factory: pyte
 
 @pytest.mark.parametrize("place", ["g/s3-0000000000000003", "h/s1-0000000000000001", "g/s1", ""])
 def test_a_file_speaks_only_for_the_station_in_whose_folder_it_lies(logs: Path, place: str) -> None:
-    honest = load(logs)[0]
+    expected = load(logs)[0]
     (logs / place).mkdir(parents=True, exist_ok=True)
     for path in (logs / place / "keys.json",):
         path.write_text(keys_text(KeysFile("g", "s1", 5, (StationKeys("s1", 1, (OTHER,)),))))
     known, found = load(logs)
     assert [row["kind"] for row in found] == ["keys_damaged"]
-    assert known == honest
+    assert known == expected
     assert known.known["g", "s1", 1] == (PUBLICS[1],)
 
 
@@ -227,7 +227,7 @@ def test_other_files_beside_the_segments_are_listed(logs: Path) -> None:
     assert kinds(audited(logs)).keys() == {"file_ignored"}
 
 
-def evil(logs: Path, **about: object) -> None:
+def write_forged_file(logs: Path, **about: object) -> None:
     """A file that nobody has signed: station 2's log with another sender's number, and more."""
     world = story()
     world.change(1, "order", {"slot": 2, "n": 2}, number=77)
@@ -240,8 +240,8 @@ def evil(logs: Path, **about: object) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("about", [{}, {"id": "s2", "generation": 1}, {"id": "s2", "slot": 1}, {"group": "zz"}])
 @pytest.mark.parametrize("cut", [0, 40])
-def test_a_file_that_nobody_has_signed_accuses_nobody(logs: Path, about: dict[str, object], cut: int) -> None:
-    evil(logs, **about)
+def test_a_file_that_nobody_has_signed_causes_no_violation(logs: Path, about: dict[str, object], cut: int) -> None:
+    write_forged_file(logs, **about)
     path = logs / "evil.rclog"
     path.write_bytes(path.read_bytes()[: -cut or None])
     night = audited(logs)
@@ -252,17 +252,17 @@ def test_a_file_that_nobody_has_signed_accuses_nobody(logs: Path, about: dict[st
 @pytest.mark.parametrize("place", ["backup/s1-0000000000000001", "g/s1 copy", "g/g/s1-0000000000000001", "s1.bak"])
 @pytest.mark.parametrize("is_moved", [False, True])
 def test_a_copied_or_moved_station_folder_gives_the_same_keys(logs: Path, place: str, is_moved: bool) -> None:
-    honest = load(logs)
+    expected = load(logs)
     shutil.copytree(folder(logs, 1), logs / place)
     if is_moved:
         shutil.rmtree(folder(logs, 1))
-    assert load(logs) == honest
+    assert load(logs) == expected
 
 
 def test_a_renamed_group_with_a_loop_and_an_outdated_copy_is_clean(logs: Path) -> None:
     shutil.copytree(folder(logs, 1), logs / "g" / "s1.bak")
     for slot in (1, 2):
-        tell(logs, slot, s1=(PUBLICS[1], OTHER), s2=(PUBLICS[2],))
+        upload_keys(logs, slot, s1=(PUBLICS[1], OTHER), s2=(PUBLICS[2],))
     group = (logs / "g").rename(logs / "renamed")
     (group / "loop").symlink_to("..")
     assert not kinds(audited(logs)) and load(group) == load(logs)
@@ -271,7 +271,7 @@ def test_a_renamed_group_with_a_loop_and_an_outdated_copy_is_clean(logs: Path) -
 @pytest.mark.parametrize("place", ["", "copy", "g/s2-0000000000000002"])
 def test_a_station_cannot_speak_for_one_that_has_not_uploaded(logs: Path, place: str) -> None:
     shutil.rmtree(folder(logs, 2))
-    tell(logs, 1, s1=(PUBLICS[1],), s2=(OTHER,))
+    upload_keys(logs, 1, s1=(PUBLICS[1],), s2=(OTHER,))
     forged = (folder(logs, 1) / "keys.json").read_text().replace('"station": "s1"', '"station": "s2"')
     assert json.loads(forged)["station"] == "s2"
     (folder(logs, 1) / place).mkdir(parents=True, exist_ok=True)

@@ -45,7 +45,7 @@ def test_the_terminal_says_who_missed_what_on_the_reopened_day(home: Path, capsy
     assert " missed the " in sentence and f"{DAYS[0]} again: violated\n  {sentence}\n" in capsys.readouterr().out
 
 
-def test_the_next_night_tells_what_a_failed_one_has_found(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_next_night_reports_what_a_failed_one_has_found(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write = Partitions.write_daily
 
     def fail_on_the_second_day(partitions: Partitions, totals: object) -> None:

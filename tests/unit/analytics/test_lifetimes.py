@@ -32,7 +32,7 @@ def mail_to_cid(ttl: int | None) -> tuple[World, tuple[int, int]]:
     world = story()
     message = world.send(B, to=C)
     sent = world.now
-    world.spread()
+    world.replicate()
     if ttl is not None:
         expire(world, message, sent + ttl)
     world.now = sent + 2 * STEP
@@ -81,7 +81,7 @@ def test_after_a_failover_the_acknowledgement_may_be_on_a_slower_clock(lead: int
     world, message = mail_to_cid(lead)
     world.journal[C].append([world.now, SKIPPED, list(message)])
     world.logs[1].pop()
-    resume(world, C, 2, world.had(C), world.had(C), alone=True)
+    resume(world, C, 2, world.received_vector(C), world.received_vector(C), alone=True)
     assert outcome(audit(world.segments(journals=(C,)))) == (kinds, 0, 1)
 
 

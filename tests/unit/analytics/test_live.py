@@ -1,4 +1,4 @@
-"""Live messages: honest logs give no finding; one thing changed is found under its name; runs of the simulator."""
+"""Live messages in hand-made histories and in simulated runs, with and without a planted fault."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from tests.tiers import sample_size
 from tests.unit.analytics import simulated, simulated_journals
 from tests.unit.analytics.audit_world import A, B, C
 from tests.unit.analytics.auditing import audit, run_whole
-from tests.unit.analytics.live_world import DEADLINE, LiveWorld, Name, lively
+from tests.unit.analytics.live_world import DEADLINE, LiveWorld, Name, live_story
 
 JOURNALS = (A, B, C)
 
 
-def judged(world: LiveWorld, journals: tuple[int, ...] = JOURNALS) -> Report:
+def audit_with_journals(world: LiveWorld, journals: tuple[int, ...] = JOURNALS) -> Report:
     return audit(world.segments(50, journals))
 
 
@@ -35,19 +35,19 @@ def wrong(report: Report) -> dict[str, dict[str, Any]]:
     return {row["kind"]: row for row in found}
 
 
-def test_honest_logs_are_clean() -> None:
-    world, _, _ = lively()
-    report = judged(world)
+def test_correct_logs_are_clean() -> None:
+    world, _, _ = live_story()
+    report = audit_with_journals(world)
     assert not wrong(report)
     assert report.verdict == CLEAN
     assert len(report.table("heard")) == 4
 
 
-def test_logs_and_journals_without_live_messages_are_judged_as_before() -> None:
-    world, _, _ = lively()
+def test_logs_and_journals_without_live_messages_are_audited_as_before() -> None:
+    world, _, _ = live_story()
     for rows in (*world.logs.values(), *world.journal.values()):
         rows[:] = [row for row in rows if row[1] not in ("live", "handed", "missed", "heard")]
-    report = judged(world)
+    report = audit_with_journals(world)
     assert report.verdict == CLEAN
     assert by_station(report) == []
 
@@ -78,7 +78,7 @@ def before_its_floor(world: LiveWorld, x: Name, y: Name) -> None:
 
 
 def before_the_own_row(world: LiveWorld, x: Name, y: Name) -> None:
-    """Station 2 tells of no floor, and bob had sent 2:2 before."""
+    """Station 2 logs no floor, and bob had sent 2:2 before."""
     world.change(2, "live", {"stamp": y[1]}, floor=[])
     world.change(1, "handed", {"stamp": y[1]}, position=1)
 
@@ -97,9 +97,9 @@ CHANGES: dict[str, Change] = {
 @pytest.mark.quick
 @pytest.mark.parametrize("kind", CHANGES)
 def test_what_a_station_does_wrong(kind: str) -> None:
-    world, x, y = lively()
+    world, x, y = live_story()
     CHANGES[kind](world, x, y)
-    report = judged(world, ())
+    report = audit_with_journals(world, ())
     assert set(wrong(report)) == {kind}
     assert report.verdict == VIOLATED
     row = wrong(report)[kind]
@@ -108,20 +108,20 @@ def test_what_a_station_does_wrong(kind: str) -> None:
     assert any("handed down" in spot["what"] for spot in spots) and all(spot["segment"] for spot in spots)
 
 
-def test_what_a_station_says_of_floors_is_not_believed() -> None:
-    world, x, y = lively()
+def test_a_stations_logged_floor_is_not_trusted() -> None:
+    world, x, y = live_story()
     before_the_own_row(world, x, y)
-    assert set(wrong(judged(world, ()))) == {"live_early"}
+    assert set(wrong(audit_with_journals(world, ()))) == {"live_early"}
 
 
-def test_order_is_followed_through_messages_that_were_not_handed_down_there() -> None:
+def test_order_is_followed_through_messages_that_were_not_delivered_there() -> None:
     """z comes after y, that after x; station 1 hands z down, then x."""
-    world, x, _ = lively()
+    world, x, _ = live_story()
     world.logs[1] = [row for row in world.logs[1] if row[1] != "handed"]
     z = world.live(B)
-    world.hand(z, 1)
-    world.hand(x, 1)
-    found = wrong(judged(world, ()))
+    world.deliver_live(z, 1)
+    world.deliver_live(x, 1)
+    found = wrong(audit_with_journals(world, ()))
     assert found["live_causal"]["other_n"] == z[1]
 
 
@@ -136,7 +136,7 @@ def of_journal(kind: str, world: LiveWorld, x: Name, y: Name) -> None:
         case "live_late":
             heard[0][2][5] = -1
         case "live_not_meant":
-            world.hear(B, y)
+            world.receive_live(B, y)
         case "live_early":
             heard[0][2][1] = 1
         case "live_overtaken":
@@ -149,38 +149,38 @@ def of_journal(kind: str, world: LiveWorld, x: Name, y: Name) -> None:
     "kind", ["live_causal", "live_twice", "live_late", "live_not_meant", "live_early", "live_overtaken"]
 )
 def test_what_only_a_journal_shows(kind: str) -> None:
-    world, x, y = lively()
+    world, x, y = live_story()
     of_journal(kind, world, x, y)
-    found = wrong(judged(world))
+    found = wrong(audit_with_journals(world))
     assert kind in found and found[kind]["host"]
-    assert not wrong(judged(world, ()))
+    assert not wrong(audit_with_journals(world, ()))
 
 
-def test_a_host_that_moves_takes_along_what_it_was_given() -> None:
+def test_the_past_of_a_host_moves_with_it() -> None:
     """Cid is given something at station 1, goes on at 2, and sends: station 2 must not hand that down before."""
-    world, _, _ = lively()
+    world, _, _ = live_story()
     w = world.live(A)
-    world.hand(w, 1, C)
+    world.deliver_live(w, 1, C)
     world.attach(C, 2)
     z = world.live(C)
-    world.hand(z, 2)
-    world.hand(w, 2)
-    assert set(wrong(judged(world, (C,)))) == {"live_causal"}
-    assert not wrong(judged(world, ()))
+    world.deliver_live(z, 2)
+    world.deliver_live(w, 2)
+    assert set(wrong(audit_with_journals(world, (C,)))) == {"live_causal"}
+    assert not wrong(audit_with_journals(world, ()))
 
 
-def test_what_a_log_lacks_accuses_nobody() -> None:
-    world, _, _ = lively()
+def test_what_a_log_lacks_causes_no_violation() -> None:
+    world, _, _ = live_story()
     world.log(1, "untold", 3, 4)
     for event in ("live", "handed"):
         world.logs[1] = [row for row in world.logs[1] if row[1] != event]
-        report = judged(world)
+        report = audit_with_journals(world)
         assert not wrong(report)
         assert [row["kind"] for row in report.findings.to_pylist()] == ["live_untold"]
 
 
 def test_the_report_counts_by_cause() -> None:
-    world, _, _ = lively()
+    world, _, _ = live_story()
     world.log(1, "untold", 3, 4)
     night = run_whole(world.segments())
     one, two = by_station(night.report)
@@ -196,7 +196,7 @@ def test_the_report_counts_by_cause() -> None:
 
 
 def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: Any) -> tuple[Report, list[Segment]]:
-    """Nobody else judges what is live, so the run goes on behind the first fault."""
+    """Audit a simulated run. The simulator's own check of live order is off, so the run continues after a fault."""
     patch.setattr(LiveOrder, "_inverted", lambda *_: None)
     overrides = {"family": 0.0, **overrides}  # the seeds were chosen without topic families
     simulation, folders, rule = simulated_journals.journaled("mixed-live", seed, patch, frozenset(mutants), **overrides)
@@ -207,7 +207,7 @@ def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: A
 
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", range(1, sample_size(full=1, long=3, soak=10) + 1))
-def test_honest_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_correct_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     report, logs = found_in(seed, monkeypatch)
     assert not wrong(report)
     made = by_station(report)

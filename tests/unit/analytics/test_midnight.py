@@ -10,44 +10,44 @@ from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.summary import basis
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, resume, story
 from tests.unit.analytics.auditing import run_night
-from tests.unit.analytics.midnight import DAYS, MIDNIGHT, both_nights, doubts, nights, redated
+from tests.unit.analytics.midnight import DAYS, MIDNIGHT, both_nights, kinds_by_night, nights_with_clocks, redated
 
 
 def failed_over(*, skips: bool) -> tuple[World, int]:
     """Return a world in which cid reads a broadcast at station 1 and fails over, and the time of the failover."""
     world = story()
     world.send(B)
-    world.spread()
+    world.replicate()
     if not skips:
         world.ack(C)
-    resume(world, C, 2, world.vector[2], world.had(C), alone=True)
-    world.log(2, "token", C, INCARNATION[C], world.e[C], world.had(C) if not skips else [0, 5, 4])
+    resume(world, C, 2, world.vector[2], world.received_vector(C), alone=True)
+    world.log(2, "token", C, INCARNATION[C], world.e[C], world.received_vector(C) if not skips else [0, 5, 4])
     return world, world.now + STEP
 
 
 def test_an_entry_that_its_origin_orders_after_midnight_is_no_finding() -> None:
     world = story()
     slot, n = world.send(A)
-    world.spread()
+    world.replicate()
     world.find(slot, "order", slot=slot, n=n)[0] = world.now + STEP
-    assert [night.report.findings.num_rows for night in nights(world, world.now + 1, {})] == [0, 0]
+    assert [night.report.findings.num_rows for night in nights_with_clocks(world, world.now + 1, {})] == [0, 0]
 
 
 @pytest.mark.parametrize("lead", [8 * STEP, 25 * STEP])
 def test_a_host_may_leave_a_station_whose_day_has_ended(lead: int) -> None:
     world, midnight = failed_over(skips=False)
-    assert doubts(nights(world, midnight, {1: lambda _: lead})) == [[], []]
+    assert kinds_by_night(nights_with_clocks(world, midnight, {1: lambda _: lead})) == [[], []]
 
 
 def test_the_next_night_finds_a_loss_at_midnight() -> None:
     world, midnight = failed_over(skips=True)
-    assert doubts(nights(world, midnight, {1: lambda _: 8 * STEP})) == [[], ["missing"]]
+    assert kinds_by_night(nights_with_clocks(world, midnight, {1: lambda _: 8 * STEP})) == [[], ["missing"]]
 
 
 @pytest.mark.parametrize("lead", [-12 * STEP, 12 * STEP])
 def test_a_journal_may_end_at_another_time(lead: int) -> None:
     world = story()
-    assert doubts(nights(world, world.now - 8 * STEP, {A: lambda _: lead})) == [[], []]
+    assert kinds_by_night(nights_with_clocks(world, world.now - 8 * STEP, {A: lambda _: lead})) == [[], []]
 
 
 @pytest.mark.parametrize(("begin", "step"), [(2 * STEP, -90 * STEP), (2 * STEP, -DAY), (-12 * STEP, DAY)])
@@ -55,10 +55,12 @@ def test_a_clock_may_step_across_midnight_and_return(begin: int, step: int) -> N
     world = story()
     for sender in (A, B, A):
         world.send(sender)
-        world.spread()
+        world.replicate()
         world.ack(C)
     midnight = world.find(1, "order", slot=2, n=3)[0]
-    assert doubts(nights(world, midnight, {1: lambda time: step * (begin <= time < begin + 4 * STEP)})) == [[], []]
+    assert kinds_by_night(
+        nights_with_clocks(world, midnight, {1: lambda time: step * (begin <= time < begin + 4 * STEP)})
+    ) == [[], []]
 
 
 @pytest.mark.parametrize(("begin", "step"), [(2 * STEP, -90 * STEP), (-18 * STEP, DAY), (-18 * STEP, -9_000 * DAY)])
@@ -66,11 +68,11 @@ def test_a_journal_stays_whole_if_its_clock_steps_to_another_day_and_returns(beg
     world = story()
     for _ in range(12):
         world.send(A)
-        world.spread()
+        world.replicate()
         world.ack(C)
     midnight = world.now - 20 * STEP
-    both = nights(world, midnight, {C: lambda time: step * (begin <= time < begin + 6 * STEP)})
-    assert doubts(both) == [[], []]
+    both = nights_with_clocks(world, midnight, {C: lambda time: step * (begin <= time < begin + 6 * STEP)})
+    assert kinds_by_night(both) == [[], []]
     assert [basis(night.report)["journals"] for night in both] == [1, 1]
 
 
@@ -84,7 +86,7 @@ def test_events_belong_to_their_day_although_their_segment_is_opened_later(delay
     ]
     segments[0].header["opened"] = MIDNIGHT + delay  # type: ignore[index]
     both = both_nights(segments)
-    assert doubts(both) == [[], []]
+    assert kinds_by_night(both) == [[], []]
     given = sum(event == "given" for journal in world.journal.values() for _, event, _ in journal)
     assert [Figures(night.report).latency()["deliveries"] for night in both] == [given, 0]
 
@@ -94,7 +96,7 @@ def test_a_segment_that_is_opened_while_the_clock_is_ahead_keeps_its_earlier_eve
     midnight = world.now + DAY // 3
     for _ in range(3):
         world.send(A)
-        world.spread()
+        world.replicate()
     segments = redated(world.logs[2], midnight, lambda _: 0, slot=2, id="station2")
     rows = world.logs[1]
     for seq, part in enumerate((rows[:-3], rows[-3:], []), 1):
@@ -112,20 +114,20 @@ def test_the_day_ends_once_although_the_clock_steps_back_within_the_next_segment
     midnight = world.now + 1
     for _ in range(3):
         world.send(A)
-        world.spread()
+        world.replicate()
     segments = [
         segment
         for slot, rows in world.logs.items()
         for segment in redated(rows, midnight, lambda _: 0, slot=slot, id=f"station{slot}")
     ]
     segments[1].events["order"]["wall"][-1] = MIDNIGHT - 1
-    assert doubts(both_nights(segments)) == [[], []]
+    assert kinds_by_night(both_nights(segments)) == [[], []]
 
 
 def test_an_unsettled_segment_that_disappears_overnight_is_missing_evidence() -> None:
     world = story()
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(A)
     segments = [
         segment

@@ -1,4 +1,4 @@
-"""Night after night: the same findings as one run over everything; the same night twice; what comes late."""
+"""Consecutive nights find what one run over all logs finds, also if they are repeated or logs arrive late."""
 
 from __future__ import annotations
 
@@ -75,17 +75,17 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         ]
         directory = tmp_path / str(i)
         separate = nights(segments, directory, DAYS)
-        told = [
+        reported = [
             row for night in separate for row in night.report.findings.to_pylist() if row["severity"] == "violation"
         ]
         print(*(f"{row['kind']}: {row['witness']}" for row in whole), "--", sep="\n")
-        print(*(f"{row['kind']}: {row['witness']}" for row in told), sep="\n")
-        more = {key_of(row): row["kind"] for row in told if key_of(row) not in {key_of(row) for row in whole}}
-        unreported = [row for row in whole if key_of(row) not in set(map(key_of, told))]
+        print(*(f"{row['kind']}: {row['witness']}" for row in reported), sep="\n")
+        more = {key_of(row): row["kind"] for row in reported if key_of(row) not in {key_of(row) for row in whole}}
+        unreported = [row for row in whole if key_of(row) not in set(map(key_of, reported))]
         assert all(what == "base" and is_reported_as_settled(row, separate) for row in unreported), unreported
         # What a base claimed one night may come the next night after all, and so may what stands behind a later one.
         assert not more or what == "base" or (what == "order" and set(more.values()) == {"missing"})
-        assert len({key_of(row) for row in told}) == len(told), "told twice"
+        assert len({key_of(row) for row in reported}) == len(reported), "reported twice"
         moved += any(first > 1 for first in separate[-1].state.floor.values())
         found += bool(whole)
     print(f"the cut moved in {moved} of {runs} runs; {found} had findings")
@@ -105,7 +105,7 @@ def test_a_base_that_is_too_high_is_found_when_the_message_is_delivered_on_a_lat
     world = story_with_a_base_too_high()
     world.now = NOON + 2 * simulated.DAY
     assert world.send(C) == (1, 6)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     kinds = [night.report.findings.column("kind").to_pylist() for night in nights_of_world(world, 4)]
@@ -262,7 +262,7 @@ def test_the_end_of_a_log_that_is_not_there_is_named(gone: int, goes_on: bool) -
 
 
 def test_stations_that_were_stopped_for_days(tmp_path: Path) -> None:
-    """Back on the fourth day, they prove that nothing is missing in between; before that it cannot be told."""
+    """Back on the fourth day, they prove that nothing is missing in between; before that that is unknown."""
     line = story().segments()
     later = of_later_days(line, 4)
     four = ["2027-01-15", "2027-01-16", "2027-01-17", "2027-01-18"]
@@ -309,8 +309,8 @@ def test_logs_that_stay_missing_are_given_up(tmp_path: Path) -> None:
     lost = next(s for s in segments if s.station == 1 and s.header["seq"] == 2)
     separate = nights([s for s in segments if s is not lost], tmp_path, count)
     assert [night.state.provisional for night in separate] == [False, *[True] * 7, False, False]
-    told = [row["kind"] for row in separate[8].report.findings.to_pylist()]
-    assert "logs_given_up" in told and separate[8].report.verdict == "undecided"
+    reported = [row["kind"] for row in separate[8].report.findings.to_pylist()]
+    assert "logs_given_up" in reported and separate[8].report.verdict == "undecided"
     assert "segment_missing" not in [row["kind"] for row in separate[9].report.findings.to_pylist()]
     assert separate[9].state.floor != separate[0].state.floor
     assert not any(row["severity"] == "violation" for n in separate for row in n.report.findings.to_pylist())
@@ -323,11 +323,11 @@ def test_a_folded_list_is_reported_again_only_when_it_changes(monkeypatch: pytes
     monkeypatch.setattr(listing, "PER_RECEIVER_MAX", 2)
     world = story()
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(A)
     for count in (5, 1):
         newest = [world.send(B, to=A) for _ in range(count)][-1]
-        world.spread()
+        world.replicate()
         world.base[A] = list(world.vector[2])
         world.attach(A, 2)
         world.now += simulated.DAY

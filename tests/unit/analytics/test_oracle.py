@@ -26,25 +26,25 @@ Message = tuple[int, int]
 
 
 @dataclass
-class Life:
-    """A host: what it was given and what it sent, in order."""
+class Host:
+    """A host, with what it received and sent, in order."""
 
     number: int
     events: list[tuple[str, Message]] = field(default_factory=list)
-    owed: list[Message] = field(default_factory=list)
+    pending: list[Message] = field(default_factory=list)
     topics: set[int] = field(default_factory=set)
     clock: int = 0
     sent: int = 0
 
 
-class Wild:
-    """A random history. Hosts are given what they are owed in causal order, or, sometimes, in any."""
+class RandomHistory:
+    """A random history. Hosts receive their pending messages in causal order or, sometimes, in any order."""
 
     def __init__(self, rng: random.Random, clock_is_right: bool = True) -> None:
         self.rng = rng
-        self.hosts = [Life(slot << 32 | i) for i, slot in enumerate(rng.choices((1, 2, 3), k=rng.randint(2, 5)), 1)]
+        self.hosts = [Host(slot << 32 | i) for i, slot in enumerate(rng.choices((1, 2, 3), k=rng.randint(2, 5)), 1)]
         self.facts: dict[Message, list[object]] = {}
-        self.sender: dict[Message, Life] = {}
+        self.sender: dict[Message, Host] = {}
         self.clock_is_right = clock_is_right
         wild, mail = rng.choice((0.0, 0.02, 0.1, 0.5, 1.0)), rng.choice((0.0, 0.3, 0.7))
         topic = rng.choice((0.0, 0.0, 0.3, 0.7))
@@ -60,10 +60,10 @@ class Wild:
                 self.give(host, wild)
         if rng.random() < 0.7:
             for host in self.hosts:
-                while host.owed:
+                while host.pending:
                     self.give(host, wild)
 
-    def send(self, host: Life, mail: float, topic: float) -> None:
+    def send(self, host: Host, mail: float, topic: float) -> None:
         if self.rng.random() < topic:
             number = self.rng.randint(1, 3)
             self.enter(host, Kind.TOPIC, number, [other for other in self.hosts if number in other.topics])
@@ -73,7 +73,7 @@ class Wild:
         else:
             self.enter(host, Kind.BROADCAST, 0, self.hosts)
 
-    def enter(self, host: Life, kind: Kind, addressee: int, audience: list[Life]) -> None:
+    def enter(self, host: Host, kind: Kind, addressee: int, audience: list[Host]) -> None:
         slot = self.rng.randint(1, 3)
         message = (slot, sum(1 for other, _ in self.facts if other == slot) + 1)
         host.sent += 1
@@ -86,13 +86,13 @@ class Wild:
         self.sender[message] = host
         host.events.append(("sent", message))
         for other in audience:
-            other.owed.append(message)
+            other.pending.append(message)
 
-    def give(self, host: Life, wild: float) -> None:
-        if not host.owed:
+    def give(self, host: Host, wild: float) -> None:
+        if not host.pending:
             return
-        at = self.rng.randrange(len(host.owed)) if self.rng.random() < wild else 0
-        message = host.owed.pop(at)
+        at = self.rng.randrange(len(host.pending)) if self.rng.random() < wild else 0
+        message = host.pending.pop(at)
         host.events.append(("given", message))
         clock = self.facts[message][4]
         assert isinstance(clock, int)
@@ -134,18 +134,18 @@ class Wild:
         return past
 
     def violations(self) -> dict[str, set[tuple[Message, Message]]]:
-        """Host -> pairs (x, y), x before y, of which it was given y first; x may never have come, if it is owed."""
+        """Host -> pairs (x, y), x before y, of which it received y first. x may still be pending."""
         past = self.closure()
         found: dict[str, set[tuple[Message, Message]]] = {}
         for host in self.hosts:
             given = [message for what, message in host.events if what == "given"]
             pairs = {(x, y) for y, x in combinations(given, 2) if x in past[y]}
-            pairs |= {(x, y) for y in given for x in host.owed if x in past[y]}
+            pairs |= {(x, y) for y in given for x in host.pending if x in past[y]}
             found[f"h{host.number & 0xFF}"] = pairs
         return found
 
 
-def compare(wild: Wild, report: Report) -> tuple[int, int]:
+def compare(wild: RandomHistory, report: Report) -> tuple[int, int]:
     """Hold a report against the closure. Returns how many hosts were not in order, and pairs named."""
     truth = wild.violations()
     rows = [row for row in report.findings.to_pylist() if row["severity"] == "violation" and row["host"]]
@@ -155,8 +155,10 @@ def compare(wild: Wild, report: Report) -> tuple[int, int]:
     for host, x, y in named:
         assert (x, y) in truth[host], f"{host}: {x} before {y} is not in the closure"
     for host, pairs in truth.items():
-        told = any(row["host"] == host for row in ordered)
-        assert told == bool(pairs) or (pairs and host in skipped), f"{host}: audit {told}, closure {sorted(pairs)}"
+        reported = any(row["host"] == host for row in ordered)
+        assert reported == bool(pairs) or (pairs and host in skipped), (
+            f"{host}: audit {reported}, closure {sorted(pairs)}"
+        )
     return sum(map(bool, truth.values())), len(named)
 
 
@@ -165,7 +167,7 @@ def test_the_closure_and_the_audit_agree(seed: int) -> None:
     wrong = pairs = clean = 0
     histories = sample_size(full=8, long=60, soak=300)
     for _ in range(histories):
-        wild = Wild(rng)
+        wild = RandomHistory(rng)
         found = compare(wild, audit(wild.segments()))
         wrong, pairs = wrong + found[0], pairs + found[1]
         clean += len(wild.hosts) - found[0]
@@ -173,16 +175,16 @@ def test_the_closure_and_the_audit_agree(seed: int) -> None:
     assert wrong > histories / 3 and clean > histories / 3
 
 
-def test_a_wrong_clock_is_told_and_hides_nothing(seed: int) -> None:
+def test_a_wrong_clock_is_reported_and_hides_nothing(seed: int) -> None:
     rng = random.Random(seed)
-    told = wrong = 0
+    reported = wrong = 0
     histories = sample_size(full=4, long=30, soak=150)
     for _ in range(histories):
-        wild = Wild(rng, clock_is_right=False)
+        wild = RandomHistory(rng, clock_is_right=False)
         report = audit(wild.segments())
-        told += "clock_not_extension" in report.findings.column("kind").to_pylist()
+        reported += "clock_not_extension" in report.findings.column("kind").to_pylist()
         wrong += compare(wild, report)[0]
-    assert told > histories / 3 and wrong > histories / 3
+    assert reported > histories / 3 and wrong > histories / 3
 
 
 @pytest.mark.full("limit0")
@@ -192,7 +194,7 @@ def test_what_exceeds_the_search_budget_is_undecided(seed: int, limit: dict[str,
     rng = random.Random(seed)
     unverified = 0
     while unverified < 3:
-        wild = Wild(rng)
+        wild = RandomHistory(rng)
         report = audit(wild.segments(), sizes=Sizes(**limit))
         clean = {row["host"] for row in report.hosts.to_pylist() if row["verdict"] == "clean"}
         assert not any(wild.violations()[host] for host in clean)

@@ -25,7 +25,7 @@ from tests.unit.analytics import simulated
 from tests.unit.analytics.anomalies import CASES, EVIDENCE
 from tests.unit.analytics.audit_world import A, B, C, story
 from tests.unit.analytics.auditing import audit, run_night, run_whole
-from tests.unit.analytics.reports import DAY, about, night, skipped, told
+from tests.unit.analytics.reports import DAY, about, night, skipped, summary_of
 from tests.unit.analytics.states import load_before, save
 
 KEYS = {
@@ -36,7 +36,7 @@ KEYS = {
 
 
 def test_a_clean_night() -> None:
-    made = told()
+    made = summary_of()
     assert set(made) == KEYS and made["schema"] == 1
     assert made["verdict"] == "clean" and not made["provisional"]
     assert made["sentence"] == (
@@ -62,11 +62,11 @@ def test_a_clean_night() -> None:
 def test_the_keys_are_those_of_the_page_that_explains_them(pytestconfig: pytest.Config) -> None:
     page = (pytestconfig.rootpath / "docs/reference/audit.md").read_text()
     assert set(re.findall(r"`(\w+)`", "".join(re.findall(r"(?m)^\| (`[^|]*) \|", page)))) >= KEYS
-    assert all(f"`{key}`" in page for key in told()["counts"])
+    assert all(f"`{key}`" in page for key in summary_of()["counts"])
 
 
 def test_a_violated_night_names_what_was_lost() -> None:
-    made = told(skipped(story()))
+    made = summary_of(skipped(story()))
     assert made["verdict"] == "violated"
     assert "2 violations, at station station2 and at host ann: lost (2)" in made["sentence"]
     (group,) = made["findings"]
@@ -82,7 +82,7 @@ def test_a_violated_night_names_what_was_lost() -> None:
 def test_one_violation_is_the_sentence() -> None:
     world = story()
     world.change(2, "order", {"slot": 1, "n": 5}, size=41)
-    made = told(world)
+    made = summary_of(world)
     assert made["sentence"] == (
         "On 2027-01-15 there was 1 violation: "
         "stations station2 and station1 disagree about message 1:5: size 41 and 40."
@@ -90,7 +90,7 @@ def test_one_violation_is_the_sentence() -> None:
 
 
 def test_an_undecided_night_names_the_station() -> None:
-    made = told(whole=False)
+    made = summary_of(whole=False)
     assert made["verdict"] == "undecided" and made["provisional"]
     assert made["missing"]["stations"] == [1, 2] and made["missing"]["count"] == 2
     assert "station station1 ends before the end of the day, and 1 more like it" in made["sentence"]
@@ -102,7 +102,7 @@ def test_an_undecided_night_names_the_station() -> None:
 def test_a_violation_counts_though_evidence_is_missing() -> None:
     world = story()
     world.change(2, "order", {"slot": 1, "n": 5}, size=41)
-    made = told(world, whole=False)
+    made = summary_of(world, whole=False)
     assert made["verdict"] == "violated"
     assert "size 41 and 40" in made["sentence"] and "so there may be more" in made["sentence"]
     assert {group["severity"] for group in made["findings"]} == {"violation", "undecided"}
@@ -111,7 +111,7 @@ def test_a_violation_counts_though_evidence_is_missing() -> None:
 @pytest.mark.full("causal", "journal lacks", "damaged")
 @pytest.mark.long
 @pytest.mark.parametrize("name", [*CASES, *EVIDENCE])
-def test_every_kind_has_its_words(name: str) -> None:
+def test_every_kind_has_a_title_and_a_remedy(name: str) -> None:
     if name in CASES:
         world = story({2: CASES[name].left_out})
         CASES[name].change(world)
@@ -128,7 +128,7 @@ def test_every_kind_has_its_words(name: str) -> None:
         assert not any(re.search(r"at \d{10}", each["witness"]) for each in group["examples"])
 
 
-def test_every_kind_in_the_sources_has_its_words() -> None:
+def test_every_kind_in_the_sources_has_a_title_and_a_remedy() -> None:
     source = "".join(path.read_text() for path in Path(figures.__file__).parents[1].rglob("*.py"))
     found = set(re.findall(r'"kind": "(\w+)"', source)) | set(re.findall(r'_finding\(\s*"(\w+)"', source))
     found |= {step.name for step in all_steps() if step.kind == "check"}
@@ -141,11 +141,11 @@ def test_examples_are_capped_and_all_are_counted() -> None:
     for _ in range(EXAMPLES + 30):
         world.change(2, "order", {"slot": 2, "n": 4}, size=40)
         slot, n = world.send(B)
-        world.spread()
+        world.replicate()
         world.change(1, "order", {"slot": slot, "n": n}, size=41)
     for host in (A, B, C):
         world.ack(host)
-    made = told(world)
+    made = summary_of(world)
     (group,) = made["findings"]
     assert (group["count"], group["rows"], len(group["examples"])) == (EXAMPLES + 30, EXAMPLES + 30, EXAMPLES)
     assert made["counts"]["findings"]["violation"] == {"facts_differ": EXAMPLES + 30}
@@ -158,7 +158,7 @@ def test_findings_beyond_the_limit_are_folded_and_all_are_counted(monkeypatch: p
     world = story()
     for _ in range(5):
         world.send(B)
-    world.spread()
+    world.replicate()
     for host in (A, C):
         world.attach(host, 2)
         world.change(2, "session", {"host": host, "e": world.e[host]}, base=world.vector[2])
@@ -177,7 +177,7 @@ def test_the_receivers_share_a_limit(listed_max: int, counts: list[int], monkeyp
     for station in (1, 2):
         for _ in range(3):
             world.send(B)
-        world.spread()
+        world.replicate()
         for host in (A, C):
             world.base[host] = list(world.vector[station])
             world.attach(host, station)
@@ -286,21 +286,21 @@ def test_two_runs_differ_in_run_alone() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("zone", ["America/New_York", "Asia/Kolkata"])
 def test_the_time_zone_of_the_machine_does_not_matter(zone: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    here = json.dumps(told(skipped(story()))), text(told(whole=False))
+    here = json.dumps(summary_of(skipped(story()))), text(summary_of(whole=False))
     monkeypatch.setenv("TZ", zone)
     time.tzset()
     try:
-        assert (json.dumps(told(skipped(story()))), text(told(whole=False))) == here
+        assert (json.dumps(summary_of(skipped(story()))), text(summary_of(whole=False))) == here
     finally:
         monkeypatch.undo()
         time.tzset()
 
 
-def test_days_that_were_opened_again_are_told() -> None:
+def test_days_that_were_opened_again_are_reported() -> None:
     assert summary(night(story()), about(reopened=("2027-01-14",)))["run"]["reopened"] == ["2027-01-14"]
 
 
-def test_foreign_text_moves_nothing() -> None:
+def test_untrusted_text_has_no_control_characters() -> None:
     assert shown("a\x1b[31m\u202eb\n") == r"a\x1b[31m\u202eb\n"
     assert shown("x" * 700, 10) == "x" * 9 + "…"
     assert shown("שלום") == "שלום"

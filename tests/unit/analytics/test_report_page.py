@@ -1,4 +1,4 @@
-"""The page: whole whatever it is given, one file, small; what somebody else wrote is never taken for HTML."""
+"""The report's page is always one small, well-formed file, and never treats untrusted text as HTML."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.html_pages import SVG, checked
-from tests.unit.analytics.reports import DAY, about, night, skipped, told
+from tests.unit.analytics.reports import DAY, about, night, skipped, summary_of
 
 
 def test_each_verdict_has_its_word_and_its_shape() -> None:
     pages = {
-        "clean": page(told()),
-        "violated": page(told(skipped(story()))),
-        "undecided": page(told(whole=False)),
+        "clean": page(summary_of()),
+        "violated": page(summary_of(skipped(story()))),
+        "undecided": page(summary_of(whole=False)),
     }
     icons = set()
     for verdict, made in pages.items():
@@ -37,8 +37,8 @@ def test_each_verdict_has_its_word_and_its_shape() -> None:
 
 
 @pytest.mark.usefixtures("without_charts")
-def test_a_violation_is_told_with_its_rows() -> None:
-    words = "".join(checked(page(told(skipped(story())))).words)
+def test_a_violation_is_reported_with_its_rows() -> None:
+    words = "".join(checked(page(summary_of(skipped(story())))).words)
     assert "Host ann never acknowledged 1:5, and session 2 at station station2 marks it as delivered" in words
     assert "A host went past one of its messages" in words
     assert "session 2 of ann begins" in words and "station2-2.log" in words
@@ -46,7 +46,7 @@ def test_a_violation_is_told_with_its_rows() -> None:
 
 @pytest.mark.usefixtures("without_charts")
 def test_a_finding_says_who_missed_whose_message_and_when_before_any_id() -> None:
-    made = told(skipped(story()))
+    made = summary_of(skipped(story()))
     second = (story().find(2, "order", slot=2, n=3)[0] - audit_world.NOON) // 1_000_000
     lead = f"host ann missed the broadcast that bob sent on 2027-01-15 at 12:00:{second} UTC"
     assert made["findings"][0]["examples"][1]["lead"] == lead
@@ -58,8 +58,8 @@ def test_every_lead_belongs_to_a_kind_of_finding() -> None:
     assert LEADS.keys() <= KINDS.keys()
 
 
-def test_missing_logs_are_told_before_the_plots() -> None:
-    made = page(told(whole=False))
+def test_missing_logs_are_reported_before_the_plots() -> None:
+    made = page(summary_of(whole=False))
     assert 0 < made.index("What is missing") < made.index("The day")
     assert "The log of station station1 ends before the end of the day" in made and "Provisional" in made
 
@@ -90,7 +90,7 @@ HOSTILE = [
 
 @pytest.fixture(scope="module")
 def ordinary_tags() -> set[str]:
-    return checked(page(told(skipped(story())))).seen
+    return checked(page(summary_of(skipped(story())))).seen
 
 
 @pytest.mark.full("<script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "a\\x1b[2Jb\\nCLEAN: all is well")
@@ -132,7 +132,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.long
 def test_the_page_is_small_whatever_happens() -> None:
-    made = grown(told(skipped(story())))
+    made = grown(summary_of(skipped(story())))
     html = page(made)
     checked(html)
     assert "Lost" in html

@@ -1,4 +1,4 @@
-"""Where a finding says that its proof stands, there it stands: files are decoded and looked into."""
+"""The log rows that a finding cites exist in the files, and contain what it says."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ def check(spot: dict[str, Any]) -> None:
         assert event in ("order", "given")
         assert (values["slot"], values["n"]) == tuple(map(int, message.groups()))
     else:
-        told = re.search(r"session (\d+)", spot["what"])
-        assert told and event in ("session", "ack")
-        assert int(told[1]) in (values["e"], values.get("le"))
+        cited = re.search(r"session (\d+)", spot["what"])
+        assert cited and event in ("session", "ack")
+        assert int(cited[1]) in (values["e"], values.get("le"))
 
 
 def journal(world: Any, host: int, directory: Path) -> None:
@@ -84,8 +84,8 @@ def test_a_causal_violation_shows_that_the_sender_knew(tmp_path: Path) -> None:
     made = summary(run_whole(tmp_path), about(WHOLE))
     (group,) = made["findings"]
     ann = next(example for example in group["examples"] if example["host"] == "ann")
-    told = [re.sub(r" at session.*", "", spot["what"]) for spot in ann["log"]]
-    assert told == [
+    cited = [re.sub(r" at session.*", "", spot["what"]) for spot in ann["log"]]
+    assert cited == [
         "2:2 given to ann", "ann acknowledges session 1, position 5", "1:3 given to ann", "1:3 given to bob",
         "bob acknowledges session 1, position 4", "2:2 sent, in the order of its own station 2",
     ]  # fmt: skip

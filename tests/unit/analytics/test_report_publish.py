@@ -1,4 +1,4 @@
-"""A report is there as a whole or not at all, whatever stops the one who writes it."""
+"""A report is published completely or not at all, wherever its writer is stopped."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def put(out: Path, run: str = "r1", world: Any = None) -> Path:
 
 
 def verdict(out: Path) -> str:
-    """Of the report that is there, which must be whole."""
+    """Return the verdict of the published report, which must be complete."""
     assert {path.name for path in (out / DAY).iterdir()} == FILES
     assert {path.stem for path in (out / DAY / "tables").iterdir()} >= set(tables.TABLES)
     return str(json.loads((out / DAY / "report.json").read_text())["verdict"])
@@ -88,7 +88,7 @@ def test_two_runs_give_equal_reports(tmp_path: Path) -> None:
 
 
 def stopping(real: Callable[..., Any], fatal: int, how: BaseException) -> Callable[..., Any]:
-    """The same, but the call with this number fails; who is killed does nothing more either."""
+    """Wrap a function so that the call with the number `fatal` fails. After a kill, all later calls fail too."""
     calls = 0
 
     def call(*args: Any, **more: Any) -> Any:
@@ -123,7 +123,7 @@ def stopped(out: Path, what: str, fatal: int, how: BaseException, made: Night) -
 @pytest.mark.parametrize("old", [False, True])
 @pytest.mark.parametrize("what", ["os.fsync", "os.rename", "publishing.write_table"])
 @pytest.mark.parametrize("how", [OSError(28, "No space left on device"), Killed()], ids=["full", "killed"])
-def test_stopped_anywhere_there_is_no_half_report(
+def test_an_interruption_anywhere_leaves_no_partial_report(
     tmp_path: Path, old: bool, what: str, how: BaseException, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first call fails, then the second, and so on. A killed run cannot clean up."""
@@ -162,7 +162,7 @@ def test_one_audit_at_a_time(tmp_path: Path) -> None:
         pass
 
 
-def test_what_dead_runs_have_left_goes(tmp_path: Path) -> None:
+def test_the_leftovers_of_killed_runs_are_removed(tmp_path: Path) -> None:
     put(tmp_path)
     (tmp_path / f".{DAY}.dead.part" / "tables").mkdir(parents=True)
     (tmp_path / ".2027-01-14.dead.old").mkdir()

@@ -18,14 +18,14 @@ from roamcast.transport.segment import contents
 from tests.support import synthetic_logs
 from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.restating_world import Days, received, violations
+from tests.unit.analytics.restating_world import RestatingWorld, received, violations
 from tests.unit.analytics.topic_world import OTHER, TOPIC
 
 EVERYBODY = [("ann", "BROADCAST"), ("ann", "TOPIC"), ("bob", "BROADCAST"), ("cid", "BROADCAST")]
 
 
 def test_a_late_start_checks_old_sessions_subscriptions_and_sleepers() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.traffic(A, B, C)
     world.next_day()
     world.traffic(B, C)
@@ -40,9 +40,9 @@ def test_a_late_start_checks_old_sessions_subscriptions_and_sleepers() -> None:
 
 
 def test_a_loss_on_the_first_day_of_a_late_start_is_found() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.enrol(C)
-    world.spread()
+    world.replicate()
     world.next_day()
     world.traffic(B)
     world.skip(A, 2)
@@ -52,7 +52,7 @@ def test_a_loss_on_the_first_day_of_a_late_start_is_found() -> None:
 
 
 def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() -> None:
-    world = Days((A, B))
+    world = RestatingWorld((A, B))
     world.next_day()
     world.enrol(C)
     world.attach(C, 1)
@@ -69,12 +69,12 @@ def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() ->
 @pytest.mark.long
 def test_it_recovers_from_a_day_that_no_log_has(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(settling, "GIVE_UP_DAYS", 2)
-    world = Days()
+    world = RestatingWorld()
     world.subscribe(C)
     world.traffic(A, B, C)
     world.next_day()
     for host in (A, C):
-        world.say(host, Kind.UNSUB)
+        world.send_on(host, Kind.UNSUB)
         world.subs[host].clear()
     world.subscribe(A)
     world.traffic(A, B, C)
@@ -83,65 +83,65 @@ def test_it_recovers_from_a_day_that_no_log_has(monkeypatch: pytest.MonkeyPatch)
         world.next_day()
         world.traffic(A, B, C)
     world.send(C, to=A)
-    world.spread()
+    world.replicate()
     *_, giving_up, last = world.nights(without=[(1, 1), (2, 1)])
     assert {row["kind"] for row in of_severity(giving_up.report, "violation", "undecided")} <= {"logs_given_up"}
     assert (of_severity(last.report, "violation", "undecided"), received(last)) == ([], EVERYBODY)
 
 
 def test_a_message_from_before_the_logs_may_be_sent_again() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     world.next_day()
     world.number[C] -= 1
     again = world.send(C)
-    world.spread()
+    world.replicate()
     for station in (1, 2):
         world.log(station, "duplicate", len(world.order[station]), *again)
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     (night,) = world.nights(1)
     assert night.report.verdict == CLEAN
 
 
 @pytest.mark.long
 def test_what_a_station_has_yet_to_order_after_its_restatement_is_not_settled() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.next_day()
     world.now -= HOUR
     world.traffic(A, B, C)
-    world.say(B, Kind.TOPIC)
+    world.send_on(B, Kind.TOPIC)
     world.next_day(())
-    world.everybody()
+    world.deliver_all()
     assert received(world.nights(1)[-1]) == [("ann", "TOPIC")]
 
 
 @pytest.mark.long
 def test_a_station_with_a_gap_cannot_end_a_subscription_at_another() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.next_day(())
     world.next_day()
     world.omit(2, "restated_sub")
-    world.say(C, Kind.TOPIC)
-    world.spread()
+    world.send_on(C, Kind.TOPIC)
+    world.replicate()
     world.skip(A, 1)
     assert ("missing", "ann") in violations(world.nights(without=[(2, 1)])[-1])
 
 
 def test_a_gap_cannot_hide_the_end_of_a_subscription_at_an_intact_station() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.next_day()
     world.subs[A].clear()
     world.next_day()
-    world.say(C, Kind.TOPIC)
-    world.spread()
+    world.send_on(C, Kind.TOPIC)
+    world.replicate()
     world.skip(A, 1)
     assert violations(world.nights(without=[(2, 1)])[-1]) == [("missing", "ann")]
 
 
 def test_nothing_is_kept_for_a_host_that_has_expired_again_in_a_gap() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.log(1, "member", C, INCARNATION[C], EXPIRED, list(world.vector[1]))
     world.attach(C, 1, gap=True)
     world.next_day(())
@@ -155,7 +155,7 @@ def test_nothing_is_kept_for_a_host_that_has_expired_again_in_a_gap() -> None:
 
 @pytest.mark.long
 def test_a_gap_cannot_hide_an_expiry_at_an_intact_station() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.next_day(())
     world.next_day()
     world.change(2, "restated_host", {"host": C}, what=EXPIRED, life=1)
@@ -168,7 +168,7 @@ def test_a_gap_cannot_hide_an_expiry_at_an_intact_station() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("what", [EXPIRED, LEFT])
 def test_a_repair_that_wrongly_ends_a_membership_hides_no_loss(what: int) -> None:
-    world = Days()
+    world = RestatingWorld()
     world.next_day()
     world.change(1, "restated_host", {"host": C}, what=what)
     world.traffic(A, B)
@@ -179,7 +179,7 @@ def test_a_repair_that_wrongly_ends_a_membership_hides_no_loss(what: int) -> Non
 
 
 def test_an_unfinished_restatement_repairs_nothing() -> None:
-    world = Days()
+    world = RestatingWorld()
     world.next_day()
     world.omit(1, "restated")
     world.traffic(A, B, C)
@@ -191,7 +191,7 @@ def test_a_restatement_may_span_segments_but_not_a_missing_one() -> None:
     def restating(segments: list[Segment]) -> list[int]:
         return [each.station for each in audit(segments).roster.restatements]
 
-    world = Days()
+    world = RestatingWorld()
     world.next_day()
     segments = world.segments(size=3)
     assert restating(segments) == [1, 2]
@@ -199,12 +199,12 @@ def test_a_restatement_may_span_segments_but_not_a_missing_one() -> None:
     assert restating(segments) == [1]
 
 
-def replace_incarnation(world: Days) -> None:
+def replace_incarnation(world: RestatingWorld) -> None:
     for event in ("restated_host", "restated_sub", "restated_session"):
         world.change(1, event, {"host": A}, incarnation=99)
 
 
-LIES: dict[str, Callable[[Days], None]] = {
+FALSE_RESTATEMENTS: dict[str, Callable[[RestatingWorld], None]] = {
     "at position 6": lambda world: world.change(1, "restated_session", {"host": A}, c=6),
     "session 5": lambda world: world.change(1, "restated_session", {"host": A}, e=5),
     "past a message": lambda world: world.change(1, "restated_host", {"host": A}, passed=list(world.vector[1])),
@@ -215,8 +215,8 @@ LIES: dict[str, Callable[[Days], None]] = {
 }
 
 
-def ann_sleeps() -> Days:
-    world = Days()
+def ann_sleeps() -> RestatingWorld:
+    world = RestatingWorld()
     world.traffic(B, C)
     return world
 
@@ -228,11 +228,11 @@ def carried() -> CarriedState:
 
 @pytest.mark.full("past a message", "omits host ann", "omits a subscription", "an incarnation", "at position 6")
 @pytest.mark.long
-@pytest.mark.parametrize("lie", LIES)
+@pytest.mark.parametrize("lie", FALSE_RESTATEMENTS)
 def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried: CarriedState) -> None:
     world = ann_sleeps()
     world.next_day()
-    LIES[lie](world)
+    FALSE_RESTATEMENTS[lie](world)
     world.next_day(())
     world.skip(A, 1)
     lied = run_night(world.days(3), day_of(NOON + DAY), carried)

@@ -1,4 +1,4 @@
-"""Logs of simulator runs: honest ones are clean, and whatever the simulator's own judge finds, the audit finds too."""
+"""The logs of correct simulated runs are clean, and the audit finds what the simulator's checker finds."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.unit.analytics.auditing import audit
 @pytest.mark.long
 @pytest.mark.seeded
 @pytest.mark.parametrize(("scenario", "count"), [("few", 15), ("mixed", 15), ("group", 15), ("topics", 8)])
-def test_honest_runs_are_clean(scenario: str, count: int) -> None:
+def test_correct_runs_are_clean(scenario: str, count: int) -> None:
     for chosen in range(1, sample_size(full=1, long=2, soak=count) + 1):
         simulation, rule = simulated.run(scenario, chosen)
         assert not rule, f"simulator seed {chosen}: {rule}"

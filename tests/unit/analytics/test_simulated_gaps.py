@@ -56,7 +56,7 @@ def faults(scenario: str, chosen: int) -> Iterator[str]:
 
 @pytest.mark.long
 @pytest.mark.parametrize(("scenario", "chosen"), [("mixed", 1), ("group", 4), ("failover", 3)])
-def test_a_gap_accuses_nobody_and_leaves_no_unchecked_host_clean(
+def test_a_gap_causes_no_violation_and_leaves_no_unchecked_host_clean(
     scenario: str, chosen: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(settling, "GIVE_UP_DAYS", 1)

@@ -1,4 +1,4 @@
-"""Runs of the simulator with topics, rights, presence: also by the journals of all agents, and night after night."""
+"""Simulated runs with topics, permissions and presence, audited with journals and night by night."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.unit.analytics import simulated, simulated_journals
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.simulated_nights import DAYS, nights
 
-MET = (
-    162,  # the right went in a session that the host never saw
-    872,  # the heir of a retired station had come later than the SUB
+FOUND_FAULTS = (
+    162,  # a permission was withdrawn in a session that the host never saw
+    872,  # the successor of a retired station joined after the SUB
     1185,  # a new incarnation takes over what waits for the one before
 )
-"""Seeds of the scenario `topics` that were judged wrongly once."""
-MET_BY_JOURNALS = (
-    126,  # a last value of presence, which no journal has, made a later one old
+"""Seeds of the scenario `topics` in which the audit was wrong once."""
+FOUND_FAULTS_WITH_JOURNALS = (
+    126,  # retained presence, which no journal has, made a later message stale
     1149,  # the SUB was with a lost station alone, and its host elsewhere by then
     472,  # a SUB ended in the tick in which its host went on
 )
@@ -33,15 +33,15 @@ def wrong(report: Report) -> list[str]:
     return [f"{row['kind']}: {row['witness']}" for row in found]
 
 
-@pytest.mark.parametrize("seed", MET)
-def test_what_was_judged_wrongly_once(seed: int) -> None:
+@pytest.mark.parametrize("seed", FOUND_FAULTS)
+def test_seeds_that_found_a_fault(seed: int) -> None:
     simulation, rule = simulated.run("topics", seed, family=0.0)
     assert not rule
     assert not wrong(audit(simulated.logs(simulation)))
 
 
-@pytest.mark.parametrize("seed", MET_BY_JOURNALS)
-def test_what_was_judged_wrongly_once_by_journals(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("seed", FOUND_FAULTS_WITH_JOURNALS)
+def test_seeds_that_found_a_fault_with_journals(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     simulation, folders, rule = simulated_journals.journaled("topics", seed, monkeypatch, family=0.0)
     assert not rule
     logs = simulated.logs(simulation, first=simulated_journals.names(simulation))
@@ -50,7 +50,7 @@ def test_what_was_judged_wrongly_once_by_journals(seed: int, monkeypatch: pytest
 
 @pytest.mark.long
 @pytest.mark.parametrize(("seed", "family"), [(6, 0.0), (7, 0.9), (22, 0.5)])
-def test_journals_of_honest_agents_and_of_others(seed: int, family: float, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_journals_of_correct_and_of_faulty_agents(seed: int, family: float, monkeypatch: pytest.MonkeyPatch) -> None:
     """All is well; then one journal lacks a message on a topic, and one has what its host was not subscribed to."""
     simulation, folders, rule = simulated_journals.journaled("topics", seed, monkeypatch, family=family)
     assert not rule
@@ -115,12 +115,14 @@ def replaced(journals: list[Segment], k: int, given: dict[str, np.ndarray]) -> l
 
 
 @pytest.mark.long
-def test_nights_with_topics_accuse_nobody(tmp_path: Path) -> None:
+def test_nights_with_topics_cause_no_violation(tmp_path: Path) -> None:
     carried = 0
     for seed in (161, 195, 439):
         simulation, _ = simulated.run("topics", seed, skew=0)
         made = nights(simulated.stretched(simulation, DAYS), tmp_path / str(seed), DAYS)
-        told = [row for night in made for row in night.report.findings.to_pylist() if row["severity"] == "violation"]
-        assert not told, f"seed {seed}: {told[0]['kind']}: {told[0]['witness']}"
+        reported = [
+            row for night in made for row in night.report.findings.to_pylist() if row["severity"] == "violation"
+        ]
+        assert not reported, f"seed {seed}: {reported[0]['kind']}: {reported[0]['witness']}"
         carried += sum(len(events.get("subscribed", ())) for night in made for events in night.state.events.values())
     assert carried > 3

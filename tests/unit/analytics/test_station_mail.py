@@ -1,4 +1,4 @@
-"""Station mail: honest logs give no finding; one thing changed is found under its name."""
+"""Station mail in hand-made histories and in simulated runs, with and without a planted fault."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ RELAY = (1, 1), (1, 2), (2, 1)
 
 
 class World:
-    """Three stations that send each other mail; what is delivered is said."""
+    """Three stations that send each other mail. The test decides when each mail arrives."""
 
     def __init__(self) -> None:
         self.now = NOON
@@ -36,7 +36,7 @@ class World:
         self.to: dict[tuple[int, int], int] = {}
         self.vector: dict[tuple[int, int], dict[int, int]] = {}
         self.past: dict[int, dict[int, int]] = {1: {}, 2: {}, 3: {}}
-        self.told: dict[int, dict[int, int]] = {1: {}, 2: {}, 3: {}}
+        self.logged: dict[int, dict[int, int]] = {1: {}, 2: {}, 3: {}}
 
     def log(self, station: int, event: str, *values: Any) -> None:
         self.now += SECOND
@@ -49,8 +49,8 @@ class World:
         past = self.past[station]
         past[station] = past.get(station, 0) + 1
         name = (station, past[station])
-        changed = {k: n for k, n in past.items() if k != station and self.told[station].get(k) != n}
-        self.told[station] |= changed
+        changed = {k: n for k, n in past.items() if k != station and self.logged[station].get(k) != n}
+        self.logged[station] |= changed
         self.to[name], self.vector[name] = to, dict(past)
         pairs = [number for pair in changed.items() for number in pair]
         self.log(station, "posted", name[1], to, self.position(station), 9, pairs)
@@ -76,7 +76,7 @@ def relay(*arrivals: tuple[int, int]) -> World:
     return world
 
 
-def judged(rows: Rows, **options: Any) -> list[dict[str, Any]]:
+def findings_of(rows: Rows, **options: Any) -> list[dict[str, Any]]:
     report = audit(simulated_mails.segments(rows), Options(**options))
     found = of_severity(report, "violation", "undecided")
     assert report.verdict == (CLEAN if not found else VIOLATED) or all(row["severity"] != "violation" for row in found)
@@ -92,7 +92,7 @@ def test_runs_of_the_simulator_give_no_finding(part: int, seed: int) -> None:
         print(f"seed {chosen}")
         run = simulated_mails.LoggedRun(chosen, backup="", messages=30)
         rows = run.logs()
-        assert not (found := judged(rows, before=LogContext(ended=frozenset(run.checker.closed)))), found[:3]
+        assert not (found := findings_of(rows, before=LogContext(ended=frozenset(run.checker.closed)))), found[:3]
         mails += sum(event == "arrived" for line in rows.values() for _, event, _ in line)
         ends += bool(run.checker.closed)
     print(f"{mails} mails arrived; {ends} runs with ends of stations")
@@ -100,7 +100,7 @@ def test_runs_of_the_simulator_give_no_finding(part: int, seed: int) -> None:
 
 
 def test_the_relay_is_clean() -> None:
-    assert judged(relay((1, 1), (2, 1)).rows) == []
+    assert findings_of(relay((1, 1), (2, 1)).rows) == []
 
 
 CASES: dict[str, tuple[World, set[str], str]] = {
@@ -131,23 +131,23 @@ def without(world: World, station: int, event: str, place: int) -> None:
 def test_mail_that_nobody_has_posted() -> None:
     world = relay((1, 1), (2, 1))
     without(world, 2, "posted", 0)
-    assert {row["kind"] for row in judged(world.rows)} == set(), "the log of station 2 may begin there"
+    assert {row["kind"] for row in findings_of(world.rows)} == set(), "the log of station 2 may begin there"
     world = relay((1, 1), (2, 1))
     without(world, 1, "posted", 1)
-    assert {row["kind"] for row in judged(world.rows)} == {"mail_invented", "mail_numbers"}
+    assert {row["kind"] for row in findings_of(world.rows)} == {"mail_invented", "mail_numbers"}
     world = relay((1, 1), (2, 1))
     world.arrive((2, 9), 3)
-    assert [(row["kind"], row["severity"]) for row in judged(world.rows)] == [("mail_invented", "undecided")]
+    assert [(row["kind"], row["severity"]) for row in findings_of(world.rows)] == [("mail_invented", "undecided")]
     world.now += 2 * DAY
     world.arrive(world.post(2, 3))
-    assert [(row["kind"], row["severity"]) for row in judged(world.rows)] == [("mail_invented", "violation")]
+    assert [(row["kind"], row["severity"]) for row in findings_of(world.rows)] == [("mail_invented", "violation")]
 
 
 def test_a_number_that_stands_for_two_mails() -> None:
     world = relay((1, 1), (2, 1))
     rows = [row for row in world.rows[1] if row[1] == "posted"]
     rows[2][2][0] = 2
-    assert "mail_numbers" in {row["kind"] for row in judged(world.rows)}
+    assert "mail_numbers" in {row["kind"] for row in findings_of(world.rows)}
 
 
 @pytest.mark.parametrize("count", [0, 5])
@@ -156,28 +156,28 @@ def test_a_header_that_is_wrong(count: int) -> None:
     row = next(row for row in world.rows[2] if row[1] == "posted")
     assert row[2][4] == [1, 2]
     row[2][4] = [1, count] if count else []
-    found = judged(world.rows)
+    found = findings_of(world.rows)
     assert {row["kind"] for row in found} == {"mail_header"}, found
 
 
 def test_what_is_under_way_and_what_an_end_excuses() -> None:
     world = relay((1, 1), (2, 1))
     world.post(1, 3)
-    assert judged(world.rows) == []
+    assert findings_of(world.rows) == []
     assert [row["kind"] for row in audit(simulated_mails.segments(world.rows)).findings.to_pylist()] == ["mail_waiting"]
     world.now += 2 * DAY
     world.arrive(world.post(2, 1))
-    assert judged(world.rows) == [], "the log of station 3 does not go so far"
+    assert findings_of(world.rows) == [], "the log of station 3 does not go so far"
     world.arrive(world.post(2, 3))
-    assert [(row["kind"], row["severity"]) for row in judged(world.rows)] == [("mail_waiting", "undecided")]
+    assert [(row["kind"], row["severity"]) for row in findings_of(world.rows)] == [("mail_waiting", "undecided")]
     gone = relay((2, 1))
     for station in (2, 3):
         gone.log(station, "closed", 1, 0, 0)
     del gone.rows[1]
-    assert {row["kind"] for row in judged(gone.rows)} == {"station_log_missing"}
+    assert {row["kind"] for row in findings_of(gone.rows)} == {"station_log_missing"}
 
 
-def test_a_log_that_is_not_whole_accuses_nobody() -> None:
+def test_a_log_that_is_not_whole_causes_no_violation() -> None:
     world = relay((2, 1))
     segments = simulated_mails.segments(world.rows, 1)
     found = of_severity(audit([each for each in segments if (each.station, each.header["seq"]) != (3, 2)]), "violation")
@@ -202,7 +202,7 @@ def test_a_group_without_station_mail() -> None:
 @pytest.mark.parametrize(
     ("event", "column"), [(e, i) for e, count in (("posted", 5), ("arrived", 3)) for i in range(count)]
 )
-def test_numbers_that_cannot_be_stop_nothing(event: str, column: int, value: int) -> None:
+def test_impossible_numbers_do_not_stop_the_audit(event: str, column: int, value: int) -> None:
     world = relay((1, 1), (2, 1))
     row = next(row for row in world.rows[1] if row[1] == event)
     row[2][column] = [value, value] if column == 4 else value
@@ -210,7 +210,7 @@ def test_numbers_that_cannot_be_stop_nothing(event: str, column: int, value: int
 
 
 def by_night(rows: Rows, days: int) -> tuple[list[Night], list[Segment]]:
-    """The rows stretched over days, judged night after night."""
+    """The rows stretched over days, audited night by night."""
     walls = [wall for line in rows.values() for wall, _, _ in line]
     begin, factor = min(walls), days * DAY // (max(walls) - min(walls) + 1)
     later = {
@@ -236,19 +236,19 @@ def by_night(rows: Rows, days: int) -> tuple[list[Night], list[Segment]]:
     return made, segments
 
 
-def told(nights: list[Night]) -> list[tuple[str, int, int]]:
+def reported(nights: list[Night]) -> list[tuple[str, int, int]]:
     rows = [row for night in nights for row in of_severity(night.report, "violation", "undecided")]
     return sorted((str(row["kind"]), int(str(row["slot"])), int(str(row["n"]))) for row in rows)
 
 
-def test_nights_of_honest_runs_give_no_finding(seed: int) -> None:
+def test_nights_of_correct_runs_give_no_finding(seed: int) -> None:
     carried = 0
     runs = sample_size(full=1, long=5)
     for i in range(runs):
         print(f"seed {1_000 * seed + i}")
         run = simulated_mails.LoggedRun(1_000 * seed + i, backup="", lost=0, messages=40)
         nights, _ = by_night(run.logs(), 4)
-        assert told(nights) == []
+        assert reported(nights) == []
         carried += sum(len(of.get("posted", ())) for night in nights for of in night.state.events.values())
     assert carried > 4 * runs
 
@@ -261,7 +261,7 @@ def test_nights_find_what_one_run_finds(name: str) -> None:
     nights, segments = by_night(world.rows, 4)
     whole = of_severity(audit(segments, Options(grace=100 * DAY)), "violation")
     kinds = {"mail_twice" if name == "meant for another" else str(row["kind"]) for row in whole}
-    assert whole and told(nights) == sorted(
+    assert whole and reported(nights) == sorted(
         (kind, row["slot"], row["n"]) for kind, row in zip(kinds, whole, strict=True)
     )
 
@@ -281,4 +281,4 @@ def test_nights_find_what_was_swapped(seed: int) -> None:
         whole = of_severity(audit(segments, Options(grace=100 * DAY)), "violation", "undecided")
         names = {(row["slot"], row["n"]) for row in whole if row["kind"] != "mail_header"}
         print(i, sorted(names))
-        assert {(slot, n) for kind, slot, n in told(nights) if kind != "mail_header"} == names
+        assert {(slot, n) for kind, slot, n in reported(nights) if kind != "mail_header"} == names

@@ -100,7 +100,7 @@ def test_a_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     world = story()
     for sender in (B, C, C):
         world.send(sender)
-    world.spread()
+    world.replicate()
     timelines = published(world, tmp_path)
     text = timelines.of_host("ann")
     assert [(station, event.partition(": ")[0]) for station, event in events(text) if not is_receipt(event)] == [

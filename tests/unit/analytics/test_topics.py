@@ -1,4 +1,4 @@
-"""Topics in hand-made histories: an honest one, and twins with one thing changed."""
+"""Topics in a correct hand-made history, and in copies of it with one fault each."""
 
 from __future__ import annotations
 
@@ -18,17 +18,26 @@ from roamcast.middleware.model.rows import (
     PRESENCE,
     Kind,
 )
-from tests.unit.analytics.audit_world import A, B, C, not_clean, of_severity, positions
+from tests.unit.analytics.audit_world import A, B, C, not_clean, of_severity, swap_positions
 from tests.unit.analytics.auditing import audit, deliveries, run_night
 from tests.unit.analytics.states import load_before, save
-from tests.unit.analytics.topic_world import DAY, OTHER, TOPIC, TopicWorld, again, begun, families, topics
+from tests.unit.analytics.topic_world import (
+    DAY,
+    OTHER,
+    TOPIC,
+    TopicWorld,
+    attach_with_spool,
+    attached_world,
+    families,
+    topics,
+)
 
 UNDECIDED = "undecided"
 
 
 @dataclass
 class Case:
-    """One thing that is wrong, and what the audit must say of it."""
+    """One fault, and the findings that the audit must report for it."""
 
     change: Callable[[TopicWorld], None]
     kinds: set[str]
@@ -39,14 +48,14 @@ class Case:
     story: Callable[[], TopicWorld] = topics
 
 
-def told(report: Report) -> list[dict[str, object]]:
+def findings_of(report: Report) -> list[dict[str, object]]:
     found = of_severity(report, "violation", UNDECIDED)
     print(*(f"{row['kind']}: {row['witness']}" for row in found), sep="\n")
     return found
 
 
 def base(world: TopicWorld, vector: list[int]) -> None:
-    """What ann's second session counts as had."""
+    """Set the base of ann's second session."""
     world.change(2, "session", {"host": A, "e": 2}, base=vector)
 
 
@@ -65,28 +74,28 @@ def gives(world: TopicWorld, host: int, message: tuple[int, int], e: int) -> Non
 
 
 def ended_and_given(world: TopicWorld) -> None:
-    """Ann's SUB ends in her second session, before she has 2:4; and she is given it all the same."""
+    """Ann's SUB ends in her second session, before she has 2:4; but she receives it all the same."""
     world.ended(A, (1, 3), 2, *[world.order[2].index((1, 4)) + 1] * 2)
 
 
 def ended_and_spooled(world: TopicWorld) -> None:
     """Bob's SUB ends before his second session begins, which has what was sent on the topic nevertheless."""
-    message = world.attached(A, there=False)
-    had = world.had(B)
+    message = world.announce_presence(A, there=False)
+    had = world.received_vector(B)
     world.ended(B, (2, 7), 2, BEFORE, BEFORE, PRESENCE | A)
-    again(world, B, *message)
+    attach_with_spool(world, B, *message)
     world.change(2, "session", {"host": B, "e": 2}, base=[0, had[1], message[1]])
-    world.spread()
+    world.replicate()
 
 
-def spoken() -> TopicWorld:
-    """Ann subscribes, and bob speaks twice on the topic."""
-    world = begun()
-    world.say(A, Kind.SUB)
-    world.everybody()
+def two_topic_messages() -> TopicWorld:
+    """Ann subscribes, and bob publishes twice on the topic."""
+    world = attached_world()
+    world.send_on(A, Kind.SUB)
+    world.deliver_all()
     for n in (2, 3):
-        assert world.say(B, Kind.TOPIC) == (2, n)
-    world.everybody()
+        assert world.send_on(B, Kind.TOPIC) == (2, n)
+    world.deliver_all()
     return world
 
 
@@ -113,16 +122,16 @@ CASES: dict[str, Case] = {
         lambda w: gives(w, A, (2, 6), 2), {"not_subscribed"}, "received 2:6 on topic 7 at session 2", {"ann"}, (A,)
     ),
     "not subscribed, by a spool": Case(
-        lambda w: again(w, C, 2, 6), {"not_subscribed"}, "cid received 2:6 on topic 7 at session 2, position -1",
-        {"cid"},
+        lambda w: attach_with_spool(w, C, 2, 6), {"not_subscribed"},
+        "cid received 2:6 on topic 7 at session 2, position -1", {"cid"},
     ),
     "another's SUB": Case(
-        lambda w: again(w, C, 2, 7), {"not_meant"}, "cid received 2:7, which is not for it", {"cid"}
+        lambda w: attach_with_spool(w, C, 2, 7), {"not_meant"}, "cid received 2:7, which is not for it", {"cid"}
     ),
     "twice": Case(lambda w: base(w, [0, 3, 2]), {"duplicate"}, "ann acknowledged 2:3 2 times", {"ann"}),
     "out of order": Case(
-        lambda w: positions(w, 1, (2, 2), (2, 3)), {"fifo_sender", "fifo_origin"}, "host ann received 2:3 at", {"ann"},
-        story=spoken,
+        lambda w: swap_positions(w, 1, (2, 2), (2, 3)), {"fifo_sender", "fifo_origin"}, "host ann received 2:3 at",
+        {"ann"}, story=two_topic_messages,
     ),
     "an end that was ignored": Case(
         ended_and_given, {"not_subscribed"}, "ann received 2:4 on topic 7 at session 2", {"ann"}, (A,)
@@ -149,7 +158,7 @@ CASES: dict[str, Case] = {
 
 
 @pytest.mark.parametrize("journals", [(), (A, B, C)])
-def test_the_honest_one_is_clean(journals: tuple[int, ...]) -> None:
+def test_the_correct_history_is_clean(journals: tuple[int, ...]) -> None:
     report = audit(topics().segments(journals=journals))
     assert report.findings.to_pylist() == []
     assert report.verdict == CLEAN and not not_clean(report)
@@ -181,25 +190,25 @@ def test_one_thing_is_wrong(name: str) -> None:
     world = case.story()
     case.change(world)
     report = audit(world.segments(journals=case.journals))
-    found = told(report)
+    found = findings_of(report)
     assert {str(row["kind"]) for row in found} == case.kinds
     assert any(case.witness in str(row["witness"]) for row in found)
     assert report.verdict == VIOLATED
     assert not_clean(report) == case.hosts
 
 
-def test_a_subscription_that_was_ended_owes_nothing_more() -> None:
+def test_a_subscription_that_was_ended_requires_no_further_delivery() -> None:
     """2:4 was under way when the right went: it may have been given, or not; both are right."""
     world = topics()
     before, behind = (world.order[2].index(message) + 1 for message in ((1, 4), (2, 4)))
     world.ended(A, (1, 3), 2, before, behind)
     lacks(world, 2, 4)
-    assert told(audit(world.segments(journals=(A,)))) == []
+    assert findings_of(audit(world.segments(journals=(A,)))) == []
     world = topics()
     world.ended(A, (1, 3), 2, before, behind)
-    assert told(audit(world.segments(journals=(A,)))) == []
+    assert findings_of(audit(world.segments(journals=(A,)))) == []
     report = audit(world.segments())
-    assert told(report) == [] and deliveries(report) == 2 + 2 + 2 + 3
+    assert findings_of(report) == [] and deliveries(report) == 2 + 2 + 2 + 3
 
 
 def test_what_was_lost_before_an_end_is_lost() -> None:
@@ -207,7 +216,7 @@ def test_what_was_lost_before_an_end_is_lost() -> None:
     base(world, [0, 4, 3])
     last = len(world.order[2])
     world.ended(A, (1, 3), 2, last, last)
-    assert {row["kind"] for row in told(audit(world.segments()))} == {"missing"}
+    assert {row["kind"] for row in findings_of(audit(world.segments()))} == {"missing"}
 
 
 @pytest.mark.parametrize("all_of_them", [True, False])
@@ -220,25 +229,25 @@ def test_an_end_before_a_session_excuses_what_was_under_way(all_of_them: bool) -
     world.change(1, "order", {"slot": 2, "n": 4}, kind=Kind.BIND)
     base(world, [0, 4, 3])
     world.ended(A, (0, 0) if all_of_them else (1, 3), 2, BEFORE, BEFORE, 0 if all_of_them else TOPIC)
-    assert {row["kind"] for row in told(audit(world.segments()))} <= {"send_lost"}
+    assert {row["kind"] for row in findings_of(audit(world.segments()))} <= {"send_lost"}
 
 
 def test_order_through_a_topic_that_the_receiver_is_not_subscribed_to() -> None:
     """Cid's 1:6 is for bob, bob's answer to it for ann, and ann's broadcast, which follows, comes to cid first."""
-    world = begun()
+    world = attached_world()
     for host, topic in ((A, TOPIC), (B, OTHER), (C, OTHER)):
-        world.say(host, Kind.SUB, topic)
-        world.everybody()
-    x = world.say(C, Kind.TOPIC, OTHER)
-    world.everybody()
-    z = world.say(B, Kind.TOPIC)
-    world.everybody()
+        world.send_on(host, Kind.SUB, topic)
+        world.deliver_all()
+    x = world.send_on(C, Kind.TOPIC, OTHER)
+    world.deliver_all()
+    z = world.send_on(B, Kind.TOPIC)
+    world.deliver_all()
     y = world.send(A)
-    world.everybody()
-    assert told(audit(world.segments())) == []
-    positions(world, 1, x, y)
-    positions(world, 1, z, y)  # y, x, z: ann, at station 1, too, has z behind her own broadcast
-    found = told(audit(world.segments()))
+    world.deliver_all()
+    assert findings_of(audit(world.segments())) == []
+    swap_positions(world, 1, x, y)
+    swap_positions(world, 1, z, y)  # y, x, z: ann, at station 1, too, has z behind her own broadcast
+    found = findings_of(audit(world.segments()))
     assert ("causal", "cid") in {(row["kind"], row["host"]) for row in found}
     assert any(f"had message {z[0]}:{z[1]}" in str(row["witness"]) or row["host"] == "" for row in found)
 
@@ -248,17 +257,17 @@ def test_order_through_a_topic_that_the_receiver_is_not_subscribed_to() -> None:
 
 def long_story() -> TopicWorld:
     """Ann subscribes on the first day; on the third day something is sent, and she has moved."""
-    world = begun()
-    world.say(A, Kind.SUB)
-    world.everybody()
+    world = attached_world()
+    world.send_on(A, Kind.SUB)
+    world.deliver_all()
     world.now += DAY
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     world.now += DAY
     world.attach(A, 2)
-    world.everybody()
-    world.say(B, Kind.TOPIC)
-    world.everybody()
+    world.deliver_all()
+    world.send_on(B, Kind.TOPIC)
+    world.deliver_all()
     return world
 
 
@@ -284,15 +293,15 @@ def test_what_is_withheld_on_the_third_day_is_missing(tmp_path: Path) -> None:
     world = long_story()
     world.attach(A, 2)
     world.ack(A)
-    for slot, n in (world.say(B, Kind.TOPIC),):
+    for slot, n in (world.send_on(B, Kind.TOPIC),):
         world.change(2, "session", {"host": A, "e": 3}, base=[0, 9, n])
         assert slot == 2
-    world.everybody()
+    world.deliver_all()
     made = nights(world, tmp_path)
-    assert [row["kind"] for row in told(made[2].report)] == ["missing"]
+    assert [row["kind"] for row in findings_of(made[2].report)] == ["missing"]
 
 
-def test_a_state_that_lacks_subscriptions_makes_undecided_never_guilty(tmp_path: Path) -> None:
+def test_a_state_that_lacks_subscriptions_makes_the_day_undecided_and_not_violated(tmp_path: Path) -> None:
     """As a version before topics has left it."""
     world = long_story()
     segments = world.days(3)
@@ -305,10 +314,10 @@ def test_a_state_that_lacks_subscriptions_makes_undecided_never_guilty(tmp_path:
     assert not state.has_subscriptions
     for events in state.events.values():
         events.pop("subscribed", None)
-    again(world, A, *next(reversed([m for m, facts in world.rows.items() if facts[2] == Kind.TOPIC])))
+    attach_with_spool(world, A, *next(reversed([m for m, facts in world.rows.items() if facts[2] == Kind.TOPIC])))
     night = run_night(world.days(3), "2027-01-17", state)
     assert night.report.verdict == UNDECIDED
-    assert {row["kind"] for row in told(night.report)} == {"subscription_unknown"}
+    assert {row["kind"] for row in findings_of(night.report)} == {"subscription_unknown"}
     assert not_clean(night.report) == {"ann"}
     assert not night.state.has_subscriptions
 
@@ -316,13 +325,13 @@ def test_a_state_that_lacks_subscriptions_makes_undecided_never_guilty(tmp_path:
 def test_a_session_is_paired_with_few_of_a_busy_hosts_subscription_changes() -> None:
     """Ann reconnects and then subscribes or unsubscribes, again and again. Bob publishes each time."""
     rounds, skipped = 24, []
-    world = begun()
+    world = attached_world()
     for index in range(rounds):
         world.attach(A, 1 + index // 2 % 2)
-        world.say(A, Kind.UNSUB if index % 2 else Kind.SUB)
-        world.everybody()
-        message = world.say(B, Kind.TOPIC)
-        world.spread()
+        world.send_on(A, Kind.UNSUB if index % 2 else Kind.SUB)
+        world.deliver_all()
+        message = world.send_on(B, Kind.TOPIC)
+        world.replicate()
         if index in (10, 11):  # her next base skips the message; she is subscribed only for the first
             world.base[A][2] = message[1]
             skipped.append(message)

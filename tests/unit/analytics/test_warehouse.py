@@ -97,7 +97,7 @@ def test_the_time_offline_is_told_apart(tmp_path: Path) -> None:
     world = story()
     world.send(A, to=C)
     sent = world.now
-    world.spread()
+    world.replicate()
     world.now += 7_200 * STEP
     world.attach(C, 2)
     world.ack(C)

@@ -1,4 +1,4 @@
-"""A small group with honest logs in which hosts subscribe and speak on topics."""
+"""The model of audit_world.py, with topics and subscriptions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DAY = 86_400_000_000
 
 
 class TopicWorld(World):
-    """Hosts are given what they are subscribed to, as the order of their station has it."""
+    """A host receives a topic message if it is subscribed at that position of its station's order."""
 
     def is_meant(self, host: int, position: int, facts: list[Any]) -> bool:
         kind = Kind(facts[2])
@@ -37,61 +37,62 @@ class TopicWorld(World):
         ]
         return bool(changes) and max(changes, key=lambda facts: int(facts[5]))[2] == Kind.SUB
 
-    def say(self, host: int, kind: Kind, topic: int = TOPIC) -> tuple[int, int]:
-        """The host sends on a topic, or asks for it; its station orders that at once."""
+    def send_on(self, host: int, kind: Kind, topic: int = TOPIC) -> tuple[int, int]:
+        """Let the host publish on a topic or change its subscription. Its station orders that at once."""
         self.number[host] += 1
         taken = (self.e[host], self.acked[host])
         self.journal[host].append([self.now, "sent", [self.number[host], *taken, f"#{topic}"]])
         self._make(self.at[host], kind, host, INCARNATION[host], self.number[host], taken, topic)
         return next(reversed(self.rows))
 
-    def attached(self, host: int, there: bool = True) -> tuple[int, int]:
-        """Its station says that the host is attached, or away."""
+    def announce_presence(self, host: int, there: bool = True) -> tuple[int, int]:
+        """Let the host's station publish that the host is online or, without `there`, offline."""
         kind = Kind.ONLINE if there else Kind.OFFLINE
         joined = 1_800_000_000_000_000  # far beyond any session
         self._make(self.at[host], kind, host, INCARNATION[host], self.e[host], (joined, 0), PRESENCE | host)
         return next(reversed(self.rows))
 
-    def everybody(self) -> None:
-        """All stations have everything, and all hosts what they are owed."""
-        self.spread()
+    def deliver_all(self) -> None:
+        """Let all stations order everything, and all hosts acknowledge it."""
+        self.replicate()
         for host in (A, B, C):
             self.ack(host)
 
     def ended(self, host: int, sub: tuple[int, int], e: int, c: int, last: int, topic: int = TOPIC) -> None:
-        """A right went, and with it the SUB (`0, 0`: all of them)."""
+        """Log the end of a subscription, as after the loss of a permission. The id (0, 0) ends all of them."""
         self.log(self.at[host], "ended", host, INCARNATION[host], topic, *sub, e, c, last)
 
 
 def topics() -> TopicWorld:
-    """Bob speaks on the topic: 2:2, 2:3, 2:4, 2:6; cid once, 1:4. Ann is subscribed from 1:3 on, and not from 2:5 on.
+    """Return a correct history in which ann subscribes to a topic with 1:3, and unsubscribes with 2:5.
 
-    She has 2:3 at station 1, then moves to station 2 and has 1:4 and 2:4 there. Bob is subscribed to her presence, by
-    2:7; that she is attached is 2:8. At last cid broadcasts 1:5. Everybody acknowledges everything.
+    Bob publishes 2:2, 2:3, 2:4 and 2:6 on it, and cid publishes 1:4. Ann receives 2:3 at station 1, moves to station
+    2, and receives 1:4 and 2:4 there. Bob subscribes to her presence with 2:7, and 2:8 reports her as online. Finally
+    cid broadcasts 1:5. Every host acknowledges everything.
     """
-    world = begun()
-    world.say(B, Kind.TOPIC)
-    world.everybody()
-    assert world.say(A, Kind.SUB) == (1, 3)
-    world.everybody()
-    assert world.say(B, Kind.TOPIC) == (2, 3)
-    world.everybody()
-    assert world.say(C, Kind.RETAINED) == (1, 4)
-    world.spread()
+    world = attached_world()
+    world.send_on(B, Kind.TOPIC)
+    world.deliver_all()
+    assert world.send_on(A, Kind.SUB) == (1, 3)
+    world.deliver_all()
+    assert world.send_on(B, Kind.TOPIC) == (2, 3)
+    world.deliver_all()
+    assert world.send_on(C, Kind.RETAINED) == (1, 4)
+    world.replicate()
     world.attach(A, 2)
-    world.everybody()
-    world.say(B, Kind.CLEAR)
-    world.everybody()
-    assert world.say(A, Kind.UNSUB) == (2, 5)
-    world.everybody()
-    assert world.say(B, Kind.TOPIC) == (2, 6)
-    world.everybody()
-    assert world.say(B, Kind.SUB, PRESENCE | A) == (2, 7)
-    world.everybody()
-    assert world.attached(A) == (2, 8)
-    world.everybody()
+    world.deliver_all()
+    world.send_on(B, Kind.CLEAR)
+    world.deliver_all()
+    assert world.send_on(A, Kind.UNSUB) == (2, 5)
+    world.deliver_all()
+    assert world.send_on(B, Kind.TOPIC) == (2, 6)
+    world.deliver_all()
+    assert world.send_on(B, Kind.SUB, PRESENCE | A) == (2, 7)
+    world.deliver_all()
+    assert world.announce_presence(A) == (2, 8)
+    world.deliver_all()
     assert world.send(C) == (1, 5)
-    world.everybody()
+    world.deliver_all()
     return world
 
 
@@ -101,44 +102,44 @@ def families() -> TopicWorld:
     She is due 2:2 and 1:4 by the wildcard, 2:3 and 2:4 by both, and 2:6 by the member, but not cid's 1:6. She moves
     to station 2 after 2:3. At last cid broadcasts 1:7. Everybody acknowledges everything.
     """
-    world = begun()
+    world = attached_world()
     steps = [(A, Kind.SUB, FAMILY), (B, Kind.TOPIC, FAMILY | B), (C, Kind.RETAINED, FAMILY | C)]
     steps += [(A, Kind.SUB, FAMILY | B), (B, Kind.TOPIC, FAMILY | B), (B, Kind.TOPIC, FAMILY | B)]
     steps += [(A, Kind.UNSUB, FAMILY), (C, Kind.TOPIC, FAMILY | C), (B, Kind.TOPIC, FAMILY | B)]
     for step in steps:
-        said = world.say(*step)
-        world.everybody()
+        said = world.send_on(*step)
+        world.deliver_all()
         if said == (2, 3):
             world.attach(A, 2)
     assert (said, world.send(C)) == ((2, 6), (1, 7))
-    world.everybody()
+    world.deliver_all()
     return world
 
 
-def begun() -> TopicWorld:
-    """Ann and cid at station 1, bob at 2; nobody has said anything."""
+def attached_world() -> TopicWorld:
+    """Return a world without messages, in which ann and cid are attached to station 1, and bob to station 2."""
     world = TopicWorld()
     for host in (A, C, B):
         world.enrol(host)
-    world.spread()
+    world.replicate()
     for host, station in ((A, 1), (C, 1), (B, 2)):
         world.attach(host, station)
     return world
 
 
-def again(world: TopicWorld, host: int, *pairs: int) -> None:
-    """The host attaches once more, and is given a spool."""
+def attach_with_spool(world: TopicWorld, host: int, *pairs: int) -> None:
+    """Begin another session of the host at its station, with a spool of these (slot, n) pairs."""
     world.attach(host, world.at[host])
     world.change(
         world.at[host], "session", {"host": host, "e": world.e[host]}, spool=list(pairs), at=-len(pairs) // 2 - 1
     )
 
 
-def talk(world: TopicWorld, number: int, *hosts: int) -> tuple[int, int]:
+def broadcast_at_noon(world: TopicWorld, number: int, *hosts: int) -> tuple[int, int]:
     """At noon of a day, cid broadcasts and the hosts acknowledge."""
     world.now = max(world.now, NOON + number * DAY)
     message = world.send(C)
-    world.spread()
+    world.replicate()
     for host in hosts:
         world.ack(host)
     return message
@@ -158,7 +159,7 @@ def replace_device(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, rank: int
     if rank:
         world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
         world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
-        world.everybody()
+        world.deliver_all()
 
 
 def reinstall(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, floor: list[int], rank: int = 1) -> None:
@@ -168,4 +169,4 @@ def reinstall(world: TopicWorld, monkeypatch: pytest.MonkeyPatch, floor: list[in
     world.log(2, "session", B, INCARNATION[B], 1, JOINED_AT, 0, 0, False, list(floor), [])
     world.log(2, "ack", B, INCARNATION[B], 1, JOINED_AT)
     world._make(2, Kind.JOIN, B, INCARNATION[B], rank, (1, JOINED_AT), 0)
-    world.spread()
+    world.replicate()

@@ -33,21 +33,21 @@ def three_days(*, loses_on: int | None = None) -> TopicWorld:
     world = TopicWorld()
     for host in (A, C, B):
         world.enrol(host)
-    world.spread()
+    world.replicate()
     for host, station in ((A, 1), (C, 1), (B, 2)):
         world.attach(host, station)
     for topic in (TOPIC, FAMILY, PRESENCE | A):
-        world.say(B, Kind.SUB, topic)
-    world.everybody()
+        world.send_on(B, Kind.SUB, topic)
+    world.deliver_all()
     for day in range(len(DAYS)):
         world.now = max(world.now, NOON + day * DAY)
-        world.say(A, Kind.TOPIC, FAMILY | A if day else TOPIC)
-        world.attached(A)
+        world.send_on(A, Kind.TOPIC, FAMILY | A if day else TOPIC)
+        world.announce_presence(A)
         world.send(A, to=B if day else C)
         _acknowledge(world, (A, B, C) if day == 2 else (A, B))
         if day == loses_on:
             world.send(A, to=B)
-            world.spread()
+            world.replicate()
             world.attach(B, 2)
             world.base[B] = list(world.vector[2])
             world.change(2, "session", {"host": B, "e": 2}, base=list(world.vector[2]))
@@ -59,7 +59,7 @@ def three_days(*, loses_on: int | None = None) -> TopicWorld:
 
 
 def _acknowledge(world: World, hosts: tuple[int, ...]) -> None:
-    world.spread()
+    world.replicate()
     for host in hosts:
         world.ack(host)
 
