@@ -1,4 +1,4 @@
-"""The state carried between nightly runs: the cut below which all is settled, and the events still needed.
+"""The state carried between nightly runs: the cutoff below which all is settled, and the events still needed.
 
 A run starts from an earlier day's state and never from its own, so repeating a run gives the same result. The JSON file
 has what concerns stations. What grows with hosts or with pending messages is in Parquet files beside it.
@@ -47,11 +47,11 @@ class CarriedState:
     day: str = ""
     """UTC day, YYYY-MM-DD."""
     provisional: bool = False
-    """Whether evidence was missing. If so, the cut stays, and the day is audited again when more logs arrive."""
+    """Whether evidence was missing. If so, the cutoff stays, and the day is audited again when more logs arrive."""
     held_since: str = ""
     """The first of the consecutive provisional days that end with this one. Empty if this day is not provisional."""
-    cut: int = 0
-    """The cut in microseconds since 1970. Every message that was sent before it is settled, or in the backlog."""
+    cutoff: int = 0
+    """The cutoff in microseconds since 1970. Every message that was sent before it is settled, or in the backlog."""
     heads: dict[Log, tuple[int, str]] = field(default_factory=dict)
     """The last accepted segment of each log, as (seq, end of the hash chain in hexadecimal)."""
     read_from: dict[Log, int] = field(default_factory=dict)
@@ -81,7 +81,7 @@ class CarriedState:
     acknowledged: dict[tuple[int, int], dict[int, LastAck]] = field(default_factory=dict)
     """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
     counted: CountedPositions = field(default_factory=CountedPositions)
-    """How far the night has counted. Unlike the cut, this advances also on a provisional day."""
+    """How far the night has counted. Unlike the cutoff, this advances also on a provisional day."""
     discards: Discards = field(default_factory=Discards)
     """The discarded messages that have been counted, also on a provisional day."""
 
@@ -128,7 +128,7 @@ class CarriedState:
     def _text(self, tables: dict[str, PackedTable]) -> str:
         plain = {
             "schema": SCHEMA, "day": self.day, "provisional": self.provisional,
-            "held_since": self.held_since, "cut": self.cut,
+            "held_since": self.held_since, "cut": self.cutoff,
             "heads": [[*log, *head] for log, head in sorted(self.heads.items())],
             "read_from": [[*log, seq] for log, seq in sorted(self.read_from.items())],
             "settled_segments": dict(sorted(self.settled_segments.items())),
@@ -156,7 +156,7 @@ class CarriedState:
             day=plain["day"],
             provisional=plain["provisional"],
             held_since=plain["held_since"],
-            cut=plain["cut"],
+            cutoff=plain["cut"],
             heads={(slot, generation): (seq, end) for slot, generation, seq, end in plain["heads"]},
             read_from={(slot, generation): seq for slot, generation, seq in plain["read_from"]},
             settled_segments={folder: int(seq) for folder, seq in plain.get("settled_segments", {}).items()},

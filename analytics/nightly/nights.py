@@ -77,7 +77,7 @@ class _Selection:
     group: str | None
     until: int = 0
     read_from: Mapping[Log, int] = field(default_factory=dict)
-    cut: int = 0
+    cutoff: int = 0
 
     def __call__(self, header: Mapping[str, Any]) -> int:
         if not header:
@@ -87,7 +87,7 @@ class _Selection:
         opened = int(header.get("opened") or 0)
         is_later = 0 < self.until <= opened
         if header.get("writer") == "journal":  # its segments span at most a day
-            return SKIP if is_later or opened + 2 * DAY < self.cut else READ
+            return SKIP if is_later or opened + 2 * DAY < self.cutoff else READ
         if is_later:
             return PEEK
         log = (int(header.get("slot") or 0), int(header.get("generation") or 0))
@@ -143,7 +143,7 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
 def _check_day(source: Source, day: str, carried: CarriedState, margin: int, grace: int) -> Report:
     since, until = span(day)
     workspace = Workspace(source.engine, source.progress)
-    selection = _Selection(source.group, until, carried.read_from, carried.cut)
+    selection = _Selection(source.group, until, carried.read_from, carried.cutoff)
     decoder = Decoder(selection, source.keys, until)
     loaded = load(workspace, source.segments, decoder, carried.segments(), carried.settled_segments)
     options = Options(

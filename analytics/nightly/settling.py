@@ -1,4 +1,4 @@
-"""The state after a night: the new cut, the backlog, and the events that the next night needs (see settling.sql)."""
+"""The state after a night: the new cutoff, the backlog, and the events that the next night needs (see settling.sql)."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
         return replace(carried, day=day, provisional=True, held_since=carried.held_since or day, doubts=tuple(doubts))
 
     workspace, clients = report.workspace, report.roster.clients
-    cut = _cut(report)
-    floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled", cut=cut)}
+    cutoff = _cutoff(report)
+    floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled", cutoff=cutoff)}
     workspace.enter(Settling(settled=floor, session_retention=GIVE_UP_DAYS * DAY))
 
     numbers = dict(carried.numbers)
@@ -60,7 +60,7 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
     read_from = _read_from(report, heads)
     return CarriedState(
         day=day,
-        cut=max(cut, carried.cut),
+        cutoff=max(cutoff, carried.cutoff),
         heads=heads,
         read_from=read_from,
         settled_segments=carried.settled_segments | _settled_segments(report, read_from),
@@ -82,14 +82,14 @@ def has_stopped_waiting(carried: CarriedState, day: str) -> bool:
     return bool(since) and (date.fromisoformat(day) - date.fromisoformat(since)).days >= GIVE_UP_DAYS
 
 
-def _cut(report: Report) -> int:
+def _cutoff(report: Report) -> int:
     """Return the lowest clock that is not settled."""
-    cut = report.options.until - report.options.margin
+    cutoff = report.options.until - report.options.margin
     while True:
-        lower = report.workspace.fetch("lower_cut", cut=cut)[0]["hlc"]
+        lower = report.workspace.fetch("lower_cutoff", cutoff=cutoff)[0]["hlc"]
         if lower is None:
-            return cut
-        cut = int(lower)
+            return cutoff
+        cutoff = int(lower)
 
 
 def _doubts(report: Report, day: str) -> Iterator[Doubt]:

@@ -1,11 +1,11 @@
--- What the next night needs. settling.py first finds the cut, then sets `settled` (slot -> first unsettled n).
+-- What the next night needs. settling.py first finds the cutoff, then sets `settled` (slot -> first unsettled n).
 --
 -- A query `carried_EVENT` has `station`, `wall` and the columns of that event, with `client` for host and incarnation.
 
--- query lower_cut
--- One row in all, with the lowest hybrid clock below the proposed `cut` that cannot be settled, or null. It is the
+-- query lower_cutoff
+-- One row in all, with the lowest hybrid clock below the proposed `cutoff` that cannot be settled, or null. It is the
 -- clock of an entry that some station has not ordered, or of a pending resent message that has entries on both sides of
--- the cut.
+-- the cutoff.
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM {{ ref('unordered') }}
@@ -14,14 +14,14 @@ FROM (
     SELECT min(hlc)
     FROM {{ ref('entries') }} x SEMI JOIN {{ ref('undelivered') }} u ON u.message = x.message AND u.outcome = 'pending'
     WHERE is_resent AND NOT repeats_settled
-    GROUP BY message HAVING max(hlc) >= {{ cut }}
+    GROUP BY message HAVING max(hlc) >= {{ cutoff }}
     {% endif %})
-WHERE hlc < {{ cut }}
+WHERE hlc < {{ cutoff }}
 
 -- query first_unsettled
 -- One row for each origin that has unsettled entries, with the first entry that stays unsettled after this night: the
--- first whose clock is at or after `cut`, or else the one after its last.
-SELECT slot, coalesce(min(if(hlc >= {{ cut }}, n, NULL)), max(n) + 1) AS n FROM {{ ref('entries') }} GROUP BY slot
+-- first whose clock is at or after `cutoff`, or else the one after its last.
+SELECT slot, coalesce(min(if(hlc >= {{ cutoff }}, n, NULL)), max(n) + 1) AS n FROM {{ ref('entries') }} GROUP BY slot
 
 -- query unsettled_files
 -- One row for each segment file that has an entry which stays unsettled. The next night must read these files again.

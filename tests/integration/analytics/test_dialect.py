@@ -115,7 +115,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     assert state.floor
     state.ignored_later_subs = True
     state.doubts = (
-        Doubt(station=1, cause="segment_missing", witness="", since=DAYS[0], last_unknown=1).final(state.cut),
+        Doubt(station=1, cause="segment_missing", witness="", since=DAYS[0], last_unknown=1).final(state.cutoff),
     )
     rendered: set[Step] = set()
     render = Workspace.render

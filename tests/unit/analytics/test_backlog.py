@@ -1,4 +1,4 @@
-"""The cut advances while a host is away. What it awaits is carried, and is checked when it returns."""
+"""The cutoff advances while a host is away. What it awaits is carried, and is checked when it returns."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def first() -> Night:
     return run_night(bob_sleeps().days(1), day(0), CarriedState())
 
 
-def test_an_absent_host_does_not_hold_the_cut_back(first: Night, tmp_path: Path) -> None:
+def test_an_absent_host_does_not_hold_the_cutoff_back(first: Night, tmp_path: Path) -> None:
     assert first.state.floor == {1: 6, 2: 4}
     segments = bob_sleeps().days(3)
     save(tmp_path, run_night(segments, day(1), first.state).state)

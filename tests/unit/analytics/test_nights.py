@@ -88,7 +88,7 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         assert len({key_of(row) for row in reported}) == len(reported), "reported twice"
         moved += any(first > 1 for first in separate[-1].state.floor.values())
         found += bool(whole)
-    print(f"the cut moved in {moved} of {runs} runs; {found} had findings")
+    print(f"the cutoff moved in {moved} of {runs} runs; {found} had findings")
     assert moved > runs / 3 and found > runs / 10
 
 
