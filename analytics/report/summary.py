@@ -118,7 +118,7 @@ def summary(
         "findings": _groups(rows, report, remedies, names),
         "discards": [row | {"host": shown(row["host"])} for row in discards[:EXAMPLES]],
         "stations": stations,
-        "live": _live_by_station(report),
+        "live": live_by_station(report),
         "hosts": {name: value for name, value in hosts.items() if name not in ("active", "pending")},
         "latency": latency,
         "gaps": figures.gaps(),
@@ -348,7 +348,7 @@ def basis(report: Report) -> dict[str, Any]:
 # ---- live messages ----
 
 
-def _live_by_station(report: Report) -> list[dict[str, Any]]:
+def live_by_station(report: Report) -> list[dict[str, Any]]:
     """Return one row for each station that logged live messages, sorted by slot.
 
     `taken` and `handed` count accepted and delivered messages, and `deliveries` counts the latter once per host.

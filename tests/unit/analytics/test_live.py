@@ -12,8 +12,8 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Sizes
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.report.kinds import KINDS
-from roamcast.analytics.report.live import by_station
 from roamcast.analytics.report.positions import Positions
+from roamcast.analytics.report.summary import live_by_station
 from roamcast.middleware.model.delivery_log import CAUSES
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
 from tests.tiers import sample_size
@@ -49,7 +49,7 @@ def test_logs_and_journals_without_live_messages_are_audited_as_before() -> None
         rows[:] = [row for row in rows if row[1] not in ("live", "handed", "missed", "heard")]
     report = audit_with_journals(world)
     assert report.verdict == CLEAN
-    assert by_station(report) == []
+    assert live_by_station(report) == []
 
 
 Change = Callable[[LiveWorld, Name, Name], None]
@@ -183,7 +183,7 @@ def test_the_report_counts_by_cause() -> None:
     world, _, _ = live_story()
     world.log(1, "untold", 3, 4)
     night = run_whole(world.segments())
-    one, two = by_station(night.report)
+    one, two = live_by_station(night.report)
     assert (one["taken"], one["handed"], one["deliveries"], one["untold"]) == (4, 6, 3, 7)
     assert (two["taken"], two["handed"], two["deliveries"]) == (1, 1, 1)
     assert two["missed"] == {"late": 3, "expired": 1}
@@ -210,7 +210,7 @@ def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: A
 def test_correct_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     report, logs = found_in(seed, monkeypatch)
     assert not wrong(report)
-    made = by_station(report)
+    made = live_by_station(report)
     assert sum(row["handed"] for row in made) == len(report.table("handed"))
     assert sum(sum(row["missed"].values()) for row in made) == sum(report.table("missed").column("count").to_pylist())
     assert not wrong(audit([each for each in logs if each.is_station]))
