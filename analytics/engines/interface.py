@@ -16,8 +16,8 @@ IndexTask = Callable[[int], Iterable[pa.RecordBatch]]
 
 PartitionTask = Callable[[Iterable[pa.RecordBatch]], str | None]
 
-Say = Callable[[str], None]
-"""Receives a line of progress."""
+LineWriter = Callable[[str], None]
+"""Receives text for the operator, such as a line of progress."""
 
 
 def silent(_text: str) -> None:
@@ -34,7 +34,7 @@ class Engine(Protocol):
     Every method raises `EngineError` if the engine fails.
     """
 
-    explain: Say | None
+    explain: LineWriter | None
     """If set, it receives the SQL, the rows and the seconds of each step."""
 
     @property

@@ -21,29 +21,31 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 SLOT_MAX = 1_023
 """The highest slot. A test checks that it agrees with transport/limits.py."""
 
-E_MAX = (1 << 22) - 1
+EPOCH_MAX = (1 << 22) - 1
+"""The highest epoch of a session."""
+
 TIME_MAX = 1 << 56
 """The latest time in microseconds, in the year 4253."""
 
 STAMP_MAX = (1 << 53) - 1
 """The latest timestamp of a live message in microseconds, in the year 2255."""
 
-_slot, _n, _e, _time = (0, SLOT_MAX), (0, N_MAX), (0, E_MAX), (0, TIME_MAX)
+_slot, _n, _epoch, _time = (0, SLOT_MAX), (0, N_MAX), (0, EPOCH_MAX), (0, TIME_MAX)
 _position, _host, _small = (1 - PLACE_ZERO, PLACE_ZERO - 1), (0, (SLOT_MAX + 1 << 32) - 1), (0, 127)
 _topic = (0, (1 << 63) - 1)
 
 BOUNDS = {
     "seq": (0, (1 << 31) - 1), "wall": _time, "hlc": _time, "position": _position, "slot": _slot, "heir": _slot,
     "cut": _n, "kind": _small, "what": _small, "gap": _small, "host": _host, "addressee": _topic, "number": _time,
-    "n": _n, "taken_e": _time, "taken_c": _position, "e": _e, "le": _e, "c": _position, "at": _position,
+    "n": _n, "taken_e": _time, "taken_c": _position, "e": _epoch, "le": _epoch, "c": _position, "at": _position,
     "stamp": (0, STAMP_MAX), "horizon": (0, STAMP_MAX), "reading": (0, STAMP_MAX), "delta": _time, "deadline": _time,
     "hosts": (0, (1 << 31) - 1), "cause": _small, "count": _n, "taken": _n, "handed": _n, "left": (-TIME_MAX, TIME_MAX),
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
-    "alone": _small, "life": _n, "wiped": _e, "ended": _small, "confirmed": _small, "tokens": _small, "home": _slot,
+    "alone": _small, "life": _n, "wiped": _epoch, "ended": _small, "confirmed": _small, "tokens": _small, "home": _slot,
 }  # fmt: skip
 """The lowest and the highest valid value of each column."""
 
-BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_e[1], sorted(set(Kind) - PRESENCE_KINDS))}
+BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_epoch[1], sorted(set(Kind) - PRESENCE_KINDS))}
 """The columns of `order` events that have a lower maximum for some kinds of entry, as (maximum, kinds)."""
 
 BY_EVENT = {
@@ -61,12 +63,12 @@ TUPLES: Mapping[str, tuple[int, ...]] = dict.fromkeys(("stamp", "spool", "vector
 """The columns that are flat lists of tuples, with the highest valid tuple. Other lists hold one n per slot."""
 
 
-def only_possible(segment: Segment) -> Segment:
+def without_invalid_rows(segment: Segment) -> Segment:
     """Return the segment without its invalid rows. A closed segment that had any becomes DAMAGED."""
     kept: dict[str, Columns] = {}
     what = ""
     for event, columns in segment.events.items():
-        good = _possible(event, columns)
+        good = _valid_rows(event, columns)
         if not good.all():
             what = what or f"row {_row(columns, int(np.flatnonzero(~good)[0]))} has an impossible value: {event}"
             columns = chosen(columns, good)
@@ -81,14 +83,14 @@ def _row(columns: Columns, at: int) -> int:
     return int(columns["seq"][at]) if "seq" in columns else at
 
 
-def _possible(event: str, columns: Columns) -> Flags:
+def _valid_rows(event: str, columns: Columns) -> Flags:
     good: Flags = np.ones(rows(columns), bool)
     for name, values in columns.items():
         kind = EVENTS.get(event, {}).get(name)
         if values is None or kind in (TEXT, WORD):
             continue
         if kind == INTS:
-            good &= _possible_lists(name, np.asarray(values), np.asarray(columns[name + "_len"]).astype(np.int64))
+            good &= _valid_lists(name, np.asarray(values), np.asarray(columns[name + "_len"]).astype(np.int64))
         elif name in BOUNDS and len(values):
             least, most = BY_EVENT.get((event, name), BOUNDS[name])
             least += name == "host" and event != ORDER  # control entries have no host
@@ -101,7 +103,7 @@ def _possible(event: str, columns: Columns) -> Flags:
     return good
 
 
-def _possible_lists(name: str, values: Any, lengths: Any) -> Flags:
+def _valid_lists(name: str, values: Any, lengths: Any) -> Flags:
     most: Any = N_MAX
     width = len(TUPLES.get(name, (N_MAX,)))
     good: Flags = (lengths <= width * (N_MAX if name == "spool" else SLOT_MAX + 1)) & (lengths % width == 0)
@@ -116,14 +118,14 @@ def _possible_lists(name: str, values: Any, lengths: Any) -> Flags:
 
 def chosen(columns: Mapping[str, Any], keep: Flags) -> dict[str, Any]:
     """Return the rows of `columns` for which `keep` is true."""
-    made: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for name, values in columns.items():
         if values is None:
-            made[name] = None
+            result[name] = None
         elif isinstance(values, list):
-            made[name] = [value for value, kept in zip(values, keep.tolist(), strict=True) if kept]
+            result[name] = [value for value, kept in zip(values, keep.tolist(), strict=True) if kept]
         elif name + "_len" in columns:
-            made[name] = np.asarray(values)[np.repeat(keep, np.asarray(columns[name + "_len"]).astype(np.int64))]
+            result[name] = np.asarray(values)[np.repeat(keep, np.asarray(columns[name + "_len"]).astype(np.int64))]
         else:
-            made[name] = np.asarray(values)[keep]
-    return made
+            result[name] = np.asarray(values)[keep]
+    return result

@@ -16,11 +16,11 @@ VERDICTS = pa.schema([
     pa.field("host", pa.string()), pa.field("verdict", pa.string()), pa.field("violations", pa.int64()),
     pa.field("undecided", pa.int64()), pa.field("pending", pa.int64()), pa.field("why", pa.string()),
 ])  # fmt: skip
-"""One row per host. `why`: the first witness of what decided it."""
+"""One row per host. `why` is the text of the first finding that decided the verdict."""
 
 
 def verdict(violations: int, undecided: int) -> str:
-    """A violation counts whatever is missing; without one, nothing that is missing may be taken for innocence."""
+    """Return the verdict for these numbers of findings. A violation decides it even if evidence is missing too."""
     return VIOLATED if violations else UNDECIDED if undecided else CLEAN
 
 
@@ -31,10 +31,10 @@ def per_host(names: Sequence[str], findings: pa.Table, pending: dict[int, int]) 
         row = rows.setdefault(name, {"violations": 0, "undecided": 0, "pending": 0, "why": ""})
         row["pending"] += pending.get(client, 0)
     wanted = ("host", "severity", "count", "witness")
-    told = sorted(
+    ranked = sorted(
         zip(*(findings.column(name).to_pylist() for name in wanted), strict=True), key=lambda row: row[1] != VIOLATION
     )
-    for host, severity, count, witness in told:
+    for host, severity, count, witness in ranked:
         if host not in rows or severity not in (VIOLATION, UNDECIDED):
             continue
         row = rows[host]
@@ -42,11 +42,11 @@ def per_host(names: Sequence[str], findings: pa.Table, pending: dict[int, int]) 
         row["why"] = row["why"] or witness
     names = sorted(rows)
     columns: dict[str, list[Any]] = {name: [rows[host][name] for host in names] for name in VERDICTS.names[2:]}
-    judged = [verdict(rows[host]["violations"], rows[host]["undecided"]) for host in names]
-    return pa.table({"host": names, "verdict": judged, **columns}, schema=VERDICTS)
+    verdicts = [verdict(rows[host]["violations"], rows[host]["undecided"]) for host in names]
+    return pa.table({"host": names, "verdict": verdicts, **columns}, schema=VERDICTS)
 
 
 def overall(findings: pa.Table) -> str:
-    """The verdict of the run."""
+    """Return the verdict of the run."""
     severities = findings.column("severity").to_pylist()
     return verdict(severities.count(VIOLATION), severities.count(UNDECIDED))

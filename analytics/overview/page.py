@@ -13,9 +13,9 @@ from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, EXIT_CODES, VIOLATED
 from roamcast.analytics.overview.history import Day, group_of
 from roamcast.analytics.report import plots
+from roamcast.analytics.report.formatting import counted, duration, short
 from roamcast.analytics.report.layout import LATENCY_KEYS, Figure, render
 from roamcast.analytics.report.totals import Totals
-from roamcast.analytics.report.words import counted, duration, short
 
 PLOTTED_DAYS = 60
 
@@ -49,7 +49,7 @@ def page(days: Mapping[str, Day]) -> str:
         first=min(days),
         last=last,
         verdict=days[last].totals.verdict,
-        tally={verdict: verdicts[verdict] for verdict in EXIT_CODES if verdicts[verdict]},
+        verdict_counts={verdict: verdicts[verdict] for verdict in EXIT_CODES if verdicts[verdict]},
         violated=violated,
         late=late,
         recent=sorted({*late, *reported.intersection(violated)}, reverse=True),

@@ -37,8 +37,8 @@ class Kind:
     """The texts of one kind of finding, and the meaning of its `place`."""
 
     title: str
-    means: str
-    do: str
+    meaning: str
+    remedy: str
     place: str = NOWHERE
 
 
@@ -345,5 +345,5 @@ EVIDENCE = (*CAUSES, *CONSEQUENCES)
 
 
 def kind_of(name: str) -> Kind:
-    """The texts of a kind; of one that is not known here, its name."""
+    """Return the texts of a kind of finding. An unknown kind gets only a title, which is made from its name."""
     return KINDS.get(name) or Kind(name.replace("_", " ").capitalize(), "", "")

@@ -14,10 +14,10 @@ from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots, retention
 from roamcast.analytics.report.coverage import describe
+from roamcast.analytics.report.formatting import counted, duration, short
 from roamcast.analytics.report.kinds import CAUSES, Kind, kind_of
 from roamcast.analytics.report.layout import LATENCY_KEYS, Figure, render
 from roamcast.analytics.report.names import Names
-from roamcast.analytics.report.words import counted, duration, short
 
 Json = Mapping[str, Any]
 
@@ -53,13 +53,13 @@ class Box:
 
 def page(summary: Json) -> str:
     """Return the HTML page for a summary (see summary.py)."""
-    made = ""
+    html = ""
     figures = _day_in_plots(summary)
     for examples, rows in STEPS:
-        made = _page(summary, figures, examples, rows)
-        if len(made.encode()) < BYTES_MAX:
+        html = _page(summary, figures, examples, rows)
+        if len(html.encode()) < BYTES_MAX:
             break
-    return made
+    return html
 
 
 def _page(summary: Json, figures: Sequence[Figure], examples: int, rows: int) -> str:

@@ -10,19 +10,23 @@ from tabulate import tabulate
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import describe
+from roamcast.analytics.report.formatting import counted, duration, sentence, share, shown
 from roamcast.analytics.report.kinds import kind_of
-from roamcast.analytics.report.words import counted, duration, sentence, share, shown
 
 HOSTS = 10
+"""The number of hosts that are shown."""
+
 NAME_MAX = 24
+"""The number of characters that a table shows of a name."""
+
 LINES = 20
-"""Of the list of what is missing, and stations."""
+"""The number of rows that each list of missing evidence and each table of stations shows."""
 
 UNPUBLISHED = "Nothing was written, because the day precedes all logs and all audited days. Check --date."
 
 
 def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
-    """Lines, ended by a line end. written: paths of what was written."""
+    """Return the summary as text that ends with a newline. `written` has the paths of the published pages."""
     parts = [headline(summary)]
     if remedy := summary["missing"]["remedy"]:
         parts.append(f"What to do: {remedy}")
@@ -57,27 +61,27 @@ def missing(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _findings(summary: Mapping[str, Any]) -> list[str]:
-    made = []
+    lines = []
     for group in summary["findings"]:
         if group["severity"] == VIOLATION or group["kind"] in ("discarded", "discontinuity"):
-            made += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {group['count']:,}):"]
+            lines += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {group['count']:,}):"]
             for each in group["examples"][:3]:
-                made += (
+                lines += (
                     [f"  {sentence(each['lead'])}", f"    {each['witness']}"]
                     if each["lead"]
                     else [f"  {each['witness']}"]
                 )
-            made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
-            made += [f"  What to do: {group['remedy']}"] if group["severity"] == VIOLATION else []
-    return made
+            lines += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
+            lines += [f"  What to do: {group['remedy']}"] if group["severity"] == VIOLATION else []
+    return lines
 
 
 def _missing(summary: Mapping[str, Any]) -> list[str]:
-    told = missing(summary)
-    if not told:
+    lines = missing(summary)
+    if not lines:
         return []
-    rest = summary["missing"]["count"] - min(len(told), LINES)
-    return ["", "missing:", *(f"  {each}" for each in told[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
+    rest = summary["missing"]["count"] - min(len(lines), LINES)
+    return ["", "missing:", *(f"  {each}" for each in lines[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
 
 
 def _unchecked(coverage: Mapping[str, Any]) -> list[str]:
@@ -87,12 +91,12 @@ def _unchecked(coverage: Mapping[str, Any]) -> list[str]:
 
 
 def _ignored(summary: Mapping[str, Any]) -> list[str]:
-    made = []
+    lines = []
     for group in summary["findings"]:
         if group["kind"] == "file_ignored":
-            made += ["", "ignored:", *(f"  {each['witness']}" for each in group["examples"][:3])]
-            made += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
-    return made
+            lines += ["", "ignored:", *(f"  {each['witness']}" for each in group["examples"][:3])]
+            lines += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
+    return lines
 
 
 def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:

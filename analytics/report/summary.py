@@ -19,17 +19,17 @@ from roamcast.analytics.model.ids import split_place
 from roamcast.analytics.model.tables import INFO, NO_CLIENT, UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report import live, retention
-from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import coverage
 from roamcast.analytics.report.figures import Figures
+from roamcast.analytics.report.formatting import NAME_MAX, counted, listed, shown
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.leads import lead
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
-from roamcast.analytics.report.reopened import Reopened, with_reopened
-from roamcast.analytics.report.words import NAME_MAX, counted, listed, shown
+from roamcast.analytics.report.reopened import ReopenedDay, with_reopened
+from roamcast.middleware.model.delivery_log import CAUSES as MISS_CAUSES
 from roamcast.transport.url_secrets import secrets_of
 from roamcast.transport.url_secrets import shown as redacted
 
@@ -40,9 +40,18 @@ EXAMPLES = 100
 WORST, SLOWEST = 100, 12
 """The lengths of the lists of the worst and the slowest hosts."""
 
+NAMES_MAX = 100
+"""The number of hosts that `evidence` lists by name."""
+
+PAST_DEADLINE = ("late", "behind", "expired")
+"""The causes that mean that a message missed its deadline."""
+
+NEVER_UNDER_WAY = ("unfounded", "refused", "duplicate")
+"""The causes that mean that a message was never on its way to the station's hosts."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class About:
+class RunInfo:
     """The circumstances of a run: everything that may differ between two runs of one night."""
 
     day: str
@@ -65,12 +74,12 @@ class About:
 
 def summary(
     night: Night,
-    about: About,
-    reopened: Sequence[Reopened] = (),
+    about: RunInfo,
+    reopened: Sequence[ReopenedDay] = (),
     figures: Figures | None = None,
     names: Names | None = None,
 ) -> dict[str, Any]:
-    """Return the content of report.json. `reopened` has the earlier days that this report tells of."""
+    """Return the content of report.json. `reopened` has the earlier days that this report announces."""
     report = night.report
     figures = figures or Figures(report)
     names = names or Names.of(report)
@@ -82,7 +91,7 @@ def summary(
     hosts = figures.hosts(WORST, SLOWEST)
     hosts["worst"] = [row | {"why": names.in_text(row["why"])} for row in hosts["worst"]]
     latency, discards = figures.latency(), figures.discards()
-    made = {
+    content = {
         "schema": SCHEMA,
         "day": about.day,
         "verdict": report.verdict,
@@ -109,7 +118,7 @@ def summary(
         "findings": _groups(rows, report, remedies, names),
         "discards": [row | {"host": shown(row["host"])} for row in discards[:EXAMPLES]],
         "stations": stations,
-        "live": live.by_station(report),
+        "live": live_by_station(report),
         "hosts": {name: value for name, value in hosts.items() if name not in ("active", "pending")},
         "latency": latency,
         "gaps": figures.gaps(),
@@ -117,11 +126,11 @@ def summary(
         "settled": retention.settled(night),
         "run": {**asdict(about), "reopened": list(about.reopened)},
     }
-    made["sentence"] = _sentence(made, rows, names, _discarded(discards))
-    made = with_reopened(made, reopened)
+    content["sentence"] = _sentence(content, rows, names, _discarded(discards))
+    content = with_reopened(content, reopened)
     if secrets_of(about.logs):
-        made = _without_url_secrets(made)
-    return made
+        content = _without_url_secrets(content)
+    return content
 
 
 def _without_url_secrets(value: Any) -> Any:
@@ -155,12 +164,12 @@ def _missing(rows: Sequence[Mapping[str, Any]], remedies: Remedies, awaited: Ite
 
 def _capped(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     seen: Counter[str] = Counter()
-    made = []
+    content = []
     for row in rows:
         seen[row["kind"]] += 1
         if seen[row["kind"]] <= EXAMPLES:
-            made.append(row)
-    return made
+            content.append(row)
+    return content
 
 
 def _groups(
@@ -171,26 +180,28 @@ def _groups(
     for row in rows:
         by[row["severity"], row["kind"]].append(row)
     order = (VIOLATION, UNDECIDED, INFO)
-    positions = Positions(report, [row for mine in by.values() for row in mine[:EXAMPLES]])
+    positions = Positions(report, [row for group in by.values() for row in group[:EXAMPLES]])
     return [
         {
-            "kind": kind, "severity": severity, "count": sum(row["count"] for row in mine), "rows": len(mine),
-            "hosts": len({row["host"] for row in mine} - {""}), "remedy": remedies.of(mine),
-            "examples": [{"lead": lead(row, positions, names), **_example(row, positions)} for row in mine[:EXAMPLES]],
+            "kind": kind, "severity": severity, "count": sum(row["count"] for row in group), "rows": len(group),
+            "hosts": len({row["host"] for row in group} - {""}), "remedy": remedies.of(group),
+            "examples": [{"lead": lead(row, positions, names), **_example(row, positions)} for row in group[:EXAMPLES]],
         }
-        for (severity, kind), mine in sorted(by.items(), key=lambda item: (order.index(item[0][0]), item[0][1]))
+        for (severity, kind), group in sorted(by.items(), key=lambda item: (order.index(item[0][0]), item[0][1]))
     ]  # fmt: skip
 
 
 def _example(row: Mapping[str, Any], positions: Positions) -> dict[str, Any]:
     names = ("host", "station", "wall", "count", "witness")
-    made = {name: shown(row[name]) if isinstance(row[name], str) else row[name] for name in names}
-    made["message"], made["other"] = (
+    content = {name: shown(row[name]) if isinstance(row[name], str) else row[name] for name in names}
+    content["message"], content["other"] = (
         f"{row[slot]}:{row[n]}" if row[slot] else "" for slot, n in (("slot", "n"), ("other_slot", "other_n"))
     )
     place = kind_of(row["kind"]).place
-    made["place"], made["other_place"] = (_place(row[name], place, row["client"]) for name in ("place", "other_place"))
-    return made | {"sender": positions.sender_of(row), "log": positions.of(row)}
+    content["place"], content["other_place"] = (
+        _place(row[name], place, row["client"]) for name in ("place", "other_place")
+    )
+    return content | {"sender": positions.sender_of(row), "log": positions.of(row)}
 
 
 def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
@@ -208,9 +219,9 @@ def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
 # ---- the sentence ----
 
 
-def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names, discarded: str) -> str:
-    counts = made["counts"]
-    when = "In all these logs" if made["day"] == WHOLE else f"On {made['day']}"
+def _sentence(content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names, discarded: str) -> str:
+    counts = content["counts"]
+    when = "In all these logs" if content["day"] == WHOLE else f"On {content['day']}"
     sent = sum(counts["messages"].values())
     traffic = (
         f"{counted(counts['deliveries'], 'delivery', 'deliveries')} to {counted(counts['hosts_active'], 'host')} at "
@@ -218,20 +229,20 @@ def _sentence(made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names:
     )
     if counts["expired"]:
         traffic += f"; {counted(counts['expired'], 'delivery', 'deliveries')} expired"
-    if made["verdict"] == CLEAN:
+    if content["verdict"] == CLEAN:
         if discarded:
             return f"{when} the stations discarded {discarded}. No guarantee was broken: {traffic}."
         if not (counts["deliveries"] or counts["expired"] or sent):
             return f"{when} nothing was sent or delivered, and nothing is wrong."
         return f"{when} nothing was lost, doubled or out of order: {traffic}."
     also = f" The stations also discarded {discarded}." if discarded else ""
-    if made["verdict"] == VIOLATED:
-        return _violated(when, made, rows, names) + also
-    return f"{when} no violation was found, but the evidence is incomplete: {_why(made)}.{also}"
+    if content["verdict"] == VIOLATED:
+        return _violated(when, content, rows, names) + also
+    return f"{when} no violation was found, but the evidence is incomplete: {_why(content)}.{also}"
 
 
-def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
-    kinds = made["counts"]["findings"][VIOLATION]
+def _violated(when: str, content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
+    kinds = content["counts"]["findings"][VIOLATION]
     total = sum(kinds.values())
     what = listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in kinds.items()])
     broken = [row for row in rows if row["severity"] == VIOLATION]
@@ -241,10 +252,10 @@ def _violated(when: str, made: Mapping[str, Any], rows: Sequence[Mapping[str, An
     at = f", at {' and at '.join(places)}" if places else ""
     first = f": {what}"
     if len(broken) == 1:
-        [example] = made["findings"][0]["examples"]
+        [example] = content["findings"][0]["examples"]
         witness = shown(example["witness"], 300)
         at, first = "", f": {example['lead']}. The logs show that {witness}" if example["lead"] else f": {witness}"
-    more = f" Evidence is missing, too, so there may be more: {_why(made)}." if _missing_at(made) else ""
+    more = f" Evidence is missing, too, so there may be more: {_why(content)}." if _missing_at(content) else ""
     return f"{when} there {'was' if total == 1 else 'were'} {counted(total, 'violation')}{at}{first}.{more}"
 
 
@@ -267,17 +278,102 @@ def _some(noun: str, names: list[str]) -> str:
     return counted(len(names), noun) if len(names) > 3 else f"{noun}{'s' if len(names) > 1 else ''} {listed(names)}"
 
 
-def _missing_at(made: Mapping[str, Any]) -> bool:
-    return bool(made["missing"]["count"] or made["counts"]["findings"][UNDECIDED])
+def _missing_at(content: Mapping[str, Any]) -> bool:
+    return bool(content["missing"]["count"] or content["counts"]["findings"][UNDECIDED])
 
 
-def _why(made: Mapping[str, Any]) -> str:
+def _why(content: Mapping[str, Any]) -> str:
     """Return the root cause of an undecided verdict."""
-    missing, undecided = made["missing"], made["counts"]["findings"][UNDECIDED]
+    missing, undecided = content["missing"], content["counts"]["findings"][UNDECIDED]
     if not missing["count"]:
-        if causes := [doubt["witness"] for doubt in made["coverage"]["doubts"] if doubt["affects_day"]]:
+        if causes := [doubt["witness"] for doubt in content["coverage"]["doubts"] if doubt["affects_day"]]:
             return shown(causes[0], 300) + (", among other doubts" if len(causes) > 1 else "")
         return listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
     cause = missing["list"][0]
     others = undecided[cause["kind"]] - 1 if cause["kind"] in CAUSES else 0
     return shown(cause["witness"], 300) + (f", and {others:,} more like it" if others else "")
+
+
+# ---- the evidence ----
+
+
+def basis(report: Report) -> dict[str, Any]:
+    """Return the entry `evidence` of report.json: what the verdict rests on, and the faults that this cannot show."""
+    hosts = report.hosts.num_rows
+    journals = len({report.roster.names[row["client"]] for row in report.workspace.fetch("journaled_clients")})
+    unverified = sum(row["count"] for row in report.workspace.fetch("unlogged_tokens"))
+    text = (
+        f"The stations' logs; {journals:,} of {counted(hosts, 'host')} {'has' if journals == 1 else 'have'} a journal."
+    )
+    if journals < hosts:
+        text += " Only a journal shows a message that is lost, doubled or swapped between a station and an application."
+        if report.workspace.any("deadlines"):
+            text += " Without one, a message counts as expired if it was acknowledged after its lifetime."
+    text += " No log shows whether a station took a sender's ttl correctly."
+    if report.workspace.any("changes"):
+        text += " The retained messages that come with a subscription are in no log or journal."
+    if unverified:
+        text += (
+            f" For {counted(unverified, 'session')} without a journal, a station before version 0.3.0 has not logged "
+            "the host's resume token, so messages that it skipped at the start would count as delivered."
+        )
+    restarted = sorted({report.roster.names[row["client"]] for row in report.workspace.fetch("restarted_clients")})
+    if restarted:
+        who = listed([shown(name, NAME_MAX) for name in restarted]) if len(restarted) <= 3 else "see report.json"
+        text += (
+            f" {counted(len(restarted), 'host')} began anew with StateLost ({who}); no log shows whether the device "
+            "had lost its state or a station reset it wrongly."
+        )
+    since = report.options.since
+    lost = {row["slot"] for row in report.roster.station_ends if not row["heir"] and row["wall"] >= since}
+    gaps = sum(row["count"] for row in report.workspace.fetch("gaps_after_loss"))
+    if lost:
+        text += (
+            f" {counted(len(lost), 'station')} {'was' if len(lost) == 1 else 'were'} lost; no log shows whether "
+            "messages that were lost too had been acknowledged with two copies in force."
+        )
+    if gaps:
+        text += f" The loss of a station is taken as the cause of {counted(gaps, 'gap')}, which no log confirms."
+    return {
+        "hosts": hosts,
+        "journals": journals,
+        "sessions_unverified": unverified,
+        "state_lost": [shown(name) for name in restarted[:NAMES_MAX]],
+        "stations_lost": sorted(lost),
+        "gaps_after_loss": gaps,
+        "sentence": text,
+    }
+
+
+# ---- live messages ----
+
+
+def live_by_station(report: Report) -> list[dict[str, Any]]:
+    """Return one row for each station that logged live messages, sorted by slot.
+
+    `taken` and `handed` count accepted and delivered messages, and `deliveries` counts the latter once per host.
+    `over_share` is the share of the messages for the station's hosts that missed their deadline. `untold` is the part
+    of `taken` and `handed` that the log only counts.
+    """
+    names = report.station_names
+    content: dict[int, dict[str, Any]] = defaultdict(_no_live_counts)
+    for row in report.workspace.fetch("live_counts"):
+        content[row.pop("station")].update(row)
+    for row in report.workspace.fetch("missed_counts"):
+        if row["cause"] < len(MISS_CAUSES):
+            content[row["station"]]["missed"][MISS_CAUSES[row["cause"]]] = row["count"]
+    return [
+        {"station": station, "id": names.get(station, ""), **row, "over_share": _over_share(row)}
+        for station, row in sorted(content.items())
+    ]
+
+
+def _no_live_counts() -> dict[str, Any]:
+    return {"taken": 0, "handed": 0, "deliveries": 0, "untold": 0, "missed": {}}
+
+
+def _over_share(row: dict[str, Any]) -> float | None:
+    """Return the share of messages that missed their deadline, or None if there were no messages."""
+    missed = {cause: count for cause, count in row["missed"].items() if cause not in NEVER_UNDER_WAY}
+    total = row["handed"] + sum(missed.values())
+    return round(sum(missed.get(cause, 0) for cause in PAST_DEADLINE) / total, 6) if total else None

@@ -18,7 +18,7 @@ class PublishError(Exception):
 
 
 class Remote(Protocol):
-    """A picklable way into a `SharedFolder`. Its files count only once they are adopted."""
+    """A picklable handle with which a task writes to a `SharedFolder`. Its files count only once they are adopted."""
 
     def can_create(self, name: str) -> bool:
         """Return whether this process sees the folder, and may write the file."""
@@ -31,8 +31,8 @@ class Remote(Protocol):
 class SharedFolder(Protocol):
     """A `Create` whose folder other machines can write to as well."""
 
-    is_reached: bool
-    """False once one of them has found that it cannot."""
+    is_reachable: bool
+    """False once a task has failed to write to the folder."""
 
     def __call__(self, name: str, /) -> AbstractContextManager[BinaryIO]:
         """See `Create`."""

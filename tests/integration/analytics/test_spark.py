@@ -32,7 +32,7 @@ from roamcast.analytics.ingest.decoding import READ, Decoder
 from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.model.days import DAY as ONE_DAY
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import file_or_parts, part_name, read_table, written_by_tasks
 from roamcast.analytics.report.summary import summary
@@ -43,9 +43,9 @@ from tests.integration.analytics.histories import DAYS, eventful
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_night
-from tests.unit.analytics.reports import about
-from tests.unit.analytics.test_files import DAY, write
-from tests.unit.analytics.test_keys import upload
+from tests.unit.analytics.reports import DAY, about
+from tests.unit.analytics.segment_files import write
+from tests.unit.analytics.signed_logs import upload
 from tests.unit.analytics.uploads import TOPICS
 
 NUMBERS = pa.schema([("number", pa.int64())])
@@ -56,7 +56,7 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
 ) -> None:
     monkeypatch.setattr(tuning, "TASK_BYTES", (1, 1 << 30))  # a task per core, so that the events have two partitions
     segments = eventful()
-    state = run_night(segments, DAYS[0], Carried()).state
+    state = run_night(segments, DAYS[0], CarriedState()).state
     assert state.floor
     one, other = (run_night(segments, DAYS[1], state, margin=ONE_DAY // 2, engine=each) for each in (spark, engine()))
     assert one.report.findings.to_pylist() == other.report.findings.to_pylist()
@@ -256,7 +256,7 @@ def test_a_task_that_fails_is_one_line(spark: SparkEngine) -> None:
     assert "a bug in a task" in str(raised.value) and "\n" not in str(raised.value)
 
 
-def test_places_that_cannot_be(spark: SparkEngine, tmp_path: Path) -> None:
+def test_unusable_locations_are_refused(spark: SparkEngine, tmp_path: Path) -> None:
     with pytest.raises(EngineError, match="no such directory"):
         LogFolder(spark, str(tmp_path / "none"))
     with pytest.raises(UnsupportedLocation, match="nowhere://"):
@@ -315,7 +315,7 @@ def test_with_the_packaged_java_and_another_python_first(tmp_path: Path) -> None
 
 @pytest.mark.spark
 def test_what_keeps_spark_from_starting_is_one_line(tmp_path: Path) -> None:
-    told = alone(tmp_path, master="nonsense")
-    assert told.startswith("EngineError: Spark does not start on master nonsense: Master must") and "\n" not in told
-    told = alone(tmp_path, JAVA_HOME=str(tmp_path))
-    assert told.startswith(f"EngineError: JAVA_HOME={tmp_path} is no Java that starts") and "\n" not in told
+    reason = alone(tmp_path, master="nonsense")
+    assert reason.startswith("EngineError: Spark does not start on master nonsense: Master must") and "\n" not in reason
+    reason = alone(tmp_path, JAVA_HOME=str(tmp_path))
+    assert reason.startswith(f"EngineError: JAVA_HOME={tmp_path} is no Java that starts") and "\n" not in reason

@@ -1,8 +1,7 @@
-"""The cut advances while a host is away. What it awaits is carried, and is checked when it returns."""
+"""The cutoff advances while a host is away. What it awaits is carried, and is checked when it returns."""
 
 from __future__ import annotations
 
-from datetime import date, timedelta
 from pathlib import Path
 
 import pyarrow as pa
@@ -11,46 +10,20 @@ import pytest
 from roamcast.analytics.ingest import folders
 from roamcast.analytics.ingest.reading import decode
 from roamcast.analytics.model import backlog
-from roamcast.analytics.nightly.carried import BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE, Carried
+from roamcast.analytics.nightly.carried import BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE, CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import simulated
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, resume, swap_positions
 from tests.unit.analytics.auditing import run_night, run_whole
+from tests.unit.analytics.backlog_world import AWAY, CAUSE, EFFECT, MAIL, ON_TOPIC, SUB, bob_sleeps, replay
+from tests.unit.analytics.night_series import day, delivered, found
 from tests.unit.analytics.reports import about
+from tests.unit.analytics.segment_files import store
 from tests.unit.analytics.states import as_of_0_3, load_before, save
-from tests.unit.analytics.stored import store
-from tests.unit.analytics.test_failover import resume
-from tests.unit.analytics.test_topics import positions
-from tests.unit.analytics.topic_world import DAY, TopicWorld, begun
-
-AWAY = 20
-"""The day on which bob returns, counted from 0."""
-
-SUB, MAIL, CAUSE, EFFECT, ON_TOPIC = (2, 2), (1, 3), (1, 4), (2, 3), (1, 5)
-
-
-def day(number: int) -> str:
-    return str(date(2027, 1, 15) + timedelta(number))
-
-
-def bob_sleeps() -> TopicWorld:
-    """Bob subscribes and falls asleep. Cid writes to him and broadcasts, ann replies, and cid speaks on the topic."""
-    world = begun()
-    world.attach(A, 2)
-    assert world.say(B, Kind.SUB) == SUB
-    world.everybody()
-    assert (world.send(C, to=B), world.send(C)) == (MAIL, CAUSE)
-    world.spread()
-    world.ack(A)
-    assert (world.send(A), world.say(C, Kind.TOPIC)) == (EFFECT, ON_TOPIC)
-    world.spread()
-    for host in (A, C):
-        world.ack(host)
-    world.now += AWAY * DAY
-    return world
+from tests.unit.analytics.topic_world import DAY, TopicWorld, attached_world
 
 
 def second_night(world: TopicWorld, first: Night, journals: tuple[int, ...] = ()) -> Night:
@@ -58,20 +31,12 @@ def second_night(world: TopicWorld, first: Night, journals: tuple[int, ...] = ()
     return run_night(world.days(AWAY + 1) + journal, day(AWAY), first.state)
 
 
-def found(night: Night) -> list[tuple[str, str, tuple[int, int]]]:
-    return [(row["kind"], row["host"], (row["slot"], row["n"])) for row in night.report.findings.to_pylist()]
-
-
-def delivered(night: Night) -> int:
-    return sum(row["count"] for row in night.report.latencies.to_pylist() if row["of"] == "client")
-
-
 @pytest.fixture(scope="module")
 def first() -> Night:
-    return run_night(bob_sleeps().days(1), day(0), Carried())
+    return run_night(bob_sleeps().days(1), day(0), CarriedState())
 
 
-def test_an_absent_host_does_not_hold_the_cut_back(first: Night, tmp_path: Path) -> None:
+def test_an_absent_host_does_not_hold_the_cutoff_back(first: Night, tmp_path: Path) -> None:
     assert first.state.floor == {1: 6, 2: 4}
     segments = bob_sleeps().days(3)
     save(tmp_path, run_night(segments, day(1), first.state).state)
@@ -86,17 +51,17 @@ def test_an_absent_host_does_not_hold_the_cut_back(first: Night, tmp_path: Path)
 def test_a_host_that_returns_after_weeks_is_checked_and_clean(first: Night, how: str, monkeypatch) -> None:
     world = bob_sleeps()
     if how == "token":
-        resume(world, B, 1, world.had(B), world.had(B))
+        resume(world, B, 1, world.received_vector(B), world.received_vector(B))
     elif how == "spool":
         replay(world, MAIL, CAUSE, EFFECT, ON_TOPIC)
     elif how == "new incarnation":
         monkeypatch.setitem(INCARNATION, B, 78)
-        world.base[B], world.e[B] = world.had(B), 0
+        world.base[B], world.e[B] = world.received_vector(B), 0
         world.attach(B, 1)
     elif how == "handoff":
         world.attach(B, 1)
     world.send(A)
-    world.everybody()
+    world.deliver_all()
     night = second_night(world, first, journals=(B,) if how == "handoff" else ())
     assert found(night) == [] and night.state.backlog is None
     assert delivered(night) == 3 + (3 if how == "new incarnation" else 4)
@@ -108,14 +73,6 @@ def test_a_token_may_report_the_backlog_as_received(first: Night) -> None:
     resume(world, B, 1, world.vector[2], world.vector[2])
     night = second_night(world, run_night(segments, day(1), first.state))
     assert (found(night), delivered(night), night.state.backlog) == ([], 4, None)
-
-
-def replay(world: TopicWorld, *messages: tuple[int, int]) -> None:
-    """Bob attaches, and his session replays a spool."""
-    world.attach(B, 1)
-    world.base[B] = list(world.vector[1])
-    spool = [number for message in messages for number in message]
-    world.change(1, "session", {"host": B}, base=world.base[B], spool=spool, at=-1 - len(messages))
 
 
 def test_a_spool_that_waits_overnight_stays_in_the_backlog(first: Night) -> None:
@@ -157,16 +114,16 @@ def test_a_settled_message_that_a_later_session_repeats_is_found(first: Night, t
 
 
 def test_a_journal_shows_the_loss_of_the_first_message_of_a_day() -> None:
-    world = begun()
+    world = attached_world()
     world.send(A)
-    world.everybody()
-    state = run_night(world.days(1), day(0), Carried()).state
+    world.deliver_all()
+    state = run_night(world.days(1), day(0), CarriedState()).state
     world.now += DAY
     lost = world.send(A)
-    world.everybody()
+    world.deliver_all()
     world.journal[C].pop()
     world.send(A)
-    world.everybody()
+    world.deliver_all()
     journal = [segment for segment in world.segments(1000, (C,)) if not segment.is_station]
     assert ("claim_not_given", "cid", lost) in found(run_night(world.days(2) + journal, day(1), state))
 
@@ -183,8 +140,8 @@ def test_a_backlog_out_of_causal_order_is_proved_from_the_settled_logs(first: Ni
 
 def test_a_station_that_ordered_the_backlog_wrongly_is_found_again_at_the_host() -> None:
     world = bob_sleeps()
-    positions(world, 1, CAUSE, EFFECT)
-    night = run_night(world.days(1), day(0), Carried())
+    swap_positions(world, 1, CAUSE, EFFECT)
+    night = run_night(world.days(1), day(0), CarriedState())
     assert ("causal", "", CAUSE) in found(night)
     world.attach(B, 1)
     world.ack(B)
@@ -195,24 +152,24 @@ def test_a_subscription_that_ends_meanwhile_takes_its_messages_out_of_the_backlo
     world = bob_sleeps()
     world.attach(B, 1)
     world.ended(B, SUB, 2, BEFORE, BEFORE)
-    world.everybody()
+    world.deliver_all()
     night = second_night(world, first)
     assert (found(night), delivered(night), night.state.backlog) == ([], 3, None)
 
 
 def test_an_unsubscription_in_the_backlog_keeps_its_place() -> None:
-    world = begun()
-    world.say(B, Kind.SUB)
-    world.everybody()
+    world = attached_world()
+    world.send_on(B, Kind.SUB)
+    world.deliver_all()
     for host, kind in ((C, Kind.TOPIC), (B, Kind.UNSUB), (C, Kind.TOPIC), (B, Kind.SUB), (C, Kind.TOPIC)):
-        world.say(host, kind)
-        world.spread()
-    night = run_night(world.days(1), day(0), Carried())
+        world.send_on(host, kind)
+        world.replicate()
+    night = run_night(world.days(1), day(0), CarriedState())
     quiet = run_night(world.days(2), day(1), night.state)
     assert quiet.state.backlog == night.state.backlog
     world.now += AWAY * DAY
     world.attach(B, 1)
-    world.everybody()
+    world.deliver_all()
     night = second_night(world, quiet, journals=(B,))
     assert (found(night), delivered(night), night.state.backlog) == ([], 4, None)
 
@@ -222,7 +179,7 @@ def test_an_unsubscription_in_the_backlog_keeps_its_place() -> None:
 def test_nights_that_end_amid_traffic_count_every_delivery_once(scenario: str, chosen: int, days: int) -> None:
     simulation, _ = simulated.run(scenario, chosen, skew=0, outage_lead=0)
     segments = simulated.stretched(simulation, days, evenly=True)
-    state, total, backlogs = Carried(), 0, []
+    state, total, backlogs = CarriedState(), 0, []
     for number in range(1, days + 1):
         night = run_night(segments, day(number), state, margin=DAY // 6, grace=100 * DAY)
         assert night.report.verdict == "clean", found(night)
@@ -236,7 +193,7 @@ def test_a_host_that_an_older_version_left_behind_is_undecided_until_it_has_caug
     world.log(2, "ack", B, INCARNATION[B], 1, world.order[2].index(MAIL) + 1)
     world.now += DAY
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
     for number in (AWAY, AWAY + 1):
         night = run_night(world.days(AWAY + 2), day(number), state)
@@ -262,20 +219,20 @@ def bob_expires() -> TopicWorld:
 
 
 @pytest.fixture(scope="module")
-def expired(first: Night) -> Carried:
+def expired(first: Night) -> CarriedState:
     return second_night(bob_expires(), first).state
 
 
 @pytest.mark.full("skips", "is notified")
 @pytest.mark.long
 @pytest.mark.parametrize("host", ["skips", "receives", "is notified"])
-def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: Carried, host: str) -> None:
+def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: CarriedState, host: str) -> None:
     world = bob_expires()
     if host != "receives":
         world.base[B] = list(world.vector[1])
     world.attach(B, 1, gap=host == "is notified")
     world.send(C)
-    world.everybody()
+    world.deliver_all()
     night = run_night(world.days(AWAY + 2), day(AWAY + 1), expired)
     assert found(night) == [("discontinuity" if host == "is notified" else "below_window", "bob", (0, 0))]
     assert not night.state.doubts
@@ -295,8 +252,8 @@ def test_a_state_without_one_of_its_tables_is_refused(first: Night, tmp_path: Pa
 
 def test_the_packed_bytes_do_not_depend_on_the_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backlog, "ROW_GROUP", 4)
-    table = pa.table([range(10)] * 3, schema=backlog.OWED)
-    [packed] = {backlog.Packed.of(table.to_batches(size), table.schema) for size in (1, 3, 10)}
+    table = pa.table([range(10)] * 3, schema=backlog.PENDING)
+    [packed] = {backlog.PackedTable.of(table.to_batches(size), table.schema) for size in (1, 3, 10)}
     assert pa.Table.from_batches(batch for index in range(3) for batch in packed.row_group(index)) == table
 
 
@@ -306,7 +263,7 @@ def test_settled_segments_are_not_opened(tmp_path: Path, monkeypatch: pytest.Mon
         folder = tmp_path / f"{header['id']}-{header['generation']:016x}"
         folder.mkdir(exist_ok=True)
         path.rename(folder / f"{header['seq']:08}.rclog")
-    state = run_night(tmp_path, day(1), Carried()).state
+    state = run_night(tmp_path, day(1), CarriedState()).state
     assert state.settled_segments == {"station1-0000000000000001": 1, "station2-0000000000000001": 1}
 
     opened, really_open = [], folders._open

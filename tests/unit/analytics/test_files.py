@@ -1,71 +1,27 @@
-"""Directories of real segment files: whole, cut anywhere, changed, and what is no segment at all."""
+"""Directories of real segment files that are intact, truncated or changed, or that are no segments at all."""
 
 from __future__ import annotations
 
 import random
 import sys
-from collections import defaultdict
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from roamcast.analytics.engines.interface import EngineError
-from roamcast.analytics.ingest.reading import decode
-from roamcast.analytics.nightly.carried import Carried
-from roamcast.transport.segment.format import SegmentHeader
-from roamcast.transport.segment.writer import SegmentEncoder
+from roamcast.analytics.nightly.carried import CarriedState
 from tests.tiers import sample_size
-from tests.unit.analytics.audit_world import NAMES, A, World, story
+from tests.unit.analytics.audit_world import NAMES, A, story
 from tests.unit.analytics.auditing import audit, deliveries, run_night
+from tests.unit.analytics.reports import DAY
+from tests.unit.analytics.segment_files import (
+    encode,  # noqa: F401
+    write,
+)
 from tests.unit.analytics.states import load_before, path_of, provisional_days, save
 
-DAY = "2027-01-15"
-MIDNIGHT = 1_800_057_600_000_000
 
-
-def encode(log: list[list[Any]], header: SegmentHeader, closed: int | None, sign: Any = None) -> bytes:
-    """A file of these events, in blocks of four; closed None: without a trailer."""
-    encoder = SegmentEncoder(header)
-    made = encoder.head()
-    encoder.accept(made)
-    data = made
-    for at in range(0, len(log), 4):
-        rows: dict[str, list[tuple[Any, ...]]] = defaultdict(list)
-        for seq, (wall, event, values) in enumerate(log[at : at + 4], at):
-            rows[event].append((seq, wall, *values))
-        made = encoder.data(rows)
-        encoder.accept(made)
-        data += made
-    return data + (encoder.trailer(closed, sign) if closed is not None else b"")
-
-
-def write(world: World, directory: Path, group: str = "g") -> list[Path]:
-    """Two segments per station."""
-    paths = []
-    for slot, log in world.logs.items():
-        prev = b""
-        for seq, part in enumerate((log[: len(log) // 2], log[len(log) // 2 :]), 1):
-            header = SegmentHeader(
-                writer="station",
-                group=group,
-                id=f"s{slot}",
-                seq=seq,
-                prev=prev,
-                opened=part[0][0],
-                slot=slot,
-                generation=1,
-            )
-            closed = MIDNIGHT if seq == 2 else part[-1][0]
-            data = encode(part, header, closed)
-            prev = decode(data, "").end
-            path = directory / f"s{slot}-{seq}.rclog"
-            path.write_bytes(data)
-            paths.append(path)
-    return paths
-
-
-def test_files_say_what_rows_said(tmp_path: Path) -> None:
+def test_files_give_the_same_result_as_segments_in_memory(tmp_path: Path) -> None:
     write(story(), tmp_path)
     report = audit(tmp_path)
     assert report.findings.to_pylist() == [] and report.verdict == "clean"
@@ -105,7 +61,7 @@ def test_a_file_cut_or_changed_anywhere_is_never_clean(tmp_path: Path, seed: int
         assert named
 
 
-def test_bad_files_are_listed_and_the_others_judged(tmp_path: Path) -> None:
+def test_bad_files_are_listed_and_the_others_audited(tmp_path: Path) -> None:
     write(story(), tmp_path)
     (tmp_path / "empty.rclog").write_bytes(b"")
     (tmp_path / "noise.rclog").write_bytes(bytes(range(256)) * 9)
@@ -138,7 +94,7 @@ def test_foreign_files_are_listed_and_change_nothing(tmp_path: Path) -> None:
     write(story(), tmp_path)
     (tmp_path / "_SUCCESS").write_bytes(b"")
     (tmp_path / "Thumbs.db").write_bytes(bytes(range(256)))
-    night = run_night(tmp_path, DAY, Carried())
+    night = run_night(tmp_path, DAY, CarriedState())
     assert night.report.verdict == "clean" and not night.state.provisional and night.state.floor
     assert [(row["kind"], row["witness"]) for row in night.report.findings.to_pylist()] == [
         ("file_ignored", f"{tmp_path / name} is not a log segment") for name in ("Thumbs.db", "_SUCCESS")

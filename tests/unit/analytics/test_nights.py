@@ -1,9 +1,8 @@
-"""Night after night: the same findings as one run over everything; the same night twice; what comes late."""
+"""Consecutive nights find what one run over all logs finds, also if they are repeated or logs arrive late."""
 
 from __future__ import annotations
 
 import random
-from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
@@ -13,32 +12,15 @@ from roamcast.analytics.ingest.keys import Keys
 from roamcast.analytics.model.days import span
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import Options
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, key_of
 from tests.tiers import sample_size
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, A, B, C, story
 from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.night_series import nights_of_world
+from tests.unit.analytics.simulated_nights import DAYS, GRACE, MARGIN, days, nights
 from tests.unit.analytics.states import load_before, path_of, provisional_days, save
-
-FIRST = date(2027, 1, 16)
-DAYS = 4
-MARGIN = 4 * 3_600_000_000
-"""us; what takes milliseconds in the simulator takes an hour here."""
-GRACE = 100 * simulated.DAY
-
-
-def days(count: int) -> list[str]:
-    return [(FIRST + timedelta(days=i)).isoformat() for i in range(count)]
-
-
-def nights(segments: list[Segment], directory: Path, count: int) -> list[Night]:
-    made = []
-    for day in days(count):
-        night = run_night(segments, day, load_before(directory, day), margin=MARGIN, grace=GRACE)
-        save(directory, night.state)
-        made.append(night)
-    return made
 
 
 def findings(night: Night) -> set[str]:
@@ -93,38 +75,21 @@ def test_two_nights_are_one_run(tmp_path: Path, seed: int) -> None:
         ]
         directory = tmp_path / str(i)
         separate = nights(segments, directory, DAYS)
-        told = [
+        reported = [
             row for night in separate for row in night.report.findings.to_pylist() if row["severity"] == "violation"
         ]
         print(*(f"{row['kind']}: {row['witness']}" for row in whole), "--", sep="\n")
-        print(*(f"{row['kind']}: {row['witness']}" for row in told), sep="\n")
-        more = {key_of(row): row["kind"] for row in told if key_of(row) not in {key_of(row) for row in whole}}
-        unreported = [row for row in whole if key_of(row) not in set(map(key_of, told))]
+        print(*(f"{row['kind']}: {row['witness']}" for row in reported), sep="\n")
+        more = {key_of(row): row["kind"] for row in reported if key_of(row) not in {key_of(row) for row in whole}}
+        unreported = [row for row in whole if key_of(row) not in set(map(key_of, reported))]
         assert all(what == "base" and is_reported_as_settled(row, separate) for row in unreported), unreported
         # What a base claimed one night may come the next night after all, and so may what stands behind a later one.
         assert not more or what == "base" or (what == "order" and set(more.values()) == {"missing"})
-        assert len({key_of(row) for row in told}) == len(told), "told twice"
+        assert len({key_of(row) for row in reported}) == len(reported), "reported twice"
         moved += any(first > 1 for first in separate[-1].state.floor.values())
         found += bool(whole)
-    print(f"the cut moved in {moved} of {runs} runs; {found} had findings")
+    print(f"the cutoff moved in {moved} of {runs} runs; {found} had findings")
     assert moved > runs / 3 and found > runs / 10
-
-
-def nights_of_world(world, count, **more):
-    """Audit `count` days from 2027-01-15 on, with one segment per station and day."""
-    segments, made, ends = [], [], {}
-    for number in range(count):
-        day = (date(2027, 1, 15) + timedelta(days=number)).isoformat()
-        begin, end = span(day)
-        for slot, log in world.logs.items():
-            rows = [(wall, event, tuple(values)) for wall, event, values in log if begin <= wall < end]
-            header = {"slot": slot, "id": f"station{slot}", "seq": number + 1, "opened": begin}
-            segment = audit_events.segment(rows, header | {"prev": ends.get(slot, b"")})
-            segment.closed = end
-            ends[slot] = segment.end
-            segments.append(segment)
-        made.append(run_night(segments, day, made[-1].state if made else Carried(), **more))
-    return made
 
 
 def story_with_a_base_too_high():
@@ -140,7 +105,7 @@ def test_a_base_that_is_too_high_is_found_when_the_message_is_delivered_on_a_lat
     world = story_with_a_base_too_high()
     world.now = NOON + 2 * simulated.DAY
     assert world.send(C) == (1, 6)
-    world.spread()
+    world.replicate()
     for host in (A, B, C):
         world.ack(host)
     kinds = [night.report.findings.column("kind").to_pylist() for night in nights_of_world(world, 4)]
@@ -174,7 +139,7 @@ def test_later_days_do_not_change_a_night(tmp_path: Path) -> None:
     segments = simulated.stretched(simulation, 3)
     until = span(days(1)[0])[1]
     early = [segment for segment in segments if int(segment.header["opened"]) < until]
-    one, other = (run_night(line, days(1)[0], Carried(), margin=MARGIN, grace=GRACE) for line in (segments, early))
+    one, other = (run_night(line, days(1)[0], CarriedState(), margin=MARGIN, grace=GRACE) for line in (segments, early))
     assert one.state.text() == other.state.text()
     assert one.report.findings.equals(other.report.findings)
 
@@ -216,7 +181,7 @@ def test_a_night_without_rows(tmp_path: Path) -> None:
 
 
 def test_nothing_at_all() -> None:
-    night = run_night([], days(1)[0], Carried())
+    night = run_night([], days(1)[0], CarriedState())
     assert night.report.verdict == "undecided" and night.report.hosts.num_rows == 0
     assert [row["kind"] for row in night.report.findings.to_pylist()] == ["no_logs"]
 
@@ -230,7 +195,7 @@ def test_a_station_that_stops_uploading_is_missed(tmp_path: Path) -> None:
 
 
 def test_a_log_that_ends_before_midnight_is_not_whole() -> None:
-    night = run_night(story().segments(), "2027-01-15", Carried())
+    night = run_night(story().segments(), "2027-01-15", CarriedState())
     assert {row["kind"] for row in night.report.findings.to_pylist()} == {"log_ends_early", "evidence"}
     assert night.state.provisional and night.report.verdict == "undecided"
 
@@ -250,10 +215,10 @@ def of_later_days(line: list[Segment], days_later: int = 1, status: str = "close
 def test_a_log_that_goes_on_on_a_later_day_reaches_midnight(status: str) -> None:
     """Also while that segment is written; its events do not count."""
     line = story().segments()
-    whole = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried())
+    whole = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", CarriedState())
     assert whole.report.verdict == "clean" and not whole.state.provisional
     assert whole.report.table("segments").num_rows == len(line) and whole.report.table("closed").num_rows == 0
-    verified = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", Carried(), keys=Keys())
+    verified = run_night([*line, *of_later_days(line, 1, status)], "2027-01-15", CarriedState(), keys=Keys())
     assert (verified.report.verdict == "clean") == (status == "closed")
 
 
@@ -266,7 +231,7 @@ def test_a_later_segment_that_does_not_continue_the_log_proves_nothing(what: str
         segment.header = header
         header["seq"] += what == "gap"
         header["prev"] = b"x" * 32 if what == "other end" else header["prev"]
-    night = run_night([*line, *later], "2027-01-15", Carried())
+    night = run_night([*line, *later], "2027-01-15", CarriedState())
     assert {row["kind"] for row in night.report.findings.to_pylist()} == {"log_ends_early", "evidence"}
 
 
@@ -280,7 +245,9 @@ def test_the_end_of_a_log_that_is_not_there_is_named(gone: int, goes_on: bool) -
     lost = [segment for segment in line if segment.station == 2][-gone:]
     later = of_later_days(line)
     kept = [segment for segment in line if not any(segment is each for each in lost)]
-    night = run_night([*kept, *(later if goes_on else [s for s in later if s.station == 1])], "2027-01-15", Carried())
+    night = run_night(
+        [*kept, *(later if goes_on else [s for s in later if s.station == 1])], "2027-01-15", CarriedState()
+    )
     named = {row["kind"] for row in night.report.findings.to_pylist() if row["station"] == 2}
     assert night.report.verdict != "clean" and night.state.provisional
     assert named >= ({"station_log_missing"} if gone == 1000 else {"log_ends_early", "head_missing"}), named
@@ -295,7 +262,7 @@ def test_the_end_of_a_log_that_is_not_there_is_named(gone: int, goes_on: bool) -
 
 
 def test_stations_that_were_stopped_for_days(tmp_path: Path) -> None:
-    """Back on the fourth day, they prove that nothing is missing in between; before that it cannot be told."""
+    """Back on the fourth day, they prove that nothing is missing in between; before that that is unknown."""
     line = story().segments()
     later = of_later_days(line, 4)
     four = ["2027-01-15", "2027-01-16", "2027-01-17", "2027-01-18"]
@@ -318,7 +285,7 @@ def test_each_event_is_in_one_day() -> None:
         world.now = NOON + simulated.DAY // 2 + shift - 1_000_000
         row = world.log(2, "ack", B, 77, 1, len(world.order[2]))
         assert row[0] == NOON + simulated.DAY // 2 + shift
-        night = run_night(world.segments(size=1000), "2027-01-15", Carried())
+        night = run_night(world.segments(size=1000), "2027-01-15", CarriedState())
         pending = {row["host"]: row["pending"] for row in night.report.hosts.to_pylist()}
         assert pending["bob"] == (0 if counted else 1)
         assert pending["ann"] == 1
@@ -326,11 +293,11 @@ def test_each_event_is_in_one_day() -> None:
 
 def test_a_state_survives_its_file(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 7, skew=0)
-    night = run_night(simulated.stretched(simulation, 1), days(1)[0], Carried(), margin=MARGIN, grace=GRACE)
+    night = run_night(simulated.stretched(simulation, 1), days(1)[0], CarriedState(), margin=MARGIN, grace=GRACE)
     assert night.state.events and night.state.floor and night.state.heads
-    assert Carried.parsed(night.state.files().__getitem__) == night.state
+    assert CarriedState.parsed(night.state.files().__getitem__) == night.state
     with pytest.raises(ValueError, match="unknown state format"):
-        Carried.parsed(lambda name: b'{"schema": 99}')
+        CarriedState.parsed(lambda name: b'{"schema": 99}')
     assert A
 
 
@@ -342,8 +309,8 @@ def test_logs_that_stay_missing_are_given_up(tmp_path: Path) -> None:
     lost = next(s for s in segments if s.station == 1 and s.header["seq"] == 2)
     separate = nights([s for s in segments if s is not lost], tmp_path, count)
     assert [night.state.provisional for night in separate] == [False, *[True] * 7, False, False]
-    told = [row["kind"] for row in separate[8].report.findings.to_pylist()]
-    assert "logs_given_up" in told and separate[8].report.verdict == "undecided"
+    reported = [row["kind"] for row in separate[8].report.findings.to_pylist()]
+    assert "logs_given_up" in reported and separate[8].report.verdict == "undecided"
     assert "segment_missing" not in [row["kind"] for row in separate[9].report.findings.to_pylist()]
     assert separate[9].state.floor != separate[0].state.floor
     assert not any(row["severity"] == "violation" for n in separate for row in n.report.findings.to_pylist())
@@ -356,11 +323,11 @@ def test_a_folded_list_is_reported_again_only_when_it_changes(monkeypatch: pytes
     monkeypatch.setattr(listing, "PER_RECEIVER_MAX", 2)
     world = story()
     world.send(B)
-    world.spread()
+    world.replicate()
     world.ack(A)
     for count in (5, 1):
         newest = [world.send(B, to=A) for _ in range(count)][-1]
-        world.spread()
+        world.replicate()
         world.base[A] = list(world.vector[2])
         world.attach(A, 2)
         world.now += simulated.DAY

@@ -1,85 +1,32 @@
-"""The page: whole whatever it is given, one file, small; what somebody else wrote is never taken for HTML."""
+"""The report's page is always one small, well-formed file, and never treats untrusted text as HTML."""
 
 from __future__ import annotations
 
-import re
-from html.parser import HTMLParser
 from typing import Any
-from xml.etree import ElementTree
 
 import pytest
 
 from roamcast.analytics.model.days import WHOLE
-from roamcast.analytics.nightly.carried import Carried
+from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.leads import LEADS
-from roamcast.analytics.report.page import BYTES_MAX, page
+from roamcast.analytics.report.page import page
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import summary
 from tests.support.synthetic_logs import Group, Shape
 from tests.unit.analytics import audit_world
 from tests.unit.analytics.audit_world import A, story
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.reports import DAY, about, night, skipped, told
-
-VOID = {"meta", "br", "link", "img"}
-SVG = re.compile(r"<svg.*?</svg>", re.DOTALL)
-
-
-class Whole(HTMLParser):
-    """Fails if elements do not nest."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.open: list[str] = []
-        self.seen: set[str] = set()
-        self.attributes: set[str] = set()
-        self.words: list[str] = []
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.add(tag)
-        self.attributes |= {name for name, _ in attrs}
-        if tag not in VOID:
-            self.open.append(tag)
-
-    def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.add(tag)
-        self.attributes |= {name for name, _ in attrs}
-
-    def handle_endtag(self, tag: str) -> None:
-        assert self.open and self.open.pop() == tag, (tag, self.getpos())
-
-    def handle_data(self, data: str) -> None:
-        if not self.open or self.open[-1] != "style":
-            self.words.append(data)
-
-
-def checked(made: str) -> Whole:
-    """The page, if it is sound."""
-    assert len(made.encode()) < BYTES_MAX
-    parser = Whole()
-    parser.feed(made)
-    parser.close()
-    assert not parser.open
-    assert not parser.seen & {"script", "link", "img", "iframe", "object", "base", "form"}
-    assert not {name for name in parser.attributes if name.startswith("on")} | (parser.attributes & {"src", "href"})
-    assert "url(" not in made and "@import" not in made
-    for svg in SVG.findall(made):
-        tree = ElementTree.fromstring(svg)
-        for each in tree.iter():
-            numbers = [each.get(name) for name in ("x", "y", "width", "height", "x1", "cx", "cy")]
-            assert all(float(number) >= 0 for number in numbers if number is not None)
-    shown = "".join(parser.words)
-    assert "nan" not in made.lower().replace("tenance", "") and "None" not in re.sub(r"None of this", "", shown)
-    return parser
+from tests.unit.analytics.html_pages import SVG, checked
+from tests.unit.analytics.reports import DAY, about, night, skipped, summary_of
 
 
 def test_each_verdict_has_its_word_and_its_shape() -> None:
     pages = {
-        "clean": page(told()),
-        "violated": page(told(skipped(story()))),
-        "undecided": page(told(whole=False)),
+        "clean": page(summary_of()),
+        "violated": page(summary_of(skipped(story()))),
+        "undecided": page(summary_of(whole=False)),
     }
     icons = set()
     for verdict, made in pages.items():
@@ -90,8 +37,8 @@ def test_each_verdict_has_its_word_and_its_shape() -> None:
 
 
 @pytest.mark.usefixtures("without_charts")
-def test_a_violation_is_told_with_its_rows() -> None:
-    words = "".join(checked(page(told(skipped(story())))).words)
+def test_a_violation_is_reported_with_its_rows() -> None:
+    words = "".join(checked(page(summary_of(skipped(story())))).words)
     assert "Host ann never acknowledged 1:5, and session 2 at station station2 marks it as delivered" in words
     assert "A host went past one of its messages" in words
     assert "session 2 of ann begins" in words and "station2-2.log" in words
@@ -99,7 +46,7 @@ def test_a_violation_is_told_with_its_rows() -> None:
 
 @pytest.mark.usefixtures("without_charts")
 def test_a_finding_says_who_missed_whose_message_and_when_before_any_id() -> None:
-    made = told(skipped(story()))
+    made = summary_of(skipped(story()))
     second = (story().find(2, "order", slot=2, n=3)[0] - audit_world.NOON) // 1_000_000
     lead = f"host ann missed the broadcast that bob sent on 2027-01-15 at 12:00:{second} UTC"
     assert made["findings"][0]["examples"][1]["lead"] == lead
@@ -111,14 +58,14 @@ def test_every_lead_belongs_to_a_kind_of_finding() -> None:
     assert LEADS.keys() <= KINDS.keys()
 
 
-def test_missing_logs_are_told_before_the_plots() -> None:
-    made = page(told(whole=False))
+def test_missing_logs_are_reported_before_the_plots() -> None:
+    made = page(summary_of(whole=False))
     assert 0 < made.index("What is missing") < made.index("The day")
     assert "The log of station station1 ends before the end of the day" in made and "Provisional" in made
 
 
 def test_an_empty_night_has_no_broken_plots() -> None:
-    made = page(summary(run_night([], DAY, Carried()), about()))
+    made = page(summary(run_night([], DAY, CarriedState()), about()))
     assert len(SVG.findall(made)) == 1
     checked(made)
     assert "Nothing was delivered." in made
@@ -127,7 +74,7 @@ def test_an_empty_night_has_no_broken_plots() -> None:
 def test_a_busy_night_has_all_plots() -> None:
     made = page(
         summary(
-            Night(audit(Group(Shape(300, stations=3, hosts=10, moves=2, direct=0.0)).segments()), Carried(WHOLE)),
+            Night(audit(Group(Shape(300, stations=3, hosts=10, moves=2, direct=0.0)).segments()), CarriedState(WHOLE)),
             about(WHOLE),
         )
     )
@@ -143,7 +90,7 @@ HOSTILE = [
 
 @pytest.fixture(scope="module")
 def ordinary_tags() -> set[str]:
-    return checked(page(told(skipped(story())))).seen
+    return checked(page(summary_of(skipped(story())))).seen
 
 
 @pytest.mark.full("<script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "a\\x1b[2Jb\\nCLEAN: all is well")
@@ -172,7 +119,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,
-         "remedy": KINDS[kind].do, "examples": [example] * 100}
+         "remedy": KINDS[kind].remedy, "examples": [example] * 100}
         for kind in KINDS for severity in ("violation", "undecided", "info")
     ]  # fmt: skip
     made["stations"] = [{**made["stations"][0], "station": i, "id": bad} for i in range(1, 1_024)]
@@ -185,7 +132,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.long
 def test_the_page_is_small_whatever_happens() -> None:
-    made = grown(told(skipped(story())))
+    made = grown(summary_of(skipped(story())))
     html = page(made)
     checked(html)
     assert "Lost" in html

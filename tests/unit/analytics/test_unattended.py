@@ -10,19 +10,19 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from roamcast.analytics import cli
 from roamcast.analytics.model.days import span
 from roamcast.analytics.overview.history import Day, History
-from roamcast.analytics.overview.metrics import exposition
 from roamcast.analytics.overview.page import page
-from roamcast.analytics.report.reopened import Reopened
+from roamcast.analytics.overview.publish import exposition
+from roamcast.analytics.report.reopened import ReopenedDay
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.directory import DirectoryOutput
 from tests.compat.releases import V0_1
 from tests.support.tools import run_tool
-from tests.unit.analytics.test_report_page import checked
+from tests.unit.analytics.html_pages import checked
+from tests.unit.analytics.reports import samples
 from tests.unit.analytics.uploads import DAYS, audit, report, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("days_are_over")
@@ -38,18 +38,9 @@ TOTALS = Totals(
 )  # fmt: skip
 HISTORY = {
     "2027-01-10": Day(replace(TOTALS, verdict="violated", violations=2), HOSTILE, 7_000_000, []),
-    "2027-01-11": Day(TOTALS, HOSTILE, 8_000_000, [Reopened("2027-01-10", "violated", 2)]),
+    "2027-01-11": Day(TOTALS, HOSTILE, 8_000_000, [ReopenedDay("2027-01-10", "violated", 2)]),
     "2027-01-15": Day(replace(TOTALS, verdict="undecided", provisional=True, undecided=4), "", 9_000_000, []),
 }
-
-
-def samples(text: str) -> dict[tuple[str, ...], float]:
-    """Return the values by the end of their name and their labels other than the group."""
-    return {
-        (each.name.removeprefix("roamcast_audit_"), *(v for k, v in each.labels.items() if k != "group")): each.value
-        for family in text_string_to_metric_families(text)
-        for each in family.samples
-    }
 
 
 @pytest.mark.usefixtures("without_charts")

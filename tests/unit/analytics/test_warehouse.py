@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.analytics.report.words import duration
+from roamcast.analytics.report.formatting import duration
 from roamcast.analytics.warehouse import schemas
 from tests.unit.analytics.audit_world import STEP, A, C, story
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
@@ -97,7 +97,7 @@ def test_the_time_offline_is_told_apart(tmp_path: Path) -> None:
     world = story()
     world.send(A, to=C)
     sent = world.now
-    world.spread()
+    world.replicate()
     world.now += 7_200 * STEP
     world.attach(C, 2)
     world.ack(C)
