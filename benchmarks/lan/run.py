@@ -1,6 +1,6 @@
 """Cost of the LAN update layer: the recovery of one station, and the propagation of one configuration change.
 
-Recoveries are simulated with the real core and codec (lan_world.py) and compared with sending all entries. Propagation
+Recoveries are simulated with the real core and codec (world.py) and compared with sending all entries. Propagation
 is both simulated and measured with station processes on loopback.
 """
 
@@ -14,6 +14,7 @@ from benchmarks.lan.world import DELAY, LanWorld, full_push
 from benchmarks.rig.child import Child, Json, percentile
 from benchmarks.rig.group import StationGroup
 from benchmarks.rig.plan import Plan
+from benchmarks.station import latency
 from roamcast.middleware.model.settings import MS
 from roamcast.mss_station.config.schema import setting_value
 
@@ -40,12 +41,13 @@ class NotConverged(Exception):
 
 
 def measure(workdir: Path, plan: Plan) -> Json:
-    """Measure all recoveries and propagations."""
-    return {
+    """Measure all recoveries and propagations, and then the latency that the setting `copies` adds."""
+    replication = {
         "delay_ms": DELAY_MS,
         "recovery": [results for stations, keys in GROUPS for results in recoveries(stations, keys, plan)],
         "spread": [spread(workdir, stations, plan) for stations in SPREADS],
     }
+    return {"lan": replication, "copies": latency.copies(workdir, plan)}
 
 
 # ---- recovery, simulated ----

@@ -51,16 +51,8 @@ def _shortened(name: str, all_entrants: bool) -> Case:
     return replace(case, entrants=entrants, rounds=1, messages=case.messages if is_whole else case.messages // 2)
 
 
-def add_arguments(parser: argparse.ArgumentParser, modes: argparse._ArgumentGroup) -> None:
-    """Add `--peers` to `modes`, and its own options to `parser`."""
-    modes.add_argument(
-        "--peers",
-        nargs="*",
-        choices=list(CASES),
-        metavar="CASE",
-        help="rate, CPU, round trip and live delivery with real agents, against NATS JetStream and mosquitto "
-        f"(default: all of {', '.join(CASES)})",
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the options that only `--peers` has."""
     group = parser.add_argument_group("options of --peers")
     group.add_argument(
         "--systems",

@@ -59,10 +59,8 @@ class LogGrowsWithHosts(Exception):
 
 def measure(workdir: Path, plan: Plan) -> Json:
     """Measure the CPU cost at each batch size, and count the events at each host count."""
-    return {
-        "cost": [cost(workdir, size, plan) for size in TICKS],
-        "hosts": [logged(workdir, hosts, plan) for hosts in HOSTS],
-    }
+    costs = [cost(workdir, size, plan) for size in TICKS]
+    return {"log": {"cost": costs, "hosts": [logged(workdir, hosts, plan) for hosts in HOSTS]}}
 
 
 # ---- CPU ----
