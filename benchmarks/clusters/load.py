@@ -10,8 +10,9 @@ from __future__ import annotations
 from contextlib import ExitStack
 from pathlib import Path
 
-from benchmarks.rig.child import Child, Json, difference
+from benchmarks.rig.child import Child, Json
 from benchmarks.rig.core_world import CoreStation, CoreWorld
+from benchmarks.rig.figures import difference
 from benchmarks.rig.group import StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 from roamcast.middleware.fifo_broadcast.cluster_costs import pairs

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from benchmarks.rig.child import Child, Json, ask_all, latency_figures
+from benchmarks.rig.child import Child, Json, ask_all
+from benchmarks.rig.figures import latency_figures
 
 HOSTS_PER_PROCESS = 1_500
 """A host that dials all three stations takes twelve file descriptors."""

@@ -11,7 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.lan.world import DELAY, LanWorld, full_push
-from benchmarks.rig.child import Child, Json, percentile
+from benchmarks.rig.child import Child, Json
+from benchmarks.rig.figures import percentile
 from benchmarks.rig.group import StationGroup
 from benchmarks.rig.plan import Plan
 from benchmarks.station import latency

@@ -23,7 +23,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.live.load import PAUSE_S, causes, live_counts
-from benchmarks.rig.child import Child, Json, difference, percentile
+from benchmarks.rig.child import Child, Json
+from benchmarks.rig.figures import difference, percentile
 from benchmarks.rig.group import Placement, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.station.fan_out import IN_FLIGHT

@@ -14,7 +14,8 @@ from typing import Any
 
 import zmq
 
-from benchmarks.rig.child import Json, percentile
+from benchmarks.rig.child import Json
+from benchmarks.rig.figures import percentile
 from benchmarks.rig.light_host import BareHost, Counts, Parsed, StationHost
 from roamcast.middleware.mobile_host.live_age import LiveAge
 from roamcast.middleware.model.host_frames import LiveData, LiveMsg, LiveRefused

@@ -11,7 +11,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from benchmarks.rig.child import ChildFailed, Json, difference
+from benchmarks.rig.child import ChildFailed, Json
+from benchmarks.rig.figures import difference
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 

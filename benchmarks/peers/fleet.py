@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from contextlib import closing
 
 from benchmarks.peers.bodies import numbered, total
-from benchmarks.rig.child import Json, latency_figures, serve
+from benchmarks.rig.child import Json, serve
+from benchmarks.rig.figures import latency_figures
 
 HOSTS_PER_PROCESS = 2_500
 """A Roamcast host takes four file descriptors."""

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 
 from benchmarks.clients import Client
 from benchmarks.peers.bodies import faults, numbered, total
-from benchmarks.rig.child import Json, latency_figures, serve
+from benchmarks.rig.child import Json, serve
+from benchmarks.rig.figures import latency_figures
 
 TOPIC = "news"
 WINDOW = 500

@@ -8,7 +8,8 @@ from benchmarks.peers.bodies import total
 from benchmarks.peers.cases import Case
 from benchmarks.peers.load import TOPIC
 from benchmarks.peers.servers import Deployment
-from benchmarks.rig.child import Json, ask_all, difference
+from benchmarks.rig.child import Json, ask_all
+from benchmarks.rig.figures import difference
 from tests.support.cpu import resident_kib
 
 

@@ -8,7 +8,8 @@ from typing import Any
 
 import zmq
 
-from benchmarks.rig.child import Json, percentile
+from benchmarks.rig.child import Json
+from benchmarks.rig.figures import percentile
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.runtime.engine import Engine
 

@@ -13,7 +13,8 @@ import time
 from typing import Any
 
 from benchmarks.rig.answers import AnswerMeter
-from benchmarks.rig.child import Json, percentile, serve_in_background, usage
+from benchmarks.rig.child import Json, serve_in_background, usage
+from benchmarks.rig.figures import percentile
 from benchmarks.rig.lan_meter import LanMeter
 from benchmarks.rig.split import DECODE_PEER, PeerFrames, Split
 from benchmarks.rig.ticks import TickMeter

@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import ExitStack
 from pathlib import Path
 
-from benchmarks.rig.child import Child, Json, difference
+from benchmarks.rig.child import Child, Json
+from benchmarks.rig.figures import difference
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
-from benchmarks.rig.child import Child, Json, percentile
+from benchmarks.rig.child import Child, Json
+from benchmarks.rig.figures import percentile
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 

@@ -16,7 +16,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from benchmarks.rig.child import Json, difference
+from benchmarks.rig.child import Json
+from benchmarks.rig.figures import difference
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.station.fan_out import BODY_BYTES, IN_FLIGHT, PACED, PACED_DELIVERIES, SATURATED, Target

@@ -11,8 +11,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
-from benchmarks.rig.child import Child, Json, difference
+from benchmarks.rig.child import Child, Json
 from benchmarks.rig.core_world import CoreWorld
+from benchmarks.rig.figures import difference
 from benchmarks.rig.group import StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
 from roamcast.middleware.model.topics import Topics

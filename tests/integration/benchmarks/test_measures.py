@@ -8,7 +8,7 @@ from collections import OrderedDict
 import pytest
 import zmq
 
-from benchmarks.rig.child import difference, percentile
+from benchmarks.rig.figures import difference, percentile
 from benchmarks.rig.light_host import STAMP, Counts, StationHost
 from benchmarks.rig.split import CODEC, CORE, POLL, Split
 from benchmarks.station.tables import headers_are_equal
