@@ -9,15 +9,15 @@ from __future__ import annotations
 
 import os
 import socket
-import statistics
 import subprocess
 import sys
 from importlib.metadata import version
 from pathlib import Path
 
-from tabulate import tabulate
-
 from benchmarks.rig.child import Json
+from benchmarks.rig.figures import medians
+from benchmarks.rig.rounds import alternate
+from benchmarks.rig.tables import table
 from roamcast import mh_agent
 from roamcast.mh_agent import generate_keys
 
@@ -51,25 +51,20 @@ stations = [{{id = "s1", slot = 1, endpoint = "tcp://127.0.0.1:{port}", key = "{
 
 def measure(workdir: Path, rounds: int = ROUNDS) -> Json:
     """Return the median milliseconds of CPU for each program, from alternating rounds."""
-    samples: dict[str, list[list[float]]] = {name: [] for name in PROGRAMS}
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))  # it refuses the agent's connection
         credential = workdir / "host.toml"
         credential.touch(0o600)
         credential.write_text(CREDENTIAL.format(keys=generate_keys(), port=reserved.getsockname()[1]))
         environment = _environment(workdir)
-        for _ in range(1 + rounds):  # the first fills the bytecode cache
-            for name, program in PROGRAMS.items():
-                command = [sys.executable, "-S", "-c", SAMPLE.format(*program)]
-                output = subprocess.check_output(command, cwd=workdir, env=environment)
-                samples[name].append([1_000 * float(seconds) for seconds in output.split()])
-    return {
-        name: {
-            "import_ms": statistics.median(imported for imported, _ in taken[1:]),
-            "with_client_ms": statistics.median(created for _, created in taken[1:]),
-        }
-        for name, taken in samples.items()
-    }
+
+        def sample(name: str) -> Json:
+            command = [sys.executable, "-S", "-c", SAMPLE.format(*PROGRAMS[name])]
+            imported_s, created_s = map(float, subprocess.check_output(command, cwd=workdir, env=environment).split())
+            return {"import_ms": 1_000 * imported_s, "with_client_ms": 1_000 * created_s}
+
+        samples = alternate(PROGRAMS, 1 + rounds, sample)
+    return {name: medians(each[1:]) for name, each in samples.items()}  # the first round fills the bytecode cache
 
 
 def _environment(workdir: Path) -> dict[str, str]:
@@ -83,10 +78,10 @@ def _environment(workdir: Path) -> dict[str, str]:
 def report(results: Json) -> str:
     """Format the results."""
     paho = results["paho-mqtt"]
-    rows = [
-        [name, *(cell for step in paho for cell in (results[name][step], results[name][step] / paho[step]))]
-        for name in PROGRAMS
-    ]
-    headers = ["CPU", "import, ms", "x paho", "with the first client, ms", "x paho"]
-    table = tabulate(rows, headers, floatfmt=("", ".1f", ".2f", ".1f", ".2f"))
-    return f"{table}\n\nBaseline: paho-mqtt {version('paho-mqtt')}"
+
+    def cells(steps: Json) -> list[str]:
+        return [cell for step, ms in steps.items() for cell in (f"{ms:.1f}", f"{ms / paho[step]:.2f}")]
+
+    rows = [[name, *cells(results[name])] for name in PROGRAMS]
+    head = ["", "import, ms", "x paho", "with the first client, ms", "x paho"]
+    return table("CPU time at start-up", head, rows, [f"Baseline: paho-mqtt {version('paho-mqtt')}"])

@@ -11,8 +11,6 @@ from __future__ import annotations
 
 import argparse
 import statistics
-import subprocess
-import sys
 import tempfile
 import time
 from contextlib import ExitStack, closing
@@ -22,6 +20,8 @@ from typing import NamedTuple
 import psycopg
 
 from benchmarks.rig.child import ANSWER_S_MAX, Child, ChildFailed
+from benchmarks.rig.commands import start_command
+from benchmarks.rig.rounds import alternate
 from examples.support.postgres import Postgres
 from roamcast.mh_agent import Agent, Message
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
@@ -59,14 +59,6 @@ class Delays(NamedTuple):
     """The part of `busy` before a worker claims the line."""
 
 
-def _start_bridge(stack: ExitStack, credential: Path, url: str, log: Path) -> None:
-    command = [sys.executable, "-m", "roamcast.mss_station.cli", "bridge", str(credential), "--database", url]
-    with log.open("w") as output:
-        process = stack.enter_context(subprocess.Popen(command, stderr=output))
-    stack.callback(process.kill)
-    wait_for(lambda: "attached:" in log.read_text(), "the bridge to attach")
-
-
 def _delay_s(writer: Agent, reader: Agent) -> float:
     started = time.monotonic()
     writer.send("backend", LINE, headers={"room": "small"})
@@ -88,7 +80,8 @@ def measure(workdir: Path, url: str, way: str, are_attached: bool, devices: int,
         db = stack.enter_context(psycopg.connect(url, autocommit=True))
         db.execute(TABLES)
         db.execute("INSERT INTO devices SELECT 'large', unnest(%s::text[])", [names])
-        _start_bridge(stack, group.credential("backend"), url, workdir / "bridge.log")
+        bridge = ("bridge", group.credential("backend"), "--database", url)
+        start_command(stack, workdir / "bridge.log", *bridge, ready="attached:")
         for number in range(WORKERS):
             stack.enter_context(closing(Child(f"worker{number}", workdir, "bridge.room_worker", url, way)))
         ada, bob, *writers = map(group.agent, ["ada", "bob", *names[:WRITERS]])
@@ -123,13 +116,13 @@ def main() -> None:
     args = parser.parse_args()
     if args.devices <= WRITERS or args.seconds < 0 or args.repeats < 1:
         parser.error(f"--devices must be above {WRITERS}, --seconds at least 0, and --repeats at least 1")
-    rounds: dict[tuple[str, bool], list[Delays]] = {case: [] for case in CASES}
     with Postgres() as server:
-        for way, are_attached in CASES * args.repeats:
+
+        def run(case: tuple[str, bool]) -> Delays:
             with tempfile.TemporaryDirectory() as workdir:
-                url = server.create_database()
-                delays = measure(Path(workdir), url, way, are_attached, args.devices, args.seconds)
-                rounds[way, are_attached].append(delays)
+                return measure(Path(workdir), server.create_database(), *case, args.devices, args.seconds)
+
+        rounds = alternate(CASES, args.repeats, run)
     print(f"Another room's delay after {LINES} lines in {args.seconds:g} s to {args.devices} devices; medians")
     for (way, are_attached), results in rounds.items():
         idle, busy, inbox = map(statistics.median, zip(*results, strict=True))

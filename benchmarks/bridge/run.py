@@ -5,10 +5,10 @@ from __future__ import annotations
 import signal
 import statistics
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +16,12 @@ import psycopg
 
 from benchmarks.bridge.phone import BODY_BYTES, receive_batches, send_batches
 from benchmarks.rig.child import ANSWER_S_MAX, Child, ChildFailed, Json
+from benchmarks.rig.commands import start_command
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from examples.support.postgres import Postgres
 from roamcast.mh_agent import Agent
-from roamcast.mss_station.testing import LocalGroup, wait_for
+from roamcast.mss_station.testing import LocalGroup
 from tests.support import bridge_rows
 
 RATIO_MIN = 0.5
@@ -95,25 +97,21 @@ def measure_messages(workdir: Path, plan: Plan, url: str, count: int, signals: l
     results: Json = {"messages": count, "rate": {}, "idle_ms": {}, "takeover_s": {}}
     with ExitStack() as stack:
         group = stack.enter_context(LocalGroup(directory=workdir / "bridge", proxies=False))
-        command = [sys.executable, "-m", "roamcast.mss_station.cli", "bridge", str(group.credential("bridge"))]
+        command = ("bridge", group.credential("bridge"), "--database", url)
 
         def start_bridge(name: str, event: str) -> subprocess.Popen[bytes]:
-            with (log := workdir / f"bridge-{name}.log").open("w") as output:
-                process = stack.enter_context(subprocess.Popen([*command, "--database", url], stderr=output))
-            stack.callback(process.kill)
-            wait_for(lambda: event in log.read_text(), f"the bridge to log {event}")
-            return process
+            return start_command(stack, workdir / f"bridge-{name}.log", *command, ready=event)
 
         active = start_bridge("first", "attached:")
         phone = stack.enter_context(closing(Child("phone", workdir, "bridge.phone", group.credential("phone"))))
         bridged = Bridged(stack.enter_context(psycopg.connect(url, autocommit=True)))
-        backends = Plain(group.agent("plain")), bridged
+        backends: tuple[Plain | Bridged, ...] = Plain(group.agent("plain")), bridged
         for direction, trial in (("inbox", _inbound_s), ("outbox", _outbound_s)):
             plan.progress(f"bridge: {direction}")
-            rates = [[count / trial(phone, each, count) for each in backends] for _ in range(plan.repeats)]
-            results["rate"][direction] = [max(column) for column in zip(*rates, strict=True)]
-            times = [[_idle_ms(trial, phone, each) for each in backends] for _ in range(20 * plan.repeats)]
-            results["idle_ms"][direction] = [statistics.median(column) for column in zip(*times, strict=True)]
+            durations = alternate(backends, plan.repeats, partial(trial, phone, count=count))
+            results["rate"][direction] = [count / min(seconds) for seconds in durations.values()]
+            times = alternate(backends, 20 * plan.repeats, partial(_idle_ms, trial, phone))
+            results["idle_ms"][direction] = [statistics.median(each) for each in times.values()]
         for name in signals:
             standby = start_bridge(name, "standby:")
             active.send_signal(signal.Signals[name])

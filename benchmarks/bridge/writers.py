@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import select
 import statistics
-import subprocess
-import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -18,7 +16,9 @@ import psycopg
 from psycopg.pq import ExecStatus
 
 from benchmarks.rig.child import ANSWER_S_MAX, ChildFailed, Json
+from benchmarks.rig.commands import start_command
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from examples.support.postgres import Postgres
 from roamcast.mss_station.testing import LocalGroup, wait_for
 
@@ -60,7 +60,6 @@ def _commits_per_s(url: str, table: str, seconds: float) -> float:
 
 def measure(workdir: Path, plan: Plan, seconds: float) -> Json:
     """Write to each table in turn for `seconds`, and return the median rates. Every outbox row must become `stored`."""
-    rates: dict[str, list[float]] = {table: [] for table in TABLES}
     with ExitStack() as stack:
         server = stack.enter_context(Postgres())
         server.administer(
@@ -68,17 +67,18 @@ def measure(workdir: Path, plan: Plan, seconds: float) -> Json:
         )
         url = server.create_database()
         group = stack.enter_context(LocalGroup(hosts=["phone"], directory=workdir / "writers", proxies=False))
-        command = [sys.executable, "-m", "roamcast.mss_station.cli", "bridge", str(group.credential("bridge"))]
-        with (log := workdir / "bridge-writers.log").open("w") as output:
-            bridge = stack.enter_context(subprocess.Popen([*command, "--database", url], stderr=output))
-        stack.callback(bridge.kill)
-        wait_for(lambda: "attached:" in log.read_text(), "the bridge to attach")
+        bridge = ("bridge", group.credential("bridge"), "--database", url)
+        start_command(stack, workdir / "bridge-writers.log", *bridge, ready="attached:")
         db = stack.enter_context(psycopg.connect(url, autocommit=True))
         db.execute(CREATE)
-        for table in TABLES * plan.repeats:
+
+        def run(table: str) -> float:
             plan.progress(f"bridge: writers, {table}")
-            rates[table].append(_commits_per_s(url, table, seconds))
+            rate = _commits_per_s(url, table, seconds)
             wait_for(lambda: not db.execute(UNSENT).rowcount, "every row to be stored")
+            return rate
+
+        rates = alternate(TABLES, plan.repeats, run)
     return {"commits_per_s": {table: statistics.median(each) for table, each in rates.items()}}
 
 

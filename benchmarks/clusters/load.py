@@ -13,8 +13,9 @@ from pathlib import Path
 from benchmarks.rig.child import Child, Json
 from benchmarks.rig.core_world import CoreStation, CoreWorld
 from benchmarks.rig.figures import difference
-from benchmarks.rig.group import StationGroup, place_hosts
+from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from roamcast.middleware.fifo_broadcast.cluster_costs import pairs
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
 from roamcast.middleware.model.settings import DAY, SECOND
@@ -125,17 +126,11 @@ def _processes(workdir: Path, plan: Plan) -> Json:
             stack.callback(group.close)
             group.wait_linked()
             if name == COMPOSITE:
-                group.config_set("settings/clusters", SITES)
-                group.wait_setting("clusters", SITES)
-            fleet = group.fleet()
-            stack.callback(fleet.close)
-            fleet.ask("attach")
+                group.configure("clusters", SITES)
+            fleet = attach(stack, group.fleet())
             groups[name] = group, fleet
             _round(group, fleet, 1.0)
-        rounds: dict[str, list[Json]] = {}
-        for _ in range(plan.repeats):
-            for name, (group, fleet) in groups.items():
-                rounds.setdefault(name, []).append(_round(group, fleet, plan.latency_s))
+        rounds = alternate(groups, plan.repeats, lambda name: _round(*groups[name], plan.latency_s))
         best = {name: min(result, key=lambda entry: float(entry["busiest"]["us"])) for name, result in rounds.items()}
         return {"stations": PROCESSES, "clusters": SITES.count("/") + 1, **best}
 

@@ -21,7 +21,6 @@ from benchmarks.deployment.verdicts import is_sustained
 from benchmarks.rig.child import REPOSITORY, ChildFailed, Json
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import nats_server
-from examples.support.debian_packages import nats_can_sync
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +86,7 @@ def _measure_stations(site: Site, plan: Plan, workload: Workload) -> Json:
 
 
 def _measure_jetstream(workdir: Path, plan: Plan, workload: Workload) -> list[Json]:
-    program = nats_server.find()
-    if program is None or not nats_can_sync(program):
+    if (program := nats_server.find_synced()) is None:
         return []
     with ExitStack() as stack:
         servers = JetStream(stack, workdir / "jetstream", workload.attached, program)

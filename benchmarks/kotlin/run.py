@@ -6,7 +6,6 @@ docs/internals/benchmarks.md describes the method.
 from __future__ import annotations
 
 import json
-import statistics
 import time
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from benchmarks.kotlin import servers, size
 from benchmarks.rig.child import Child, ChildFailed, Json
+from benchmarks.rig.figures import medians
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import mosquitto
 from tests.support import jvm
@@ -118,14 +118,9 @@ def measure(workdir: Path, plan: Plan, workload: Workload) -> Json:
         "counts": {system: pair.counts for system, pair in pairs.items()},
         "rounds": rounds,
         "medians": {
-            case: {system: _medians(rounds[case][system][workload.warm_ups :]) for system in SYSTEMS}
-            for case in WINDOWS
+            case: {system: medians(rounds[case][system][workload.warm_ups :]) for system in SYSTEMS} for case in WINDOWS
         },
     }
-
-
-def _medians(rounds: list[Json]) -> Json:
-    return {figure: statistics.median(each[figure] for each in rounds) for figure in rounds[0]}
 
 
 def passed(results: Json) -> bool:

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-from benchmarks.rig.child import ChildFailed, Json
+from benchmarks.rig.child import Json
+from benchmarks.rig.commands import start_command
 from benchmarks.rig.group import StationGroup
 from benchmarks.servers import mosquitto
 from roamcast.mss_station.system.ports import ReservedPort
 from tests.support.certificates import write_certificates
-from tests.support.loopback import HOST, wait_listening
+from tests.support.loopback import HOST
 
 ROLES = ("sender", "receiver")
 
@@ -41,15 +40,9 @@ def station(folder: Path, relayed: bool) -> Iterator[Json]:
 
 @contextmanager
 def _relay(group: StationGroup) -> Iterator[str]:
-    log = group.workdir / "relay.log"
-    with closing(ReservedPort()) as port, log.open("w") as errors:
-        address = f"{HOST}:{port.number}"
-        command = [sys.executable, "-m", "roamcast.mss_station.cli", "relay", str(group.directory), "--listen", address]
-        command += ["--certificate", "broker.crt", "--key", "broker.key"]
-        with subprocess.Popen(command, cwd=group.workdir, stderr=errors) as relay:
-            try:
-                if not wait_listening(relay, port.number):
-                    raise ChildFailed(f"the relay did not start:\n{log.read_text()}")
-                yield f"wss://{address}"
-            finally:
-                relay.kill()
+    folder = group.workdir
+    with ExitStack() as stack:
+        address = f"{HOST}:{stack.enter_context(closing(ReservedPort())).number}"
+        options = ("--listen", address, "--certificate", folder / "broker.crt", "--key", folder / "broker.key")
+        start_command(stack, folder / "relay.log", "relay", group.directory, *options, ready="started")
+        yield f"wss://{address}"

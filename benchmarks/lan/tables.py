@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.tables import table
+from benchmarks.rig.tables import latency_cells, table
 from roamcast.middleware.model.settings import MS, Settings
 
 
@@ -72,10 +72,9 @@ def copies(results: Json) -> str:
     for rate, result in results.items():
         single = next(iter(result.values()))
         for name, entry in result.items():
-            cells = [f"{entry[path][share]:.2f}" for path in ("one", "two") for share in ("p50", "p99")]
             ratios = [f"{entry[path]['p50'] / single[path]['p50']:.2f} x" for path in ("one", "two")]
             commits = " + ".join(f"{commit['p50_ms']:.2f}" for commit in entry["commits"])
-            rows.append([f"{name}, {rate} messages/s", *cells, *ratios, commits])
+            rows.append([f"{name}, {rate} messages/s", *latency_cells(entry), *ratios, commits])
     notes = [
         "Milliseconds with 10 hosts at each of two stations, durability FULL; lowest p50 and p99 of all rounds.",
         "one: hosts at the sender's station. two: hosts at the other station, which holds the second copy.",

@@ -20,13 +20,15 @@ from __future__ import annotations
 
 import time
 from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 
 from benchmarks.live.load import PAUSE_S, causes, live_counts
 from benchmarks.rig.child import Child, Json
-from benchmarks.rig.figures import difference, percentile
-from benchmarks.rig.group import Placement, StationGroup, place_hosts
+from benchmarks.rig.figures import PATHS, SHARES, difference, lowest_percentiles, percentiles_ms
+from benchmarks.rig.group import Placement, StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from benchmarks.station.fan_out import IN_FLIGHT
 from benchmarks.station.latency import BODY_BYTES, RATE
 
@@ -53,10 +55,6 @@ PINGS = "pings from one host"
 BASELINES = {ONE_HOST: UNLOADED, MANY_HOSTS: UNLOADED, FROM_PEER: UNLOADED, OWN_FLOODED: OWN_UNLOADED}
 """The conditions that are judged, each with its unloaded counterpart."""
 MET, MISSED, UNDECIDED = "met", "missed", "undecided"
-PATHS = {"one": "1", "two": "2"}
-"""The label of the receiving hosts, by the number of stations that a durable message passes."""
-SHARES = {"p50": 0.5, "p99": 0.99}
-
 LIVE_RATE = 100.0
 DEADLINES_US = (500_000, 50_000)
 
@@ -68,11 +66,8 @@ def _start(
     group = StationGroup(workdir, stations, [*others, *place_hosts(HOSTS, stations)])
     stack.callback(group.close)
     group.wait_linked()
-    fleets = [group.fleet("live.fleet", prefix) for prefix in "hf"]
-    for fleet in fleets:
-        stack.callback(fleet.close)
-        fleet.ask("attach")
-    return group, fleets[0], fleets[1]
+    measuring, other = (attach(stack, group.fleet("live.fleet", prefix)) for prefix in "hf")
+    return group, measuring, other
 
 
 class Floods:
@@ -184,11 +179,7 @@ def _flood(rate: float, publishers: list[int]) -> Json:
 
 
 def _percentiles(latencies_us: dict[str, list[float]]) -> Json:
-    return {
-        path: {name: percentile(latencies_us[label], share) / 1_000 for name, share in SHARES.items()}
-        for path, label in PATHS.items()
-        if label in latencies_us
-    }
+    return {path: percentiles_ms(latencies_us[label]) for path, label in PATHS.items() if label in latencies_us}
 
 
 def measure(workdir: Path, plan: Plan) -> Json:
@@ -211,25 +202,21 @@ def measure_floods(workdir: Path, stations: int, plan: Plan) -> Json:
 
 def measure_reverse(workdir: Path, plan: Plan) -> list[Json]:
     """Measure live messages with and without saturating broadcasts, and keep the worst round of each kind."""
-    rounds: dict[tuple[int, bool], list[Json]] = {(us, busy): [] for us in DEADLINES_US for busy in (False, True)}
     with ExitStack() as stack:
         reverse = Reverse(stack, workdir)
-        for i in range(plan.repeats):
-            plan.progress(f"flood: live messages beside broadcasts, round {i + 1} of {plan.repeats}")
-            for kind, results in rounds.items():
-                results.append(reverse.round(*kind, plan.latency_s))
+        rounds = alternate(
+            product(DEADLINES_US, (False, True)),
+            plan.repeats,
+            lambda case: reverse.round(*case, plan.latency_s),
+            lambda which: plan.progress(f"flood: live messages beside broadcasts, {which}"),
+        )
     return [{"deadline_us": us, "broadcasts": busy, **worst(results)} for (us, busy), results in rounds.items()]
 
 
 def best(rounds: list[Json]) -> Json:
     """Return the minimum of each percentile, and the losses of all rounds together."""
-    least = {
-        path: {share: min(entry[path][share] for entry in rounds) for share in SHARES}
-        for path in PATHS
-        if path in rounds[0]
-    }
     chosen = min(rounds, key=lambda entry: entry["one"]["p50"])
-    return {**chosen, **least, "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
+    return {**chosen, **lowest_percentiles(rounds), "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
 
 
 def ratios(result: Json, baseline: Json) -> list[float]:

@@ -15,7 +15,7 @@ from typing import Any
 import zmq
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.figures import percentile
+from benchmarks.rig.figures import percentiles_ms
 from benchmarks.rig.light_host import BareHost, Counts, Parsed, StationHost
 from roamcast.middleware.mobile_host.live_age import LiveAge
 from roamcast.middleware.model.host_frames import LiveData, LiveMsg, LiveRefused
@@ -112,8 +112,7 @@ class LiveStats:
 
 
 def _ms(taken_us: list[float]) -> Json:
-    p50, p99 = (percentile(taken_us, share) / 1_000 for share in (0.5, 0.99))
-    return {"count": len(taken_us), "p50": p50, "p99": p99, "most": max(taken_us, default=0.0) / 1_000}
+    return {"count": len(taken_us), **percentiles_ms(taken_us), "most": max(taken_us, default=0.0) / 1_000}
 
 
 class LiveStationHost(StationHost):

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import time
 from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 
 from benchmarks.rig.child import ChildFailed, Json
-from benchmarks.rig.figures import difference
+from benchmarks.rig.figures import difference, lowest_percentiles
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 
 HOSTS_EACH = 4
 BODY_BYTES = 128
@@ -138,24 +140,23 @@ def measure(workdir: Path, stations: int, plan: Plan) -> Json:
         for name, target in targets.items():
             capacity[name] = target.capacity(plan)
             plan.progress(f"live: {stations} stations, capacity of {name}: {capacity[name]:.0f} messages per second")
-        result: dict[tuple[float, str], list[Json]] = {}
-        for i in range(plan.repeats):
-            plan.progress(f"live: {stations} stations, rounds at all loads, {i + 1} of {plan.repeats}")
-            for factor in QUICK_FACTORS if plan.repeats == 1 else FACTORS:
-                for name, target in targets.items():
-                    result.setdefault((factor, name), []).append(target.round(factor * capacity[STATION], plan.round_s))
-        cells = [
-            {"factor": factor, STATION: best(result[factor, STATION]), BARE: best(result[factor, BARE])}
-            for factor in dict.fromkeys(factor for factor, _ in result)
-        ]
+        factors = QUICK_FACTORS if plan.repeats == 1 else FACTORS
+
+        def run(case: tuple[float, str]) -> Json:
+            factor, name = case
+            return targets[name].round(factor * capacity[STATION], plan.round_s)
+
+        rounds = alternate(
+            product(factors, targets),
+            plan.repeats,
+            run,
+            lambda which: plan.progress(f"live: {stations} stations at all loads, {which}"),
+        )
+        cells = [{"factor": factor, **{name: best(rounds[factor, name]) for name in targets}} for factor in factors]
         return {"stations": stations, "hosts": HOSTS_EACH * stations, "capacity": capacity, "cells": cells}
 
 
 def best(rounds: list[Json]) -> Json:
     """Return the round with the lowest loss, with each percentile replaced by its minimum over all rounds."""
     chosen = min(rounds, key=lambda entry: entry["missing"])
-    least = {
-        path: {share: min(entry[path][share] for entry in rounds) for share in ("p50", "p99")}
-        for path in ("one", "two")
-    }
-    return {**chosen, **least, "all_missing": [entry["missing"] for entry in rounds]}
+    return {**chosen, **lowest_percentiles(rounds), "all_missing": [entry["missing"] for entry in rounds]}

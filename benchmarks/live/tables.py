@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from benchmarks.live.flood import BASELINES, PATHS, RATIO_MAX, SHARES, UNLOADED, ratios, verdict
+from benchmarks.live.flood import BASELINES, RATIO_MAX, UNLOADED, ratios, verdict
 from benchmarks.live.load import BARE, CAUSES, DEADLINE_US, HOSTS_EACH, STATION
 from benchmarks.rig.child import Json
-from benchmarks.rig.tables import table
+from benchmarks.rig.tables import latency_cells, table
 
 
 def report(results: Json) -> str:
@@ -15,10 +15,6 @@ def report(results: Json) -> str:
 
 def _percent(share: float) -> str:
     return f"{100 * share:.1f}" if share > 0.0005 else "0"
-
-
-def _latency_cells(result: Json) -> list[str]:
-    return [f"{result[path][share]:.1f}" if path in result else "" for path in PATHS for share in SHARES]
 
 
 def load(results: list[Json]) -> str:
@@ -35,10 +31,10 @@ def load(results: list[Json]) -> str:
                 [
                     f"{entry['stations']} stations, {cell['factor']:g} x",
                     f"{result['rate']:,.0f}",
-                    *_latency_cells(result),
+                    *latency_cells(result, 1),
                     _percent(result["missing"]),
                     " / ".join(_percent(result["causes"][cause]) for cause in CAUSES),
-                    *_latency_cells(baseline),
+                    *latency_cells(baseline, 1),
                     _percent(baseline["missing"]),
                 ]
             )
@@ -84,11 +80,11 @@ def _flood_cells(conditions: Json, name: str) -> list[str]:
     result = conditions[name]
     flooding = result["flood"]
     if not flooding:
-        return [*_latency_cells(result), *[""] * 7, f"{result['lost']}", ""]
+        return [*latency_cells(result, 1), *[""] * 7, f"{result['lost']}", ""]
     relative = [f"{ratio:.1f} x" for ratio in ratios(result, conditions[BASELINES.get(name, UNLOADED)])]
     counts = flooding["sent"] - flooding["untaken"], result["counts"].get("taken", 0), flooding["given"]
     return [
-        *_latency_cells(result),
+        *latency_cells(result, 1),
         *relative,
         *[""] * (4 - len(relative)),
         *(f"{count / flooding['seconds']:,.0f}" for count in counts),
@@ -107,7 +103,7 @@ def reverse(results: list[Json]) -> str:
         rows.append(
             [
                 f"deadline {result['deadline_us'] / 1_000:g} ms, {baseline}",
-                *_latency_cells(result),
+                *latency_cells(result, 1),
                 f"{most:.1f}",
                 _percent(result["missing"]),
                 causes,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from statistics import median
 
 from benchmarks.peers import rounds
 from benchmarks.peers.bodies import total
@@ -12,17 +11,13 @@ from benchmarks.peers.load import WINDOW
 from benchmarks.peers.servers import Deployment
 from benchmarks.peers.targets import OFFERED_SHARE_MIN
 from benchmarks.rig.child import Json
+from benchmarks.rig.figures import with_medians
 
 WARM_UP_DIVISOR = 10
 ROUND_S = 2.0
 """The duration to which a long pipelined round is cut."""
 P99_MS_MAX = 100
 """A rate is within a server's capacity if the 99th percentile of its confirmations stays below this."""
-
-
-def with_medians(figures: dict[str, list[float]]) -> Json:
-    """Return each figure's values by round, with their median."""
-    return {name: {"median": median(values), "rounds": values} for name, values in figures.items()}
 
 
 class Series:

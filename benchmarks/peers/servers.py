@@ -14,7 +14,7 @@ from benchmarks.peers.cases import NATS, ROAMCAST, Case, Entrant
 from benchmarks.peers.fleet import HOSTS_PER_PROCESS
 from benchmarks.peers.load import TOPIC, Setup
 from benchmarks.rig.child import Child
-from benchmarks.rig.group import Placement, StationGroup, place_hosts
+from benchmarks.rig.group import Placement, StationGroup, attach, place_hosts
 from benchmarks.servers import mosquitto
 from benchmarks.servers.nats_server import Node, start_with_retries
 from examples.support.commands import CommandFailed
@@ -130,10 +130,9 @@ def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entran
     group = stack.enter_context(closing(StationGroup(workdir, entrant.servers, light, names, subscribed={TOPIC: []})))
     group.wait_linked()
     if case.replicated:
-        group.config_set("settings/failover", "on")  # this implies two copies
-        group.wait_setting("failover", "on")
+        group.configure("failover", "on")  # this implies two copies
     if idle:
-        stack.enter_context(closing(group.fleet())).ask("attach")
+        attach(stack, group.fleet())
     return Servers([station.pid for station in group.stations], group.station_ids, "roamcast_load", group)
 
 

@@ -10,12 +10,12 @@ from pathlib import Path
 
 from benchmarks.peers.bodies import total
 from benchmarks.peers.cases import CASES, SYSTEMS, Case
-from benchmarks.peers.series import Series, with_medians
+from benchmarks.peers.series import Series
 from benchmarks.releases.versions import CURRENT, RELEASES, Contestant, JetStream, Version
 from benchmarks.rig.child import Json, ask_all
+from benchmarks.rig.figures import by_figure, with_medians
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import nats_server
-from examples.support.debian_packages import nats_can_sync
 
 ROUNDS = 9
 QUICK_ROUNDS = 3
@@ -166,8 +166,8 @@ def _contestants(case: Case, versions: Sequence[Version]) -> Sequence[Contestant
     """Return all versions, or for a replicated case the last release, the current code and, if possible, JetStream."""
     if not case.replicated:
         return versions
-    program = nats_server.find()
-    return [*versions[-2:], *([JetStream(program)] if program and nats_can_sync(program) else [])]
+    program = nats_server.find_synced()
+    return [*versions[-2:], *([JetStream(program)] if program else [])]
 
 
 def _turns(versions: Sequence[Contestant], rounds: int) -> Iterator[list[str]]:
@@ -179,5 +179,4 @@ def _turns(versions: Sequence[Contestant], rounds: int) -> Iterator[list[str]]:
 
 
 def _figures(rounds: Sequence[Json]) -> Json:
-    columns = {name: [each[name] for each in rounds] for name in rounds[0]}
-    return with_medians(columns)
+    return with_medians(by_figure(rounds))

@@ -6,6 +6,7 @@ import json
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -44,6 +45,19 @@ class Placement:
 def place_hosts(hosts: int, stations: int, prefix: str = "h") -> list[Placement]:
     """Assign `hosts` hosts to the stations round-robin."""
     return [Placement(f"{prefix}{i:04d}", i % stations) for i in range(hosts)]
+
+
+def place_in_processes(hosts: int, per_process: int) -> tuple[list[Placement], list[str]]:
+    """Assign `hosts` hosts to the first station. Also return the name prefixes that divide them among processes."""
+    placements = [Placement(f"p{i // per_process:02d}-{i}", 0) for i in range(hosts)]
+    return placements, sorted({placement.name[:3] for placement in placements})
+
+
+def attach(stack: ExitStack, fleet: Child) -> Child:
+    """Attach the hosts of a load generator, and return it. `stack` stops it."""
+    stack.callback(fleet.close)
+    fleet.ask("attach")
+    return fleet
 
 
 class StationGroup:
@@ -167,8 +181,10 @@ class StationGroup:
         """Run `config set` through the first station's control socket, which replies once the change is durable."""
         ask(self._group.stations[0].directory, {"command": "config set", "key": key, "text": text})
 
-    def wait_setting(self, name: str, value: Plain) -> None:
-        """Wait until the setting has `value` at every station. Raise GroupError on timeout."""
+    def configure(self, name: str, value: Plain) -> None:
+        """Change a setting, and wait until every station has the new value. Raise GroupError on timeout."""
+        self.wait_linked()
+        self.config_set(f"settings/{name}", str(value))
         self._wait_all(lambda station: read_configuration(station.directory)[2].value(name) == value)
 
     def _wait_all(self, is_done: Callable[[LocalStation], bool]) -> None:

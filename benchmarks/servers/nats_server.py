@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from benchmarks.rig.child import Json
 from examples.support.commands import CommandFailed
-from examples.support.debian_packages import NATS_SERVER, find_server, nats_version
+from examples.support.debian_packages import NATS_SERVER, find_server, nats_can_sync, nats_version
 from examples.support.ports import free_port
 from tests.support.loopback import HOST, wait_listening
 
@@ -28,6 +28,12 @@ MISSING = (
 def find() -> str | None:
     """Return the path of nats-server, or None."""
     return find_server(NATS_SERVER)
+
+
+def find_synced() -> str | None:
+    """Return the path of nats-server if it can sync every write, and otherwise None."""
+    program = find()
+    return program if program is not None and nats_can_sync(program) else None
 
 
 def version(program: str | None = None) -> str:

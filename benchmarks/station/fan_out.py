@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from benchmarks.rig.child import Child, Json
 from benchmarks.rig.figures import difference
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 
 BODY_BYTES = 128
 IN_FLIGHT = 320
@@ -65,16 +67,22 @@ def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
         station_result = Target(stack, StationGroup(workdir / f"station-{hosts}", 1, place_hosts(hosts, 1)))
         bare = Target(stack, RelayGroup(workdir / f"bare-{hosts}", 1, place_hosts(hosts, 1)))
         plain = Target(stack, RelayGroup(workdir / f"plain-{hosts}", 1, place_hosts(hosts, 1), plain=True))
-        rate = min(PACED_RATE, PACED_DELIVERIES / hosts)
-        rounds: dict[str, list[Json]] = {}
-        for i in range(plan.repeats):
-            plan.progress(f"{hosts} hosts: saturated and paced rounds, {i + 1} of {plan.repeats}")
-            for mode, pace in ((SATURATED, 0.0), (PACED, rate)):
-                for name, target in (("station", station_result), ("bare", bare)):
-                    rounds.setdefault(f"{name} {mode}", []).append(target.round(plan.round_s, pace, IN_FLIGHT))
-        memory = {name: _memory(target, hosts) for name, target in (("station", station_result), ("bare", bare))}
+        rates = {SATURATED: 0.0, PACED: min(PACED_RATE, PACED_DELIVERIES / hosts)}
+        targets = {"station": station_result, "bare": bare}
+        cases = {
+            f"{name} {mode}": partial(target.round, plan.round_s, rate, IN_FLIGHT)
+            for mode, rate in rates.items()
+            for name, target in targets.items()
+        }
+        rounds = alternate(
+            cases,
+            plan.repeats,
+            lambda name: cases[name](),
+            lambda which: plan.progress(f"{hosts} hosts: saturated and paced, {which}"),
+        )
+        memory = {name: _memory(target, hosts) for name, target in targets.items()}
         plan.progress(f"{hosts} hosts: where the CPU goes")
-        split = {mode: _split(station_result, plan, pace) for mode, pace in ((SATURATED, 0.0), (PACED, rate))}
+        split = {mode: _split(station_result, plan, rate) for mode, rate in rates.items()}
         best = {name: _best(result, PACED in name) for name, result in rounds.items()}
         frame = round(best[f"station {SATURATED}"]["bytes"] / best[f"station {SATURATED}"]["frames"])
         for name, target in ((FLOOR, bare), (FLOOR_PLAIN, plain)):

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.group import StationGroup, place_hosts
+from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
 from roamcast.middleware.model.settings import SECOND, Settings
 
@@ -33,9 +33,7 @@ def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
         everybody = place_hosts(hosts, 2)
         group = StationGroup(workdir / f"headers-{hosts}", 2, everybody)
         stack.callback(group.close)
-        fleet = group.fleet()
-        stack.callback(fleet.close)
-        fleet.ask("attach")
+        fleet = attach(stack, group.fleet())
         time.sleep(START_TAGS_S)
         load: Json = {"seconds": 60.0, "body_bytes": BODY_BYTES, "rate": 0.0}
         fleet.ask("round", in_flight=40, publishers=[2, 3], count=WARM_UP, **load)

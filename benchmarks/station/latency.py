@@ -7,9 +7,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.rig.child import Child, Json
-from benchmarks.rig.figures import percentile
-from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
+from benchmarks.rig.figures import lowest_percentiles, percentile, percentiles_ms
+from benchmarks.rig.group import RelayGroup, StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 
 RATE = 100.0
 """Messages per second."""
@@ -24,6 +25,7 @@ HOSTS = 20
 
 MOVERS = 8
 PAUSE_S = 0.05
+WARM_UP_S = 0.5
 FULL = "FULL"
 NORMAL = "NORMAL"
 BARE = "bare"
@@ -56,9 +58,7 @@ def copies(workdir: Path, plan: Plan) -> Json:
             plan.progress(f"latency: starting two stations, {name}")
             group = StationGroup(workdir / f"copies-{count}", 2, place_hosts(HOSTS, 2))
             pairs[name] = Pair(stack, group)
-            group.wait_linked()
-            group.config_set("settings/copies", str(count))
-            group.wait_setting("copies", count)
+            group.configure("copies", count)
         return {f"{rate:g}": _alternate(pairs, plan, rate) for rate in COPIES_RATES}
 
 
@@ -68,21 +68,22 @@ class Pair:
     def __init__(self, stack: ExitStack, group: StationGroup | RelayGroup) -> None:
         stack.callback(group.close)
         self.stations = group.stations if isinstance(group, StationGroup) else []
-        self.fleet = group.fleet()
-        stack.callback(self.fleet.close)
-        self.fleet.ask("attach")
+        self.fleet = attach(stack, group.fleet())
 
 
 def _alternate(pairs: Mapping[str, Pair], plan: Plan, rate: float) -> Json:
     """Run alternating rounds at `rate` messages per second, and return each pair's best figures."""
-    result: dict[str, list[Json]] = {name: [] for name in pairs}
-    for i in range(plan.repeats + 1):
-        plan.progress(f"latency: rounds of {', '.join(pairs)}, " + (f"{i} of {plan.repeats}" if i else "to warm up"))
-        for name, pair in pairs.items():
-            results = _round(pair, plan.latency_s if i else 0.5, rate)
-            if i:
-                result[name].append(results)
-    return {name: _best(rounds) for name, rounds in result.items()}
+    names = ", ".join(pairs)
+    plan.progress(f"latency: {names}, warming up")
+    for pair in pairs.values():
+        _round(pair, WARM_UP_S, rate)
+    rounds = alternate(
+        pairs,
+        plan.repeats,
+        lambda name: _round(pairs[name], plan.latency_s, rate),
+        lambda which: plan.progress(f"latency: {names}, {which}"),
+    )
+    return {name: _best(each) for name, each in rounds.items()}
 
 
 def _round(pair: Pair, seconds: float, rate: float) -> Json:
@@ -90,23 +91,16 @@ def _round(pair: Pair, seconds: float, rate: float) -> Json:
         station.ask("commits")
     result = pair.fleet.ask("round", seconds=seconds, body_bytes=BODY_BYTES, rate=rate, in_flight=50, sample=1)
     return {
-        "one": _percentiles(result["latencies_us"]["1"]),
-        "two": _percentiles(result["latencies_us"]["2"]),
+        "one": percentiles_ms(result["latencies_us"]["1"]),
+        "two": percentiles_ms(result["latencies_us"]["2"]),
         "commits": [station.ask("commits") for station in pair.stations],
     }
 
 
-def _percentiles(latencies_us: list[float]) -> Json:
-    return {"p50": percentile(latencies_us, 0.5) / 1_000, "p99": percentile(latencies_us, 0.99) / 1_000}
-
-
 def _best(rounds: list[Json]) -> Json:
     """Return the minimum of each percentile, and the commit times of the round with the lowest two-station p50."""
-    least = {
-        path: {share: min(entry[path][share] for entry in rounds) for share in ("p50", "p99")}
-        for path in ("one", "two")
-    }
-    return {**least, "commits": min(rounds, key=lambda entry: entry["two"]["p50"])["commits"], "rounds": rounds}
+    commits = min(rounds, key=lambda entry: entry["two"]["p50"])["commits"]
+    return {**lowest_percentiles(rounds), "commits": commits, "rounds": rounds}
 
 
 def agents(workdir: Path, plan: Plan) -> Json:
@@ -123,9 +117,7 @@ def agents(workdir: Path, plan: Plan) -> Json:
             stack.callback(child.close)
             at = [group.station_ids[i % 2] for i in range(MOVERS)]
             if name == FULL:
-                fleet = group.fleet()
-                stack.callback(fleet.close)
-                fleet.ask("attach")
+                fleet = attach(stack, group.fleet())
                 child.ask("open", files=group.credentials, at=at)
                 result["handoff"] = _handoffs(fleet, child, group, plan)
                 fleet.close()
@@ -134,8 +126,8 @@ def agents(workdir: Path, plan: Plan) -> Json:
             plan.progress(f"agents: latency, {name}")
             results = child.ask("latency", seconds=plan.latency_s, rate=RATE, body_bytes=BODY_BYTES)
             local, remote = (results["latencies_us"].get(station, []) for station in group.station_ids)
-            call = _percentiles(results["call_us"])
-            result[name] = {"one": _percentiles(local), "two": _percentiles(remote), "call": call}
+            call = percentiles_ms(results["call_us"])
+            result[name] = {"one": percentiles_ms(local), "two": percentiles_ms(remote), "call": call}
     return result
 
 

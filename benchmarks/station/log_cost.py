@@ -16,7 +16,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.group import StationGroup, place_hosts
+from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.tables import table
 from roamcast.middleware.custody.progress import HOSTS_PER_ENTRY
@@ -172,9 +172,7 @@ def logged(workdir: Path, hosts: int, plan: Plan) -> Json:
     with ExitStack() as stack:
         group = StationGroup(workdir / f"log-hosts-{hosts}", 1, place_hosts(hosts, 1))
         stack.callback(group.close)
-        fleet = group.fleet()
-        stack.callback(fleet.close)
-        fleet.ask("attach")
+        fleet = attach(stack, group.fleet())
         began = time.monotonic()
         time.sleep(SETTLE_S)
         before = _in_log(group.directory)

@@ -17,9 +17,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from benchmarks.rig.child import Child, ChildFailed, Json
-from benchmarks.rig.group import Placement, StationGroup
+from benchmarks.rig.child import Child, ChildFailed, Json, ask_all
+from benchmarks.rig.group import StationGroup, place_in_processes
 from roamcast.mss_station.system.control import ask
+from tests.support.cpu import process_cpu_s
 
 HOSTS: Final = 3_000
 QUICK_HOSTS: Final = 800
@@ -36,17 +37,11 @@ Throttle = Callable[[int, threading.Event], None]
 """Pauses and continues the process with this id until the event is set."""
 
 
-def cpu_seconds(pid: int) -> float:
-    """Return the CPU time of all threads of a process."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def by_share(share: float, pid: int, ended: threading.Event) -> None:
     """Limit a process to `share` of a core. It can save up the allowance of one second."""
-    allowed, at = cpu_seconds(pid), time.monotonic()
+    allowed, at = process_cpu_s(pid), time.monotonic()
     while not ended.wait(SLICE_S):
-        used, before, at = cpu_seconds(pid), at, time.monotonic()
+        used, before, at = process_cpu_s(pid), at, time.monotonic()
         allowed = min(allowed + share * (at - before), used + share)
         os.kill(pid, signal.SIGSTOP if used > allowed else signal.SIGCONT)
 
@@ -84,9 +79,7 @@ def _throttled(pid: int, throttle: Throttle) -> Iterator[None]:
 
 
 def _run(fleets: Sequence[Child], seconds: float = 1.0) -> Counter[str]:
-    for fleet in fleets:
-        fleet.send("run", seconds=seconds)
-    return sum((Counter(fleet.answer()) for fleet in fleets), Counter())
+    return sum(map(Counter, ask_all(fleets, "run", seconds=seconds)), Counter[str]())
 
 
 def _run_until(fleets: Sequence[Child], attached: int) -> Counter[str]:
@@ -105,28 +98,27 @@ def measure(workdir: Path, hosts: int, cases: Mapping[str, Throttle] = CASES) ->
 
 def _measure_case(directory: Path, hosts: int, throttle: Throttle) -> Json:
     """Attach the hosts, restart their station, and follow them until all are back or `RETURN_S_MAX` has passed."""
-    placements = [Placement(f"p{i // HOSTS_PER_PROCESS:02d}-{i}", 0) for i in range(hosts)]
+    placements, prefixes = place_in_processes(hosts, HOSTS_PER_PROCESS)
     with ExitStack() as stack:
         group = stack.enter_context(closing(StationGroup(directory, 2, placements)))
         group.wait_linked()
-        prefixes = sorted({placement.name[:3] for placement in placements})
         fleets = [stack.enter_context(closing(group.fleet("rig.agent_fleet", prefix))) for prefix in prefixes]
-        first_cpu = cpu_seconds(group.stations[0].pid)
+        first_cpu = process_cpu_s(group.stations[0].pid)
         _run_until(fleets, hosts)
-        first_cpu = cpu_seconds(group.stations[0].pid) - first_cpu
+        first_cpu = process_cpu_s(group.stations[0].pid) - first_cpu
         group.stations[0].close()
         _run_until(fleets, 0)
         before = _run(fleets)
         group.restart(0)
         group.wait_linked()
         pid, peer = group.stations[0].pid, group.workdir / group.station_ids[1]
-        began, cpu, unlinked = time.monotonic(), cpu_seconds(pid), 0
+        began, cpu, unlinked = time.monotonic(), process_cpu_s(pid), 0
         with _throttled(pid, throttle):
             while (counts := _run(fleets))["open"] < hosts and time.monotonic() < began + RETURN_S_MAX:
                 links = ask(peer, {"command": "status"})["status"]["links"]
                 unlinked += not all(link["linked"] for link in links)
             seconds = time.monotonic() - began
-            cpu = cpu_seconds(pid) - cpu
+            cpu = process_cpu_s(pid) - cpu
         since = counts - before
         return {
             "hosts": hosts,

@@ -12,9 +12,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from tabulate import tabulate
-
 from benchmarks.rig.child import Json
+from benchmarks.rig.tables import table
 from roamcast.middleware.model.backlog import BacklogEntry, PutBacklog, TrimBacklog
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.settings import DAY, SECOND
@@ -111,6 +110,7 @@ def report(results: Json) -> str:
     for run in results["scrubbing"]:
         baseline = next(other for other in results["scrubbing"] if other["size"] == run["size"])
         ratios = [run[cost] / baseline[cost] for cost in ("written", "cpu_s")]
-        rows.append([run["size"], run["case"], *ratios, run["longest_step_ms"], run["deleted"], run["remains"]])
-    headers = ["body, B", "case", "x bytes written", "x CPU", "longest step, ms", "deleted bodies", "with remains"]
-    return tabulate(rows, headers, floatfmt=".2f")
+        costs = [f"{figure:.2f}" for figure in (*ratios, run["longest_step_ms"])]
+        rows.append([run["case"], str(run["size"]), *costs, str(run["deleted"]), str(run["remains"])])
+    head = ["case", "body, B", "x bytes written", "x CPU", "longest step, ms", "deleted bodies", "with remains"]
+    return table("Scrubbing a store after erasures", head, rows)

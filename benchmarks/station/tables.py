@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.tables import table
+from benchmarks.rig.tables import latency_cells, table
 from benchmarks.station.fan_out import FLOOR, FLOOR_PLAIN, PACED, SATURATED
 from benchmarks.station.latency import BARE, FULL, NORMAL
 
@@ -92,18 +92,18 @@ def latency(paths: Json, agents: Json) -> str:
     """Format the host-to-host latencies."""
     bare = paths[BARE]
     rows = [
-        ["bare relay", *_latency_cells(bare), "", "", ""],
+        ["bare relay", *latency_cells(bare), "", "", ""],
         *(
             [
                 f"station, {name}",
-                *_latency_cells(paths[name]),
+                *latency_cells(paths[name]),
                 f"{paths[name]['one']['p50'] / bare['one']['p50']:.2f} x",
                 f"{paths[name]['two']['p50'] / bare['two']['p50']:.2f} x",
                 " + ".join(f"{commit['p50_ms']:.2f}" for commit in paths[name]["commits"]),
             ]
             for name in (NORMAL, FULL)
         ),
-        *([f"agents, {name}", *_latency_cells(agents[name]), "", "", ""] for name in (NORMAL, FULL)),
+        *([f"agents, {name}", *latency_cells(agents[name]), "", "", ""] for name in (NORMAL, FULL)),
     ]
     commits = sum(commit["p50_ms"] for commit in paths[FULL]["commits"])
     left = (paths[FULL]["two"]["p50"] - commits) / bare["two"]["p50"]
@@ -118,10 +118,6 @@ def latency(paths: Json, agents: Json) -> str:
     ]
     head = ["", "one p50", "p99", "two p50", "p99", "one x", "two x", "commits p50"]
     return table("Host-to-host latency over one and two stations", head, rows, notes)
-
-
-def _latency_cells(result: Json) -> list[str]:
-    return [f"{result[path][share]:.2f}" for path in ("one", "two") for share in ("p50", "p99")]
 
 
 def handoff(result: Json) -> str:

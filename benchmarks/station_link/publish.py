@@ -19,6 +19,7 @@ from typing import Any
 
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from benchmarks.rig.tables import table
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.station_frames import DataBatch
@@ -66,7 +67,6 @@ def _rounds(
 ) -> Json:
     sender.meet(peers)
     _until(sender, lambda: all(sender.links.is_linked(slot) for slot in peers), "not all are linked")
-    found: Json = {DEALERS: [], PUBLISHED: []}
     polls = {DEALERS: _poll_us(sender)}
     sender.threshold = 0
     _until(sender, lambda: len(sender.pubsub.status()[1]) == len(sender.pubsub.status()[2]) == len(peers), "deaf")
@@ -87,9 +87,11 @@ def _rounds(
         size=len(item),
     )
     data = encode_peer(DataBatch(1, (row,)))
-    for _ in range(2 * plan.repeats):
-        for way in (DEALERS, PUBLISHED):
-            found[way].append(_round(sender, way == PUBLISHED, data, len(peers), received, cpu))
+    found = alternate(
+        (DEALERS, PUBLISHED),
+        2 * plan.repeats,
+        lambda way: _round(sender, way == PUBLISHED, data, len(peers), received, cpu),
+    )
     best = {
         way: {what: min(one[what] for one in found[way]) for what in ("thread_us", "process_us", "peer_us")}
         for way in found

@@ -14,12 +14,14 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 
 from benchmarks.rig.child import Json
 from benchmarks.rig.figures import difference
 from benchmarks.rig.group import RelayGroup, StationGroup, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from benchmarks.station.fan_out import BODY_BYTES, IN_FLIGHT, PACED, PACED_DELIVERIES, SATURATED, Target
 
 HOSTS = 1_000
@@ -132,18 +134,24 @@ def _case(workdir: Path, plan: Plan, case: Case, hosts: int, references: Referen
         target = IdleCorrectedTarget(stack, StationGroup(where, 1, everybody, subscribed=subscribed))
         audiences = [(topic, len(names)) for topic, names in subscribed.items()]
         random.Random(case.topics).shuffle(audiences)
-        rounds: dict[str, list[Json]] = {}
-        for _ in range(plan.repeats):
-            for mode, rate in ((SATURATED, 0.0), (PACED, min(RATE, PACED_DELIVERIES / size))):
-                result = target.run_round(plan.round_s, rate, audiences)
-                rounds.setdefault(f"{TOPIC} {mode}", []).append(result)
-                for name, other in references.of(size).items():
-                    rounds.setdefault(f"{name} {mode}", []).append(other.run_round(plan.round_s, rate))
+        rates = {SATURATED: 0.0, PACED: min(RATE, PACED_DELIVERIES / size)}
+        baselines = references.of(size)
+
+        def run(kind: tuple[str, str]) -> Json:
+            mode, name = kind
+            if name == TOPIC:
+                return target.run_round(plan.round_s, rates[mode], audiences)
+            return baselines[name].run_round(plan.round_s, rates[mode])
+
+        rounds = alternate(product(rates, (TOPIC, *baselines)), plan.repeats, run)
         return {
             "topics": case.topics,
             "subscribers": size,
             "same": case.same,
             "hosts": hosts,
             "per_host": sum(map(len, subscribed.values())) / hosts,
-            "best": {name: min(result, key=lambda entry: entry["us_per_message"]) for name, result in rounds.items()},
+            "best": {
+                f"{name} {mode}": min(result, key=lambda entry: entry["us_per_message"])
+                for (mode, name), result in rounds.items()
+            },
         }

@@ -14,8 +14,9 @@ from random import Random
 from benchmarks.rig.child import Child, Json
 from benchmarks.rig.core_world import CoreWorld
 from benchmarks.rig.figures import difference
-from benchmarks.rig.group import StationGroup, place_hosts
+from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
+from benchmarks.rig.rounds import alternate
 from roamcast.middleware.model.topics import Topics
 
 BODY_BYTES = 2_048
@@ -108,18 +109,11 @@ def _processes(workdir: Path, stations: int, plan: Plan) -> Json:
                 workdir / f"mails-{stations}-{name}", stations, place_hosts(HOSTS_EACH * stations, stations)
             )
             stack.callback(group.close)
-            group.wait_linked()
-            group.config_set("settings/lean-bodies", str(lean))
-            group.wait_setting("lean-bodies", lean)
-            fleet = group.fleet()
-            stack.callback(fleet.close)
-            fleet.ask("attach")
+            group.configure("lean-bodies", lean)
+            fleet = attach(stack, group.fleet())
             groups[name] = group, fleet
             _round(group, fleet, WARM_UP)
-        rounds: dict[str, list[Json]] = {}
-        for _ in range(plan.repeats):
-            for name, (group, fleet) in groups.items():
-                rounds.setdefault(name, []).append(_round(group, fleet, MAILS))
+        rounds = alternate(groups, plan.repeats, lambda name: _round(*groups[name], MAILS))
         return results | {name: min(result, key=lambda entry: entry["us_per_mail"]) for name, result in rounds.items()}
 
 

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import os
-import resource
-import subprocess
-import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.group import Placement, StationGroup
+from benchmarks.rig.commands import start_command
+from benchmarks.rig.group import StationGroup, place_in_processes
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort
-from roamcast.mss_station.testing import wait_for
-from tests.support.cpu import process_cpu_s
+from tests.support.cpu import process_cpu_s, resident_kib
 
 HOSTS = 5_000
 QUICK_HOSTS = 1_000
@@ -22,27 +18,18 @@ BODY_BYTES = 128
 KIB_PER_CONNECTION_MAX = 40
 
 
-def _resident_kib(pid: int) -> int:
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * resource.getpagesize() // 1_024
-
-
 def measure(workdir: Path, hosts: int) -> Json:
     """Attach the hosts at one station through one relay, and send each a direct message."""
-    placements = [Placement(f"p{i // HOSTS_PER_PROCESS:02d}-{i}", 0) for i in range(hosts)]
+    placements, prefixes = place_in_processes(hosts, HOSTS_PER_PROCESS)
     with ExitStack() as stack:
         group = stack.enter_context(closing(StationGroup(workdir / "relay", 1, placements)))
         group.wait_linked()
         address = f"{LOOPBACK}:{stack.enter_context(closing(ReservedPort())).number}"
-        command = ["-m", "roamcast.mss_station.cli", "relay", os.fspath(group.directory), "--listen", address]
-        log = group.workdir / "relay.log"
-        relay = stack.enter_context(
-            subprocess.Popen([sys.executable, *command], stderr=stack.enter_context(log.open("w")))
-        )
-        stack.callback(relay.kill)
-        wait_for(lambda: "started" in log.read_text(), "the relay to start")
-        empty_kib, started_s = _resident_kib(relay.pid), process_cpu_s(relay.pid)
+        command = ("relay", group.directory, "--listen", address)
+        relay = start_command(stack, group.workdir / "relay.log", *command, ready="started")
+        empty_kib, started_s = resident_kib(relay.pid), process_cpu_s(relay.pid)
         fleets = []
-        for prefix in sorted({placement.name[:3] for placement in placements}):
+        for prefix in prefixes:
             fleet = stack.enter_context(closing(group.fleet("web_relay.tunnel_fleet", prefix)))
             fleets.append((fleet, fleet.ask("attach", relay=f"ws://{address}", station=group.station_ids[0])["hosts"]))
         attached_s = process_cpu_s(relay.pid)
@@ -52,7 +39,7 @@ def measure(workdir: Path, hosts: int) -> Json:
             "hosts": hosts,
             "delivered": delivered,
             "empty_mib": empty_kib / 1_024,
-            "kib_per_connection": (_resident_kib(relay.pid) - empty_kib) / hosts,
+            "kib_per_connection": (resident_kib(relay.pid) - empty_kib) / hosts,
             "attach_us": (attached_s - started_s) / hosts * 1e6,
             "message_us": (process_cpu_s(relay.pid) - attached_s) / hosts * 1e6,
         }
