@@ -26,7 +26,7 @@ class Devices(Fleet):
         return {}
 
 
-def _place(file: Path) -> dict[str, Any]:
+def _host_spec(file: Path) -> dict[str, Any]:
     credential = read_credential(file)
     [station] = credential.stations
     keys = {"key": station.key, "public": credential.keys.public, "secret": credential.keys.secret}
@@ -34,7 +34,7 @@ def _place(file: Path) -> dict[str, Any]:
 
 
 def main(folder: str) -> None:
-    with closing(Devices("station", [_place(file) for file in Path(folder).glob("*.toml")])) as devices:
+    with closing(Devices("station", [_host_spec(file) for file in Path(folder).glob("*.toml")])) as devices:
         serve({"hello": devices.attach, "receive": devices.receive})
 
 

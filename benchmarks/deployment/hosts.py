@@ -18,13 +18,13 @@ HOSTS_PER_PROCESS = 1_500
 class Hosts:
     """The attached hosts. `stack` stops them."""
 
-    def __init__(self, stack: ExitStack, workdir: Path, places: Sequence[Json]) -> None:
-        self.count = len(places)
+    def __init__(self, stack: ExitStack, workdir: Path, host_specs: Sequence[Json]) -> None:
+        self.count = len(host_specs)
         self.processes: list[Child] = []
-        parts = -(-len(places) // HOSTS_PER_PROCESS)
+        parts = -(-len(host_specs) // HOSTS_PER_PROCESS)
         for part in range(parts):
             file = workdir / f"hosts{part + 1}.json"
-            file.write_text(json.dumps(places[part::parts]))
+            file.write_text(json.dumps(host_specs[part::parts]))
             self.processes.append(stack.enter_context(closing(Child(file.stem, workdir, "deployment.traffic", file))))
 
     def _total(self, command: str, **fields: object) -> Counter[str]:
@@ -40,7 +40,7 @@ class Hosts:
 
     def attached_at(self, station: str) -> int:
         """Return the number of hosts at the station with this id."""
-        return self._total("places")[station]
+        return self._total("by_station")[station]
 
     def ends(self) -> Counter[str]:
         """Return the number of sessions that have ended since the last call, by station and cause."""

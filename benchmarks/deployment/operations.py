@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from benchmarks.deployment.pauses import take_longest_pause
 from benchmarks.deployment.prepare import HOST_GROUP
-from benchmarks.deployment.site import PATIENCE_S, Site, wait, wait_ready
+from benchmarks.deployment.site import TIMEOUT_S, Site, wait, wait_ready
 from benchmarks.rig.child import ChildFailed, Json
 from examples.support.cluster import Station, invite
 from examples.support.commands import program
@@ -98,7 +98,7 @@ def restart(site: Site) -> Json:
 
 def join(site: Site) -> Json:
     """Invite a fourth station, and run it until it is ready and has the whole configuration."""
-    station, sponsor, elapsed = site.newcomer, site.founders[0], _stopwatch()
+    station, sponsor, elapsed = site.joining, site.founders[0], _stopwatch()
     station.join(invite(sponsor))
     wait(station.has_joined, f"{station.id} to join")
     station.spawn()
@@ -118,7 +118,7 @@ def _retire(site: Site, station: Station) -> Json:
     elapsed = _stopwatch()
     command = ("stations", "retire", remaining[0].directory, station.id)
     moved = _take_out(site, station, lambda: _command(*command))
-    if station.wait_end(PATIENCE_S):
+    if station.wait_end(TIMEOUT_S):
         raise ChildFailed(f"{station.id} failed to retire:\n{station.output()[-3000:]}")
     wait(lambda: all(map(is_final, remaining)), f"the removal of {station.id} to become final")
     return {**moved, "final_s": elapsed()}
@@ -131,7 +131,7 @@ OPERATIONS: dict[str, Callable[[Site], Json]] = {
     "start after the kill": recover,
     "restart": restart,
     "join": join,
-    "retiring the new station": lambda site: _retire(site, site.newcomer),
+    "retiring the new station": lambda site: _retire(site, site.joining),
     "retiring a founder": lambda site: _retire(site, site.founders[2]),
 }
 """By the name of its phase, in the order in which they must run."""

@@ -71,17 +71,17 @@ class _Group(CoreWorld):
         """Enrol hosts into the host group at one station. Return them, and their names and keys."""
         hosts = self.enrol([f"user-{len(self.hosts) + index:06d}" for index in range(count)], slot)
         signer = Signer(read_signing_key(self.workdir / f"s{slot}"), GROUP)
-        entries, places = [], []
+        entries, host_specs = [], []
         for host in hosts:
             keys = generate()
             version = Version(self.wall + (host.number & 0xFFFFFFFF), 0, f"s{slot}", 1 << 63)
             record = HostRecord(host.name, host.number, keys.public, slot)
             entries.append(Entry(host_key(host.name), version, host_value(record)))
             entries.append(Entry(member_key(HOST_GROUP, host.name), version, member_value()))
-            places.append({"name": host.name, "slot": slot, "public": keys.public, "secret": keys.secret})
+            host_specs.append({"name": host.name, "slot": slot, "public": keys.public, "secret": keys.secret})
         self._configure([replace(entry, signature=signer.sign(entry)) for entry in entries])
         self.settle()
-        return hosts, places
+        return hosts, host_specs
 
     def visit(self, hosts: Sequence[CoreHost]) -> None:
         """Give each host one session at its station."""
@@ -107,9 +107,9 @@ def prepare(directory: Path, hosts: int, awake: int) -> None:
     with _Group(directory) as group:
         for count, slot in _batches(hosts - awake):
             group.visit(group.sign_up(count, slot)[0])
-        places = [place for count, slot in _batches(awake) for place in group.sign_up(count, slot)[1]]
+        host_specs = [host_spec for count, slot in _batches(awake) for host_spec in group.sign_up(count, slot)[1]]
         group.empty_logs()
-    (directory / FLEET_FILE).write_text(json.dumps({"enrolled": hosts, "awake": places}))
+    (directory / FLEET_FILE).write_text(json.dumps({"enrolled": hosts, "awake": host_specs}))
 
 
 def install(prepared: Path, stations: Sequence[LocalStation]) -> None:

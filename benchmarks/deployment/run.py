@@ -32,7 +32,7 @@ class Workload:
     rates: tuple[int, ...]
     """Ascending messages per second. The warm-up and the operations run at the first."""
     step_s: float
-    aftermath_s: float
+    follow_up_s: float
     """The time for which traffic continues after an operation, so that its late effects count."""
     has_operations: bool = True
 
@@ -61,7 +61,7 @@ def _followed_by(seconds: float, action: Callable[[Site], Json], site: Site) -> 
     return results
 
 
-def _climb(name: str, plan: Plan, workload: Workload, offer: Callable[[int], Json]) -> list[Json]:
+def _raise_rate(name: str, plan: Plan, workload: Workload, offer: Callable[[int], Json]) -> list[Json]:
     """Warm up, and then offer each rate until one is not sustained."""
     offer(workload.rates[0])
     steps = []
@@ -75,10 +75,10 @@ def _climb(name: str, plan: Plan, workload: Workload, offer: Callable[[int], Jso
 
 def _measure_stations(site: Site, plan: Plan, workload: Workload) -> Json:
     steady = partial(_followed_by, workload.step_s, lambda site: {})
-    rates = _climb("Roamcast", plan, workload, lambda rate: site.measure(rate, steady))
+    rates = _raise_rate("Roamcast", plan, workload, lambda rate: site.measure(rate, steady))
     operations = {}
     for name, operation in OPERATIONS.items() if workload.has_operations else ():
-        operations[name] = site.measure(workload.rates[0], partial(_followed_by, workload.aftermath_s, operation))
+        operations[name] = site.measure(workload.rates[0], partial(_followed_by, workload.follow_up_s, operation))
         plan.progress(f"{name}: {listed(operations[name])}")
     checks = site.check()
     plan.progress(f"checks: {listed(checks)}")
@@ -90,7 +90,7 @@ def _measure_jetstream(workdir: Path, plan: Plan, workload: Workload) -> list[Js
         return []
     with ExitStack() as stack:
         servers = JetStream(stack, workdir / "jetstream", workload.attached, program)
-        return _climb("JetStream", plan, workload, lambda rate: servers.offer(rate, workload.step_s))
+        return _raise_rate("JetStream", plan, workload, lambda rate: servers.offer(rate, workload.step_s))
 
 
 def measure(workdir: Path, plan: Plan, workload: Workload, prepared: Path | None = None) -> Json:

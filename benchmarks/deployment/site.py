@@ -28,15 +28,15 @@ from roamcast.mss_station.testing.local_station import fork_command
 from roamcast.mss_station.testing.waiting import poll
 from tests.support.cpu import process_cpu_s, resident_kib
 
-PATIENCE_S = 600.0
+TIMEOUT_S = 600.0
 DRAIN_S_MAX = 60.0
 """The time after which a message that is not in the inbox counts as lost."""
 
 
 def wait(condition: Callable[[], object], what: str) -> None:
     """Wait until `condition` is true. Raises ChildFailed."""
-    if not poll(condition, PATIENCE_S):
-        raise ChildFailed(f"waited {PATIENCE_S:g} s in vain for {what}")
+    if not poll(condition, TIMEOUT_S):
+        raise ChildFailed(f"waited {TIMEOUT_S:g} s in vain for {what}")
 
 
 def wait_ready(station: Station) -> None:
@@ -63,14 +63,14 @@ class Site:
         launch = partial(fork_command, program=metered_main)
         slots = range(1, STATIONS + 2)
         self.stations = [stack.enter_context(closing(Station(workdir, slot, launch))) for slot in slots]
-        *self.founders, self.newcomer = self.stations
+        *self.founders, self.joining = self.stations
         install(prepared, self.founders)
         for station in self.founders:
             station.spawn()
         for station in self.founders:
             wait_ready(station)
         self._bridge_pid = self._start_bridge(stack, url)
-        self.hosts = Hosts(stack, workdir, self._places(prepared))
+        self.hosts = Hosts(stack, workdir, self._host_specs(prepared))
         self.wait_attached()
 
     def _start_bridge(self, stack: ExitStack, url: str) -> int:
@@ -81,15 +81,15 @@ class Site:
         stack.callback(bridge.wait)
         stack.callback(bridge.send_signal, signal.SIGKILL)
         wait(lambda: "attached:" in log.read_text(), "the bridge to attach")
-        self.founders[0].admin.sync(PATIENCE_S)
+        self.founders[0].admin.sync(TIMEOUT_S)
         return bridge.pid
 
-    def _places(self, prepared: Path) -> list[Json]:
+    def _host_specs(self, prepared: Path) -> list[Json]:
         infos = [read_station(station.directory).info for station in self.founders]
         addresses = {info.slot: {"endpoint": info.hosts, "key": info.key} for info in infos}
-        places = json.loads((prepared / FLEET_FILE).read_text())["awake"]
-        random.Random("turns").shuffle(places)  # or the stations would get their messages one after another
-        return [place | addresses[place["slot"]] for place in places]
+        host_specs = json.loads((prepared / FLEET_FILE).read_text())["awake"]
+        random.Random("turns").shuffle(host_specs)  # or the stations would get their messages one after another
+        return [host_spec | addresses[host_spec["slot"]] for host_spec in host_specs]
 
     def wait_attached(self, sessions_lost: int = 0) -> None:
         """Wait until all hosts are attached, after they have lost at least so many sessions since the start."""

@@ -36,21 +36,23 @@ BURST_MAX = 20
 class RoamingFleet(AgentFleet):
     """Hosts that know the stations of all hosts, and so can fail over."""
 
-    def __init__(self, places: list[Json]) -> None:
-        super().__init__(places)
-        self.names: list[str] = [place["name"] for place in places]
+    def __init__(self, host_specs: list[Json]) -> None:
+        super().__init__(host_specs)
+        self.names: list[str] = [host_spec["name"] for host_spec in host_specs]
         self.stations: dict[Host, str] = {}
         """The station of each attached host."""
         self.ends: Counter[str] = Counter()
-        stations = sorted({(f"s{one['slot']}", one["slot"], one["endpoint"], one["key"].encode()) for one in places})
-        for index, (host, place) in enumerate(zip(self.hosts, places, strict=True)):
+        stations = sorted(
+            {(f"s{one['slot']}", one["slot"], one["endpoint"], one["key"].encode()) for one in host_specs}
+        )
+        for index, (host, host_spec) in enumerate(zip(self.hosts, host_specs, strict=True)):
             host.core = AgentCore(
-                name=place["name"],
+                name=host_spec["name"],
                 stations=stations,
-                enrolled_at=place["slot"],
+                enrolled_at=host_spec["slot"],
                 image=AgentImage(),
                 settings=AgentSettings(),
-                rng=random.Random(place["name"]),
+                rng=random.Random(host_spec["name"]),
                 version=VERSION_1_7,
             )
             host.due = now() + index * START_INTERVAL
@@ -101,7 +103,7 @@ class Traffic:
             "open": sessions["sessions"] - sessions["sessions_lost"],
         }
 
-    def places(self) -> Json:
+    def by_station(self) -> Json:
         """Return the number of attached hosts by station id."""
         return dict(Counter(self._fleet.stations.values()))
 
@@ -134,7 +136,7 @@ def main(file: Path) -> None:
     with closing(RoamingFleet(json.loads(file.read_text()))) as fleet:
         traffic = Traffic(fleet)
         handlers: dict[str, Handler] = {
-            name: getattr(traffic, name) for name in ("offer", "counts", "places", "ends", "sent", "waits")
+            name: getattr(traffic, name) for name in ("offer", "counts", "by_station", "ends", "sent", "waits")
         }
         while reader.is_alive():
             if not lines.empty():

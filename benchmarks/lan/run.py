@@ -25,7 +25,7 @@ GROUPS = ((5, 1_000), (10, 5_000))
 CHANGES = (0, 1, 20)
 """Numbers of keys changed while the recovering station is down."""
 
-SPREADS = (3, 10, 30)
+PROPAGATION_GROUPS = (3, 10, 30)
 """Group sizes at which propagation is measured."""
 
 DELAY_MS = DELAY / MS
@@ -34,7 +34,7 @@ FIRST_VALUE = 100
 
 PAUSE_S = 0.3
 POLL_S = 0.1
-SPREAD_S_MAX = 20.0
+PROPAGATION_S_MAX = 20.0
 
 
 class NotConverged(Exception):
@@ -46,7 +46,7 @@ def measure(workdir: Path, plan: Plan) -> Json:
     replication = {
         "delay_ms": DELAY_MS,
         "recovery": [results for stations, keys in GROUPS for results in recoveries(stations, keys, plan)],
-        "spread": [spread(workdir, stations, plan) for stations in SPREADS],
+        "spread": [propagation(workdir, stations, plan) for stations in PROPAGATION_GROUPS],
     }
     return {"lan": replication, "copies": latency.copies(workdir, plan)}
 
@@ -71,7 +71,7 @@ def recoveries(stations: int, keys: int, plan: Plan) -> list[Json]:
 # ---- propagation of one change ----
 
 
-def spread(workdir: Path, stations: int, plan: Plan) -> Json:
+def propagation(workdir: Path, stations: int, plan: Plan) -> Json:
     """Time repeated `config set` commands until all stations have the value, and simulate one such change."""
     plan.progress(f"lan: one change to {stations} stations, simulated")
     simulated = LanWorld(stations, 1, len(setting_value(FIRST_VALUE))).change()
@@ -83,9 +83,9 @@ def spread(workdir: Path, stations: int, plan: Plan) -> Json:
         stack.callback(group.close)
         group.wait_linked()
         _poll_meters(group.stations)
-        _spread_once(group, 0)
+        _propagate_once(group, 0)
         plan.progress(f"lan: {plan.lan_changes} changes to {stations} stations")
-        rounds = [_spread_once(group, i) for i in range(1, plan.lan_changes + 1)]
+        rounds = [_propagate_once(group, i) for i in range(1, plan.lan_changes + 1)]
     last = [entry["last_ms"] for entry in rounds]
     return {
         "stations": stations,
@@ -104,14 +104,14 @@ def _poll_meters(stations: list[Child]) -> list[Json]:
     return [station.ask("lan") for station in stations]
 
 
-def _spread_once(group: StationGroup, number: int) -> Json:
+def _propagate_once(group: StationGroup, number: int) -> Json:
     """Make one change. Return the milliseconds until the first and last commit, and the traffic of all stations."""
     value = str(FIRST_VALUE + number)
     name = f"{SETTING} {value}"
     began = time.monotonic_ns()
     group.config_set(f"settings/{SETTING}", value)
     time.sleep(PAUSE_S)  # polling would disturb the measurement
-    end = time.monotonic() + SPREAD_S_MAX
+    end = time.monotonic() + PROPAGATION_S_MAX
     frames: list[list[int]] = []
     while True:
         result = _poll_meters(group.stations)

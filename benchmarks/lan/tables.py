@@ -9,7 +9,7 @@ from roamcast.middleware.model.settings import MS, Settings
 
 def report(results: Json) -> str:
     """Format the results."""
-    return "\n".join([recovery(results["lan"]), spread(results["lan"]), copies(results["copies"])])
+    return "\n".join([recovery(results["lan"]), propagation(results["lan"]), copies(results["copies"])])
 
 
 def recovery(results: Json) -> str:
@@ -42,7 +42,7 @@ def recovery(results: Json) -> str:
     return table("One recovery of the LAN update layer", head, rows, notes)
 
 
-def spread(results: Json) -> str:
+def propagation(results: Json) -> str:
     """Format the time for one change to reach all stations."""
     rows = [
         [

@@ -42,7 +42,7 @@ SETTINGS = LanSettings()
 VALUE_BYTES = 69
 """The size of a host record."""
 
-AWAY = 10 * SECOND
+DOWNTIME = 10 * SECOND
 """Long enough for every packet to a node that is down to fail."""
 
 SETTLE = 15 * SECOND
@@ -115,7 +115,7 @@ class LanWorld:
         for i in range(changes):
             self._put(i % len(others), key_of(i * keys // changes))
             self._run(10 * DELAY)
-        self._run(AWAY)
+        self._run(DOWNTIME)
         self._reset_counters()
         for other in others:  # as a station does when the link comes up
             self._world.after(DELAY, other.act, LanNode.heard, away.name)

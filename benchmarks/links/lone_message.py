@@ -13,7 +13,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from benchmarks.clients import Client
-from benchmarks.links.servers import FIXED, MOBILE, Engine
+from benchmarks.links.servers import FIXED, MOBILE, Server
 from benchmarks.links.trial import STEP_LIMIT_S, TrialFailed
 from benchmarks.rig.child import Json
 
@@ -58,7 +58,7 @@ def radio_seconds(packet_times: Sequence[float]) -> float:
     return sum(min(gap, RADIO_TAIL_S) for gap in gaps) + RADIO_TAIL_S * bool(packet_times)
 
 
-def measure(server: Engine, cancelled: threading.Event, quiet_s: float = QUIET_S) -> Json:
+def measure(server: Server, cancelled: threading.Event, quiet_s: float = QUIET_S) -> Json:
     """Return the cost of a lone send and of a lone receive at the mobile client. Raises TrialFailed."""
     with ExitStack() as stack:
         clients = {name: stack.enter_context(closing(server.client(name))) for name in (FIXED, MOBILE)}

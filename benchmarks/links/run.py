@@ -12,7 +12,7 @@ from importlib.metadata import version
 from pathlib import Path
 
 from benchmarks.links import lone_message
-from benchmarks.links.servers import Engine, serve_mqtt, serve_roamcast
+from benchmarks.links.servers import Server, serve_mqtt, serve_roamcast
 from benchmarks.links.trial import Trial, TrialFailed
 from benchmarks.rig.child import Json
 from benchmarks.rig.plan import Plan
@@ -21,7 +21,7 @@ from examples.support.commands import CommandFailed
 from examples.support.link_profiles import PROFILES, WORST_CASE
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 
-Serve = Callable[[Path, FaultInjector], AbstractContextManager[Engine]]
+Serve = Callable[[Path, FaultInjector], AbstractContextManager[Server]]
 
 LINKS = PROFILES | {"worst": WORST_CASE}
 SYSTEMS: dict[str, Serve] = {"Roamcast": serve_roamcast, "MQTT": serve_mqtt}

@@ -1,4 +1,4 @@
-"""The servers of the link benchmark, each with a gate in front of it. Roamcast has its default settings."""
+"""The servers of the link benchmark, each with a proxy in front of it. Roamcast has its default settings."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ FIXED = "fixed"
 
 
 @dataclass(frozen=True)
-class Engine:
-    """A running server, the gate in front of it, and a function that creates the client `MOBILE` or `FIXED`."""
+class Server:
+    """A running server, the proxy in front of it, and a function that creates the client `MOBILE` or `FIXED`."""
 
     proxy: Proxy
     client: Callable[[str], Client]
 
 
 @contextmanager
-def serve_roamcast(workdir: Path, injector: FaultInjector, failover: bool = False) -> Iterator[Engine]:
+def serve_roamcast(workdir: Path, injector: FaultInjector, failover: bool = False) -> Iterator[Server]:
     """Run a station that the mobile host reaches only through the shaped link, or three with `failover`."""
     stations, settings = (3, {"failover": "on"}) if failover else (1, {})
     with closing(
@@ -45,12 +45,12 @@ def serve_roamcast(workdir: Path, injector: FaultInjector, failover: bool = Fals
         mobile = group.credential(MOBILE)
         mobile.write_text(with_routes(mobile.read_text(), {station.hosts: proxy.endpoint}))
         group.start()
-        yield Engine(proxy, lambda name: RoamcastClient(group.credential(name), acknowledge="manual"))
+        yield Server(proxy, lambda name: RoamcastClient(group.credential(name), acknowledge="manual"))
 
 
 @contextmanager
-def serve_mqtt(workdir: Path, injector: FaultInjector) -> Iterator[Engine]:
+def serve_mqtt(workdir: Path, injector: FaultInjector) -> Iterator[Server]:
     with mosquitto.running(workdir) as broker:
         proxy = injector.proxy(f"tcp://{HOST}:{broker.port}")
         ports = {MOBILE: int(proxy.endpoint.rpartition(":")[2]), FIXED: broker.port}
-        yield Engine(proxy, lambda name: MqttClient(workdir, name, ports[name]))
+        yield Server(proxy, lambda name: MqttClient(workdir, name, ports[name]))

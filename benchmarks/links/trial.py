@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import NoReturn
 
 from benchmarks.clients import Client
-from benchmarks.links.servers import FIXED, MOBILE, Engine
+from benchmarks.links.servers import FIXED, MOBILE, Server
 from benchmarks.rig.child import Json
 from examples.support.link_profiles import LinkProfile
 from roamcast.mss_station.testing.waiting import poll
@@ -43,9 +43,9 @@ class TrialFailed(Exception):
 class Trial:
     """Each transfer moves `payload_bytes`. Setting `cancelled` ends the trial early."""
 
-    def __init__(self, server: Engine, profile: LinkProfile, payload_bytes: int, cancelled: threading.Event) -> None:
+    def __init__(self, server: Server, profile: LinkProfile, payload_bytes: int, cancelled: threading.Event) -> None:
         self._server = server
-        self._gate = server.proxy
+        self._proxy = server.proxy
         self._profile = profile
         self._payload_bytes = payload_bytes
         self._cancelled = cancelled
@@ -64,15 +64,15 @@ class Trial:
                 self._attach(FIXED, stack)
                 self._start_clock()
                 self._attach(MOBILE, stack)
-                steps["attach"] = {"seconds": self._elapsed_s(), "connections": self._gate.accepted}
+                steps["attach"] = {"seconds": self._elapsed_s(), "connections": self._proxy.accepted}
                 for transfer in TRANSFERS:
                     self._step = transfer.name
                     steps[transfer.name] = self._transfer(transfer)
                 self._check_nothing_follows()
             except TrialFailed as error:
                 failure = f"{self._step}: {error}"
-            reconnects = self._gate.accepted - self._planned_connections
-            self._gate.shape(None)
+            reconnects = self._proxy.accepted - self._planned_connections
+            self._proxy.shape(None)
         return {"steps": steps, "reconnects": reconnects, "failure": failure}
 
     def _attach(self, name: str, stack: ExitStack) -> None:
@@ -113,7 +113,7 @@ class Trial:
     def _queue_offline(self, sender: str, receiver: str, bodies: list[bytes]) -> float:
         """Build the backlog, and return how long that took."""
         self._clients[MOBILE].suspend()
-        self._wait(lambda: not self._gate.connections, "the connection to close")
+        self._wait(lambda: not self._proxy.connections, "the connection to close")
         self._start_clock()
         for body in bodies:
             self._clients[sender].send(receiver, body)
@@ -136,11 +136,11 @@ class Trial:
             self._expect(receiver, [b"end"])
 
     def _wire_bytes(self, transfer: Transfer) -> int:
-        return self._gate.bytes_up if transfer.up else self._gate.bytes_down
+        return self._proxy.bytes_up if transfer.up else self._proxy.bytes_down
 
     def _start_clock(self) -> None:
         """Also restart the stall cycle and the jitter, so that both systems meet the same link."""
-        self._gate.shape(self._profile)
+        self._proxy.shape(self._profile)
         self._started = time.monotonic()
 
     def _elapsed_s(self) -> float:

@@ -32,20 +32,20 @@ BEHIND_S_MAX = 0.1
 class LiveFleet(Fleet):
     """Hosts that send and record both live and durable messages."""
 
-    def __init__(self, kind: str, places: Sequence[dict[str, Any]]) -> None:
-        super().__init__(kind, places)
+    def __init__(self, kind: str, host_specs: Sequence[dict[str, Any]]) -> None:
+        super().__init__(kind, host_specs)
         self._lag = ReaderLag()
         self._live = LiveStats(self._lag)
-        self._known: OrderedDict[bytes, LiveMsg] = OrderedDict()
+        self._decoded: OrderedDict[bytes, LiveMsg] = OrderedDict()
         self._missing = 0
 
-    def _make(self, place: dict[str, Any]) -> LightHost:
+    def _make(self, host_spec: dict[str, Any]) -> LightHost:
         host: LightHost
         if self._kind == "bare":
-            host = LiveBareHost(self._context, place, self.counts, self._live)
+            host = LiveBareHost(self._context, host_spec, self.counts, self._live)
         else:
-            shared = self._frames, self._ack_at, self._live, self._known
-            host = LiveStationHost(self._context, place, self.counts, *shared)
+            shared = self._frames, self._ack_at, self._live, self._decoded
+            host = LiveStationHost(self._context, host_spec, self.counts, *shared)
         self._selector.register(host.socket.fileno(), selectors.EVENT_READ, host)
         return host
 
@@ -59,14 +59,14 @@ class LiveFleet(Fleet):
             self._drain(key.data)
         self._send_due_acks()
 
-    def _begin(self, deadline_us: int, notes: bool) -> None:
-        self._live.delivered = self._live.unfit = self._live.aged = 0
+    def _begin(self, deadline_us: int, records_latency: bool) -> None:
+        self._live.delivered = self._live.after_gap = self._live.expired = 0
         self._live.refused.clear()
         self._live.ages_us = {True: [], False: []}
         self._live.past_us = []
         self._live.late_us = []
         self._live.deadline_us = deadline_us
-        self._live.notes = notes
+        self._live.records_latency = records_latency
 
     def live(
         self,
@@ -75,7 +75,7 @@ class LiveFleet(Fleet):
         body_bytes: int,
         deadline_us: int,
         publishers: Sequence[int] | None = None,
-        notes: bool = True,
+        records_latency: bool = True,
         to: str | None = None,
         durable_rate: float = 0.0,
         durable_to: Sequence[str] = (),
@@ -88,18 +88,18 @@ class LiveFleet(Fleet):
             body_bytes: Size of each message body.
             deadline_us: Deadline of each live message.
             publishers: Indices of the hosts that take turns to send; None means all.
-            notes: Whether to record latencies. Counting alone is cheaper.
+            records_latency: Whether to record latencies. Counting alone is cheaper.
             to: The recipient of all live messages; None broadcasts them.
             durable_rate: Durable messages per second that the first publisher sends on the same connection.
             durable_to: The hosts that receive those in turn.
         """
-        self._begin(deadline_us, notes)
+        self._begin(deadline_us, records_latency)
         hosts = self.hosts if publishers is None else [self.hosts[i] for i in publishers]
         turn = itertools.cycle(hosts)
         first = hosts[0]
         recipients = itertools.cycle(durable_to)
         padding = b"." * (body_bytes - STAMP.size)
-        sent = untaken = durable = 0
+        sent = rejected = durable = 0
         began = now = time.monotonic()
         end = began + seconds
         next_at = began if rate else began + seconds
@@ -111,7 +111,7 @@ class LiveFleet(Fleet):
                     break
                 host = next(turn)
                 sent += 1
-                untaken += not host.publish_live(body_bytes, deadline_us, to)  # type: ignore[attr-defined]
+                rejected += not host.publish_live(body_bytes, deadline_us, to)  # type: ignore[attr-defined]
                 senders.add(host)
                 next_at += 1 / rate
             for host in senders:
@@ -128,7 +128,7 @@ class LiveFleet(Fleet):
             now = time.monotonic()
         took = time.monotonic() - began
         self._read_until_quiet()
-        return {"seconds": took, "sent": sent, "untaken": untaken, "durable": durable, **self._live.summary()}
+        return {"seconds": took, "sent": sent, "untaken": rejected, "durable": durable, **self._live.summary()}
 
     def _read_until_quiet(self) -> None:
         began = time.monotonic()
@@ -138,7 +138,7 @@ class LiveFleet(Fleet):
             for host in self.hosts:
                 host.push()  # type: ignore[attr-defined]
             self._turn(now + 0.02)
-            incoming = self._live.delivered + self._live.unfit + self._live.aged + self.counts.deliveries
+            incoming = self._live.delivered + self._live.after_gap + self._live.expired + self.counts.deliveries
             if incoming != seen:
                 quiet_since = time.monotonic()
                 seen = incoming

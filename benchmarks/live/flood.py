@@ -175,7 +175,7 @@ def _message(deadline_us: int = DEADLINES_US[0]) -> Json:
 
 
 def _flood(rate: float, publishers: list[int]) -> Json:
-    return {"rate": rate, "publishers": publishers, "to": SINK, "notes": False, **_message()}
+    return {"rate": rate, "publishers": publishers, "to": SINK, "records_latency": False, **_message()}
 
 
 def _percentiles(latencies_us: dict[str, list[float]]) -> Json:

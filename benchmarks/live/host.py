@@ -32,8 +32,9 @@ MARK = b"\xf5\x00live\x00\xf5"
 RESOLUTION_US = 1.0
 """Resolution of timestamps."""
 
-KNOWN_MAX = 512
-BEFORE = HEAD.pack(0, 0) + MARK
+DECODED_MAX = 512
+PLACEHOLDER = HEAD.pack(0, 0) + MARK
+"""The start of a prepared frame's body. Each send replaces its head."""
 
 
 class ReaderLag:
@@ -63,12 +64,12 @@ class LiveStats:
     lag: ReaderLag
     deadline_us: int = 0
     """Deadline of the messages in the current round."""
-    notes: bool = True
+    records_latency: bool = True
     """Whether to record latencies."""
     delivered: int = 0
-    unfit: int = 0
+    after_gap: int = 0
     """Messages that followed a lost frame, which an agent would drop."""
-    aged: int = 0
+    expired: int = 0
     """Messages that expired in transit, which an agent would drop."""
     refused: Counter[str] = field(default_factory=Counter)
     ages_us: dict[bool, list[float]] = field(default_factory=lambda: {True: [], False: []})
@@ -78,30 +79,32 @@ class LiveStats:
     late_us: list[float] = field(default_factory=list)
     """Positive values of `past_us` after subtracting the reader's lag and the minimum transit time."""
 
-    def note(self, sent_ns: int, is_same: bool, taken_us: int | None = None, least_us: int = 0) -> None:
+    def note(self, sent_ns: int, is_same: bool, accepted_us: int | None = None, transit_min_us: int = 0) -> None:
         """Record the arrival of a live message.
 
         Args:
             sent_ns: Send time, in monotonic nanoseconds.
             is_same: Whether the sender is at the receiver's station.
-            taken_us: UTC time at which the station accepted the message; None for a bare relay.
-            least_us: Minimum transit time to this host so far, which a real host cannot know.
+            accepted_us: UTC time at which the station accepted the message; None for a bare relay.
+            transit_min_us: Minimum transit time to this host so far, which a real host cannot know.
         """
         self.delivered += 1
         now = time.monotonic_ns()
         age = (now - sent_ns) / 1_000
         self.ages_us[is_same].append(age)
-        past = age - self.deadline_us if taken_us is None else time.time_ns() / 1_000 - taken_us - self.deadline_us
+        past = (
+            age - self.deadline_us if accepted_us is None else time.time_ns() / 1_000 - accepted_us - self.deadline_us
+        )
         self.past_us.append(past)
-        if past > 0 and (certain := past - RESOLUTION_US - least_us - self.lag.lag_us(now)) > 0:
+        if past > 0 and (certain := past - RESOLUTION_US - transit_min_us - self.lag.lag_us(now)) > 0:
             self.late_us.append(certain)
 
     def summary(self) -> Json:
         """Return the counts and the percentiles in milliseconds."""
         return {
             "given": self.delivered,
-            "unfit": self.unfit,
-            "aged": self.aged,
+            "unfit": self.after_gap,
+            "aged": self.expired,
             "refused": dict(self.refused),
             "one": _ms(self.ages_us[True]),
             "two": _ms(self.ages_us[False]),
@@ -111,8 +114,8 @@ class LiveStats:
         }
 
 
-def _ms(taken_us: list[float]) -> Json:
-    return {"count": len(taken_us), **percentiles_ms(taken_us), "most": max(taken_us, default=0.0) / 1_000}
+def _ms(ages_us: list[float]) -> Json:
+    return {"count": len(ages_us), **percentiles_ms(ages_us), "most": max(ages_us, default=0.0) / 1_000}
 
 
 class LiveStationHost(StationHost):
@@ -123,17 +126,17 @@ class LiveStationHost(StationHost):
     def __init__(
         self,
         context: zmq.Context[zmq.Socket[bytes]],
-        place: dict[str, Any],
+        host_spec: dict[str, Any],
         counts: Counts,
         frames: OrderedDict[bytes, Parsed],
         ack_at: OrderedDict[StationHost, float],
         live: LiveStats,
-        known: OrderedDict[bytes, LiveMsg],
+        decoded: OrderedDict[bytes, LiveMsg],
     ) -> None:
-        """Share with the fleet the statistics `live` and the cache `known` of decoded live frames."""
-        super().__init__(context, place, counts, frames, ack_at)
+        """Share with the fleet the statistics `live` and the cache of `decoded` live frames."""
+        super().__init__(context, host_spec, counts, frames, ack_at)
         self._live = live
-        self._known = known
+        self._decoded = decoded
         self._waiting: deque[bytes] = deque()
         """Durable frames that the socket has not accepted yet."""
         self._frame = b"", b""
@@ -145,25 +148,25 @@ class LiveStationHost(StationHost):
         """Handle a LIVE_MSG, recognised by its type code, and pass other frames to the base class."""
         if not data.startswith(LIVE_MSG, 1):
             super().receive(data)
-        elif self._live.notes:
-            self._note(self._known.get(data) or self._decode(data))
+        elif self._live.records_latency:
+            self._note(self._decoded.get(data) or self._decode(data))
         else:
             self._live.delivered += 1
 
     def _decode(self, data: bytes) -> LiveMsg:
         frame = decode_down(data)
         assert isinstance(frame, LiveMsg)
-        self._known[data] = frame
-        if len(self._known) > KNOWN_MAX:
-            self._known.popitem(last=False)
+        self._decoded[data] = frame
+        if len(self._decoded) > DECODED_MAX:
+            self._decoded.popitem(last=False)
         return frame
 
     def _note(self, frame: LiveMsg) -> None:
-        if frame.last != self._c:
-            self._live.unfit += 1
+        if frame.last != self._cursor:
+            self._live.after_gap += 1
             return
         if self._age.observe(time.time_ns() // 1_000, frame.at) > frame.left:
-            self._live.aged += 1
+            self._live.expired += 1
             return
         sent_ns, station = HEAD.unpack_from(frame.body)
         self._live.note(sent_ns, station == self._station, frame.id[0], self._age.base_delay)
@@ -182,9 +185,9 @@ class LiveStationHost(StationHost):
             return False
         key = self._number, body_bytes, deadline_us, to
         if key != self._made_for:
-            body = BEFORE.ljust(body_bytes, b".")
+            body = PLACEHOLDER.ljust(body_bytes, b".")
             frame = LiveData(epoch=1, number=self._number, to=to, is_topic=False, deadline=deadline_us, body=body)
-            head, _, tail = encode_up(frame).partition(BEFORE)
+            head, _, tail = encode_up(frame).partition(PLACEHOLDER)
             self._frame = (head, MARK + tail)
             self._made_for = key
         head, tail = self._frame
@@ -216,9 +219,9 @@ class LiveBareHost(BareHost):
     queue_frames = HOST_QUEUE_FRAMES
 
     def __init__(
-        self, context: zmq.Context[zmq.Socket[bytes]], place: dict[str, Any], counts: Counts, live: LiveStats
+        self, context: zmq.Context[zmq.Socket[bytes]], host_spec: dict[str, Any], counts: Counts, live: LiveStats
     ) -> None:
-        super().__init__(context, place, counts)
+        super().__init__(context, host_spec, counts)
         self._live = live
         self._station = int(self.label)
 
@@ -226,7 +229,7 @@ class LiveBareHost(BareHost):
         """Handle a message, or the reply to `hello`."""
         if not self.open:
             super().receive(data)
-        elif self._live.notes:
+        elif self._live.records_latency:
             sent_ns, station = HEAD.unpack_from(data)
             self._live.note(sent_ns, station == self._station)
         else:

@@ -44,7 +44,9 @@ PER_MESSAGE = {
     BETWEEN: ("live_shed_of_peers", "live_unsent", "live_without_link", "full"),
     OVER: ("expired", "late", "behind", "overtaken", "ahead", "quiet"),
 }
+"""The station counters that count dropped messages, by the cause in the tables."""
 PER_HOST = {UNREADY: ("unready", "live_untaken")}
+"""The station counters that count dropped deliveries to single hosts."""
 CAUSES = (*PER_MESSAGE, *PER_HOST)
 
 

@@ -21,14 +21,14 @@ BLOCKED_MS = 250
 """The time without progress after which it opens a new connection."""
 
 
-def flood(place: Json, seconds: float) -> Json:
+def flood(host_spec: Json, seconds: float) -> Json:
     """Send for `seconds` without reading. Return the counts of a live flood."""
     ping, sent, end = encode_up(Ping(1, 0)), 0, time.monotonic() + seconds
     while time.monotonic() < end:
         with zmq.Context() as context, context.socket(zmq.DEALER) as socket, suppress(zmq.Again):
-            set_client(socket, CurveKeys(place["public"], place["secret"]), place["key"])
+            set_client(socket, CurveKeys(host_spec["public"], host_spec["secret"]), host_spec["key"])
             socket.setsockopt(zmq.SNDTIMEO, BLOCKED_MS)
-            socket.connect(place["endpoint"])
+            socket.connect(host_spec["endpoint"])
             while time.monotonic() < end:
                 socket.send(ping)
                 sent += 1

@@ -22,8 +22,8 @@ def load(results: list[Json]) -> str:
     rows = []
     capacities = []
     for entry in results:
-        station_result, bare = (entry["capacity"][name] for name in (STATION, BARE))
-        capacities.append(f"{entry['stations']} stations: {station_result:,.0f} messages/s, bare {bare:,.0f}.")
+        station, bare = (entry["capacity"][name] for name in (STATION, BARE))
+        capacities.append(f"{entry['stations']} stations: {station:,.0f} messages/s, bare {bare:,.0f}.")
         for cell in entry["cells"]:
             result = cell[STATION]
             baseline = cell[BARE]

@@ -66,7 +66,7 @@ class Case:
     """The attached hosts of a fleet. They take turns to send `messages` in all, at `rate`, to one receiver."""
     away_s: float = 0
     """The time for which a backlog waits after its last message."""
-    ladder: tuple[int, ...] = ()
+    rate_steps: tuple[int, ...] = ()
     """If not empty, a round tries these rates in turn to find a fleet's capacity."""
 
 
@@ -118,7 +118,7 @@ CASES = {
         2_000,
         rounds=3,
         hosts=2_000,
-        ladder=(500, *range(1_000, 20_001, 1_000)),
+        rate_steps=(500, *range(1_000, 20_001, 1_000)),
     ),
     "fleet-5000": _fleet(5_000, 1_000, "jetstream", "unsynced"),
     "fleet-10000": _fleet(10_000, 1_000),

@@ -24,7 +24,7 @@ class Fleet(ABC):
         """Connect all hosts."""
 
     @abstractmethod
-    def report(self, to: str, bodies: Sequence[bytes], rate: float) -> list[float]:
+    def send_in_turn(self, to: str, bodies: Sequence[bytes], rate: float) -> list[float]:
         """Let the hosts send the bodies in turn, at `rate` per second. Return the seconds until each was confirmed."""
 
     @abstractmethod
@@ -45,11 +45,19 @@ def main(fleet: Fleet) -> None:
         bodies[:] = numbered(first, count)
         return {}
 
-    def report(to: str, start: int, stop: int, step: int, rate: float) -> Json:
+    def send_in_turn(to: str, start: int, stop: int, step: int, rate: float) -> Json:
         began = time.monotonic()
-        waits_ms = [1_000 * seconds for seconds in fleet.report(to, bodies[start:stop:step], rate)]
+        waits_ms = [1_000 * seconds for seconds in fleet.send_in_turn(to, bodies[start:stop:step], rate)]
         waits = latency_figures(waits_ms)
         return {"began": began, "ended": time.monotonic(), "waits": waits}
 
     with closing(fleet):
-        serve({"hello": dict, "attach": attach, "prepare": prepare, "report": report, "check": lambda: total([])})
+        serve(
+            {
+                "hello": dict,
+                "attach": attach,
+                "prepare": prepare,
+                "send_in_turn": send_in_turn,
+                "check": lambda: total([]),
+            }
+        )

@@ -20,10 +20,10 @@ WINDOW = 500
 """Messages that a sender may have sent without the server's confirmation."""
 BATCH = 100
 """Messages per batch call in Roamcast, and per acknowledgement in JetStream."""
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """The silence after which a durable message counts as lost."""
 LIVE_DEADLINE_S = 0.5
-LIVE_PATIENCE_S = 1.0
+LIVE_TIMEOUT_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class Setup:
     live: bool
 
     @property
-    def patience_s(self) -> float:
+    def timeout_s(self) -> float:
         """The silence after which a receiver gives up."""
-        return LIVE_PATIENCE_S if self.live else PATIENCE_S
+        return LIVE_TIMEOUT_S if self.live else TIMEOUT_S
 
 
 class Load(ABC):

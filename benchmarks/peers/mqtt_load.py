@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.clients.mqtt import MqttClient
-from benchmarks.peers.load import PATIENCE_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
+from benchmarks.peers.load import TIMEOUT_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
 from roamcast.mss_station.testing.waiting import poll
 
 POLL_S = 0.001
@@ -32,12 +32,12 @@ class MqttLoad(ClientLoad):
         self._settle()
 
     def _publish(self, to: str, body: bytes) -> None:
-        if not self._window.acquire(timeout=PATIENCE_S):
+        if not self._window.acquire(timeout=TIMEOUT_S):
             raise TimeoutError("mosquitto has stopped confirming messages")
         self._client.send(to, body)
 
     def _settle(self) -> None:
-        if not poll(self._client.is_settled, PATIENCE_S, POLL_S):
+        if not poll(self._client.is_settled, TIMEOUT_S, POLL_S):
             raise TimeoutError("mosquitto has not confirmed a subscription or a message")
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
@@ -50,7 +50,7 @@ class MqttLoad(ClientLoad):
 
     def receive(self, last: bytes, reply_to: str | None) -> list[bytes]:
         bodies = []
-        while (body := self._client.receive(self._setup.patience_s)) is not None:
+        while (body := self._client.receive(self._setup.timeout_s)) is not None:
             bodies.append(body)
             if reply_to is not None:
                 self._publish(reply_to, body)
@@ -63,7 +63,7 @@ class MqttLoad(ClientLoad):
         for body in bodies:
             began = time.monotonic()
             self._publish(to, body)
-            if (reply := self._client.receive(self._setup.patience_s)) is None:
+            if (reply := self._client.receive(self._setup.timeout_s)) is None:
                 break
             replies.append((reply, time.monotonic() - began))
         return replies

@@ -15,7 +15,7 @@ from pathlib import Path
 from nats.aio.client import Client as Nats
 
 from benchmarks.peers.fleet import Fleet, main
-from benchmarks.peers.load import PATIENCE_S, schedule
+from benchmarks.peers.load import TIMEOUT_S, schedule
 from benchmarks.servers.nats_api import connect
 from roamcast.transport.sockets.file_limit import raise_file_limit
 from tests.support.loopback import tls_context
@@ -36,10 +36,10 @@ class NatsFleet(Fleet):
     def attach(self) -> None:
         self._connections = [self._runner.run(connect(self._port, self._tls)) for _ in range(self._hosts)]
 
-    def report(self, to: str, bodies: Sequence[bytes], rate: float) -> list[float]:
+    def send_in_turn(self, to: str, bodies: Sequence[bytes], rate: float) -> list[float]:
         async def publish(connection: Nats, body: bytes) -> float:
             began = time.monotonic()
-            await connection.jetstream().publish(to, body, PATIENCE_S)
+            await connection.jetstream().publish(to, body, TIMEOUT_S)
             return time.monotonic() - began
 
         async def run() -> list[float]:

@@ -17,7 +17,7 @@ from pathlib import Path
 from nats.aio.client import Client as Nats
 from nats.aio.msg import Msg
 
-from benchmarks.peers.load import BATCH, PATIENCE_S, TOPIC, WINDOW, Load, Setup, main, schedule
+from benchmarks.peers.load import BATCH, TIMEOUT_S, TOPIC, WINDOW, Load, Setup, main, schedule
 from benchmarks.peers.streams import delivery_subject
 from benchmarks.servers.nats_api import connect
 from tests.support.loopback import tls_context
@@ -55,7 +55,7 @@ class Connection:
 
     async def settle(self) -> None:
         """Wait until the server has confirmed all messages, and has read all acknowledgements."""
-        await asyncio.wait_for(self._jetstream.publish_async_completed(), PATIENCE_S)
+        await asyncio.wait_for(self._jetstream.publish_async_completed(), TIMEOUT_S)
         await self._nats.flush()
 
     async def _on_message(self, message: Msg) -> None:
@@ -83,7 +83,7 @@ class Connection:
         while not self._complete.is_set() and count < len(self._received):
             count = len(self._received)
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._complete.wait(), self._setup.patience_s)
+                await asyncio.wait_for(self._complete.wait(), self._setup.timeout_s)
         await self._acknowledge()
         await self.settle()
         self._complete.clear()

@@ -10,7 +10,7 @@ from itertools import cycle
 from pathlib import Path
 
 from benchmarks.peers.fleet import Fleet, main
-from benchmarks.peers.load import PATIENCE_S, schedule
+from benchmarks.peers.load import TIMEOUT_S, schedule
 from benchmarks.rig.agent_fleet import AgentFleet
 
 ATTACH_S_MAX = 300.0
@@ -27,13 +27,13 @@ class RoamcastFleet(Fleet):
     def attach(self) -> None:
         self._run_until(lambda: all(host.is_open for host in self._fleet.hosts), ATTACH_S_MAX)
 
-    def report(self, to: str, bodies: Sequence[bytes], rate: float) -> list[float]:
+    def send_in_turn(self, to: str, bodies: Sequence[bytes], rate: float) -> list[float]:
         waits = self._fleet.confirmation_s
         waits.clear()
         for wait_s, body in schedule(bodies, rate):
             self._fleet.drive(wait_s)
             self._fleet.send(next(self._turns), to, body)
-        self._run_until(lambda: len(waits) == len(bodies), PATIENCE_S)
+        self._run_until(lambda: len(waits) == len(bodies), TIMEOUT_S)
         return waits
 
     def _run_until(self, condition: Callable[[], bool], seconds: float) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.clients.roamcast import RoamcastClient, body_of
-from benchmarks.peers.load import BATCH, LIVE_DEADLINE_S, PATIENCE_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
+from benchmarks.peers.load import BATCH, LIVE_DEADLINE_S, TIMEOUT_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
 from roamcast.mh_agent import Agent, Event, Receipt, Subscription
 
 
@@ -27,7 +27,7 @@ class RoamcastLoad(ClientLoad):
             self._wait_open(setup.server)
         if setup.subscribes:
             agent.subscribe(TOPIC)
-            event = agent.receive(PATIENCE_S)
+            event = agent.receive(TIMEOUT_S)
             if not isinstance(event, Subscription) or event.state != "subscribed":
                 raise ConnectionError(f"{setup.name} could not subscribe: {event}")
             event.ack()
@@ -38,7 +38,7 @@ class RoamcastLoad(ClientLoad):
         def is_open() -> bool:
             return self._client.is_attached() and station in (None, agent.status["station"])
 
-        if not agent.wait_for(is_open, PATIENCE_S):
+        if not agent.wait_for(is_open, TIMEOUT_S):
             raise TimeoutError(f"{agent.name} did not attach: {agent.status}")
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
@@ -75,8 +75,8 @@ class RoamcastLoad(ClientLoad):
 
     def _next_events(self, agent: Agent) -> Sequence[Event]:
         if self._batched:
-            return agent.receive_many(BATCH, self._setup.patience_s)
-        event = agent.receive(self._setup.patience_s)
+            return agent.receive_many(BATCH, self._setup.timeout_s)
+        event = agent.receive(self._setup.timeout_s)
         return () if event is None else (event,)
 
     def ping(self, to: str, bodies: Sequence[bytes]) -> list[tuple[bytes, float]]:
@@ -84,7 +84,7 @@ class RoamcastLoad(ClientLoad):
         for body in bodies:
             began = time.monotonic()
             self._client.send(to, body)
-            if (reply := self._client.receive(PATIENCE_S)) is None:
+            if (reply := self._client.receive(TIMEOUT_S)) is None:
                 break
             replies.append((reply, time.monotonic() - began))
         return replies
@@ -92,7 +92,7 @@ class RoamcastLoad(ClientLoad):
 
 def _wait_answered(receipt: Receipt) -> None:
     """Wait for the station's answer. A refused message needs no error here, because the receiver misses it."""
-    if receipt.wait(PATIENCE_S) == "pending":
+    if receipt.wait(TIMEOUT_S) == "pending":
         raise TimeoutError("the station has stopped confirming messages")
 
 

@@ -85,9 +85,12 @@ def _fleet(deployment: Deployment, case: Case, count: int) -> Json:
     before = deployment.cpu_s()
     receiver.send("receive")
     for start, fleet in enumerate(fleets):
-        fleet.send("report", to=receiver.name, start=start, stop=-1, step=len(fleets), rate=case.rate / len(fleets))
+        fleet.send(
+            "send_in_turn", to=receiver.name, start=start, stop=-1, step=len(fleets), rate=case.rate / len(fleets)
+        )
     sent = [fleet.answer() for fleet in fleets]
-    fleets[0].ask("report", to=receiver.name, start=-1, stop=count, step=1, rate=0)  # the receiver stops at this one
+    # The receiver stops at the last message, so that one follows all others.
+    fleets[0].ask("send_in_turn", to=receiver.name, start=-1, stop=count, step=1, rate=0)
     receiver.answer()
     return {
         **_costs(deployment, before, count),

@@ -65,7 +65,7 @@ def find_peers(options: Options) -> tuple[list[str], dict[str, str]]:
 
 
 def _measure_case(workdir: Path, case: Case, entrants: Sequence[Entrant], nats_program: str | None) -> Json:
-    series_class = CapacitySeries if case.ladder else Series
+    series_class = CapacitySeries if case.rate_steps else Series
     with ExitStack() as stack:
         all_series = [
             series_class(case, deploy(stack, workdir / f"{index}-{entrant.system}", case, entrant, nats_program))

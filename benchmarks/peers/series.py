@@ -86,7 +86,7 @@ class CapacitySeries(Series):
     def measure(self) -> None:
         """Record the highest rate that held, with its figures. A rate must fail twice, so one stall ends no round."""
         best: Json = {"rate": 0}
-        for rate in self._case.ladder:
+        for rate in self._case.rate_steps:
             if not (figures := self._try(rate) or self._try(rate)):
                 break
             best = figures

@@ -33,7 +33,7 @@ def _pid(station: LocalStation) -> int:
     return station.process.pid
 
 
-def _place(credential: Path, station: LocalStation) -> Json:
+def _host_spec(credential: Path, station: LocalStation) -> Json:
     """Return a host of an `AgentFleet`, which attaches at `station`."""
     host = tomllib.loads(credential.read_text())
     (address,) = (each for each in host["stations"] if each["id"] == station.id)
@@ -57,14 +57,14 @@ def main(directory: str, stations: str, *hosts: str) -> None:
     def enrol_fleet(count: int) -> Json:
         """Enrol hosts at the stations in turn, and write them to a file for `peers.roamcast_fleet`."""
         names, folder = [f"f{number}" for number in range(count)], group.directory / "fleet"
-        places: dict[str, Json] = {}
+        host_specs: dict[str, Json] = {}
         for index, station in enumerate(group.stations):
             own = names[index :: len(group.stations)]
             station.admin.hosts.enrol_many(own, folder)
             group.sync()
-            places |= {name: _place(folder / f"{name}.toml", station) for name in own}
+            host_specs |= {name: _host_spec(folder / f"{name}.toml", station) for name in own}
         file = group.directory / "fleet.json"
-        file.write_text(json.dumps({"hosts": [places[name] for name in names]}))
+        file.write_text(json.dumps({"hosts": [host_specs[name] for name in names]}))
         return {"file": str(file)}
 
     def enrol(count: int) -> Json:

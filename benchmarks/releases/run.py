@@ -55,11 +55,15 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """Hosts that send in turn. Their pings depend on an unbroken rhythm, so each round starts its contestant anew."""
+    """Hosts that send in turn.
+
+    A pause in the traffic would change how often the agents ping. So the contestants do not wait for each other, and
+    each round starts its own servers.
+    """
 
     case: Case
     settle_s: float = 50
-    """The time in which agents leave the pings after attaching behind, and recognise that they only report."""
+    """The warm-up, in which the agents end their frequent pings after attaching and notice that they only send."""
 
     @property
     def title(self) -> str:

@@ -55,16 +55,16 @@ def now() -> int:
 class Host:
     """One agent core and its connections."""
 
-    def __init__(self, fleet: AgentFleet, place: Json) -> None:
+    def __init__(self, fleet: AgentFleet, host_spec: Json) -> None:
         self._fleet = fleet
-        self._keys = CurveKeys(place["public"], place["secret"])
+        self._keys = CurveKeys(host_spec["public"], host_spec["secret"])
         self.core = AgentCore(
-            name=place["name"],
-            stations=[("s1", place["slot"], place["endpoint"], place["key"].encode())],
-            enrolled_at=place["slot"],
+            name=host_spec["name"],
+            stations=[("s1", host_spec["slot"], host_spec["endpoint"], host_spec["key"].encode())],
+            enrolled_at=host_spec["slot"],
             image=AgentImage(),
             settings=AgentSettings(),
-            rng=random.Random(place["name"]),
+            rng=random.Random(host_spec["name"]),
             version=VERSION_1_7,
         )
         self.due: int | None = None
@@ -208,15 +208,15 @@ class Host:
 class AgentFleet:
     """The hosts, and the loop that drives them."""
 
-    def __init__(self, places: list[Json]) -> None:
+    def __init__(self, host_specs: list[Json]) -> None:
         self.context = new_context()
         raise_limits(self.context)
         self.selector = selectors.DefaultSelector()
         self.counts: Counter[str] = Counter()
         self.confirmation_s: list[float] = []
         """The time from each message's `send` to its receipt."""
-        self.hosts = [Host(self, place) for place in places]
-        self._timers = [(0, index) for index in range(len(places))]
+        self.hosts = [Host(self, host_spec) for host_spec in host_specs]
+        self._timers = [(0, index) for index in range(len(host_specs))]
         self._indexes = {host: index for index, host in enumerate(self.hosts)}
         for host in self.hosts:
             host.due = 0

@@ -64,7 +64,7 @@ class CoreStation:
         """Bytes sent to peers, by frame type. The key `rows` counts log entries except PROGRESS, over all peers."""
         self.received: Counter[str] = Counter()
         """Frames received from peers, by type."""
-        self.downs: list[tuple[int, bytes]] = []
+        self.to_hosts: list[tuple[int, bytes]] = []
         """Frames sent to hosts in the last tick, as (last position, or -1 if not a MSG; encoded frame)."""
 
     def tick(self, *calls: Callable[[StationCore], Any]) -> None:
@@ -89,7 +89,7 @@ class CoreStation:
             self.store.commit(writes)
         out = [self._encoded(effect) for effect in effects if type(effect) in SENT]
         self.cpu_s += time.thread_time() - began
-        self.downs = []
+        self.to_hosts = []
         for effect, data in out:
             self._send(effect, data)
 
@@ -111,11 +111,11 @@ class CoreStation:
     def _send(self, effect: Effect, data: bytes) -> None:
         match effect:
             case Deliver(channels, prev, last, entries):
-                self.downs.append((last, data))
+                self.to_hosts.append((last, data))
                 for channel in channels:
                     self._world.channels[channel].receive_msg(prev, last, len(entries))
             case SendHost(channel, frame):
-                self.downs.append((-1, data))
+                self.to_hosts.append((-1, data))
                 self._world.channels[channel].receive_frame(frame)
             case SendPeer(slot, frame):
                 self._post([slot], frame, data)

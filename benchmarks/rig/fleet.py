@@ -33,9 +33,9 @@ class FleetFailed(Exception):
 class Fleet:
     """Hosts of one kind ("station" or "bare"), and the loop that reads their sockets."""
 
-    def __init__(self, kind: str, places: Sequence[dict[str, Any]]) -> None:
+    def __init__(self, kind: str, host_specs: Sequence[dict[str, Any]]) -> None:
         self._kind = kind
-        self._places = places
+        self._host_specs = host_specs
         self._context = new_context()
         raise_limits(self._context)
         self._selector = selectors.DefaultSelector()
@@ -49,8 +49,8 @@ class Fleet:
     def attach(self) -> Json:
         """Connect the hosts in batches, and wait until every session is open."""
         began = time.monotonic()
-        for start in range(0, len(self._places), CONNECT_AT_ONCE):
-            batch = [self._make(place) for place in self._places[start : start + CONNECT_AT_ONCE]]
+        for start in range(0, len(self._host_specs), CONNECT_AT_ONCE):
+            batch = [self._make(host_spec) for host_spec in self._host_specs[start : start + CONNECT_AT_ONCE]]
             while not all(host.open for host in batch):
                 if time.monotonic() > began + ATTACH_S_MAX:
                     missing = sum(not host.open for host in batch)
@@ -66,12 +66,12 @@ class Fleet:
         self.counts.acks = 0
         return {"hosts": len(self.hosts), "seconds": time.monotonic() - began}
 
-    def _make(self, place: dict[str, Any]) -> LightHost:
+    def _make(self, host_spec: dict[str, Any]) -> LightHost:
         host: LightHost
         if self._kind == "bare":
-            host = BareHost(self._context, place, self.counts)
+            host = BareHost(self._context, host_spec, self.counts)
         else:
-            host = StationHost(self._context, place, self.counts, self._frames, self._ack_at)
+            host = StationHost(self._context, host_spec, self.counts, self._frames, self._ack_at)
         self._selector.register(host.socket.fileno(), selectors.EVENT_READ, host)
         return host
 

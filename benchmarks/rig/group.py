@@ -92,7 +92,7 @@ class StationGroup:
     def _enrol(self, subscribed: Mapping[str, Sequence[str]]) -> None:
         """Enrol all hosts in one commit, like `hosts enrol` at a stopped station, and copy the result to the others."""
         first, *others = self._group.stations
-        cards = [
+        records = [
             HostRecord(name, first.slot << 32 | i, keys.public, first.slot)
             for i, (name, keys) in enumerate(self._keys.items(), 1)
         ]
@@ -105,15 +105,15 @@ class StationGroup:
             for each in (core, node):
                 each.begin(clock.now(), clock.wall())
             core.set_linked()
-            for card in cards:
-                node.put(host_key(card.name), host_value(card))
-                core.enrol(card.number, card.name)
+            for record in records:
+                node.put(host_key(record.name), host_value(record))
+                core.enrol(record.number, record.name)
             topics = self._add_topics(node, subscribed)
             states = [
                 write
-                for card in cards
-                if card.name in topics
-                for write in subscribe(core, (card.number, self._incarnation(card.name)), topics[card.name])
+                for record in records
+                if record.name in topics
+                for write in subscribe(core, (record.number, self._incarnation(record.name)), topics[record.name])
             ]
             result = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
@@ -159,19 +159,19 @@ class StationGroup:
 
     def fleet(self, module: str = "rig.fleet", only: str = "") -> Child:
         """Start the load generator `module` with the hosts whose names start with `only`. They are not attached yet."""
-        cards = [read_station(station.directory).info for station in self._group.stations]
-        places = [
+        infos = [read_station(station.directory).info for station in self._group.stations]
+        host_specs = [
             {
-                **_place(
-                    placement, cards[placement.station].hosts, cards[placement.station].key, self._keys[placement.name]
+                **_host_spec(
+                    placement, infos[placement.station].hosts, infos[placement.station].key, self._keys[placement.name]
                 ),
-                "slot": cards[0].slot,
+                "slot": infos[0].slot,
                 "incarnation": self._incarnation(placement.name),
             }
             for placement in self._light
             if placement.name.startswith(only)
         ]
-        return _fleet(self.workdir, "station", places, module, only)
+        return _fleet(self.workdir, "station", host_specs, module, only)
 
     def wait_linked(self) -> None:
         """Wait until all stations are linked to each other. Raise GroupError on timeout."""
@@ -230,11 +230,11 @@ class RelayGroup:
     def fleet(self, module: str = "rig.fleet") -> Child:
         """Start the load generator `module`. Its hosts are not attached yet."""
         hellos = [relay.hello for relay in self.stations]
-        places = [
-            _place(placement, hellos[placement.station]["hosts"], hellos[placement.station]["key"], generate())
+        host_specs = [
+            _host_spec(placement, hellos[placement.station]["hosts"], hellos[placement.station]["key"], generate())
             for placement in self._light
         ]
-        return _fleet(self.workdir, "bare", places, module)
+        return _fleet(self.workdir, "bare", host_specs, module)
 
     def usage(self) -> list[Json]:
         """Return each relay's resource usage so far."""
@@ -251,12 +251,12 @@ def _is_linked(station: LocalStation) -> bool:
     return status is not None and all(link["linked"] for link in status["links"])
 
 
-def _place(placement: Placement, endpoint: str, key: str | None, keys: CurveKeys) -> dict[str, Any]:
+def _host_spec(placement: Placement, endpoint: str, key: str | None, keys: CurveKeys) -> dict[str, Any]:
     pair = {"public": keys.public, "secret": keys.secret}
     return {"name": placement.name, "endpoint": endpoint, "key": key, "label": str(placement.station + 1), **pair}
 
 
-def _fleet(workdir: Path, kind: str, places: list[dict[str, Any]], module: str, only: str = "") -> Child:
+def _fleet(workdir: Path, kind: str, host_specs: list[dict[str, Any]], module: str, only: str = "") -> Child:
     file = workdir / f"fleet{only}.json"
-    file.write_text(json.dumps({"kind": kind, "hosts": places}))
+    file.write_text(json.dumps({"kind": kind, "hosts": host_specs}))
     return Child(file.stem, workdir, module, file)

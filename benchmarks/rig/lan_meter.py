@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.split import ENCODE_PEER, PeerFrames
+from benchmarks.rig.cpu_breakdown import ENCODE_PEER, PeerFrames
 from roamcast.middleware.model.effects import Notice
 from roamcast.mss_station.config import replicator
 from roamcast.mss_station.config.replicator import ConfigReplicator
@@ -19,7 +19,7 @@ class LanMeter:
         self._metrics = metrics
         self._frames = PeerFrames(ENCODE_PEER, replicator)
         self._held_at: dict[str, int] | None = None
-        self._news: list[str] = []
+        self._uncommitted: list[str] = []
         """Settings changed in the current, uncommitted tick."""
 
     def take(self) -> Json:
@@ -35,13 +35,13 @@ class LanMeter:
 
         def noticed(effect: Notice) -> None:
             if effect.event == "setting_changed":
-                self._news.append(f"{effect.fields['name']} {effect.fields['value']}")
+                self._uncommitted.append(f"{effect.fields['name']} {effect.fields['value']}")
             notice(effect)
 
         def sent(port: ConfigReplicator, peers: replicator.PeerSender) -> None:
             now = time.monotonic_ns()
-            while self._news:
-                held_at[self._news.pop()] = now
+            while self._uncommitted:
+                held_at[self._uncommitted.pop()] = now
             committed(port, peers)
 
         self._metrics.notice = noticed  # type: ignore[method-assign]

@@ -76,17 +76,17 @@ class LightHost(ABC):
     queue_frames = 1_000
     """Send high-water mark of the socket."""
 
-    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], place: dict[str, Any], counts: Counts) -> None:
-        """Connect as `place` specifies: endpoint, key (None disables CURVE), public, secret and label."""
+    def __init__(self, context: zmq.Context[zmq.Socket[bytes]], host_spec: dict[str, Any], counts: Counts) -> None:
+        """Connect as `host_spec` specifies: endpoint, key (None disables CURVE), public, secret and label."""
         self.counts = counts
         self.socket = context.socket(zmq.DEALER)
         self.socket.setsockopt(zmq.LINGER, 0)
-        if place["key"] is not None:
-            set_client(self.socket, CurveKeys(place["public"], place["secret"]), place["key"])
+        if host_spec["key"] is not None:
+            set_client(self.socket, CurveKeys(host_spec["public"], host_spec["secret"]), host_spec["key"])
         self.socket.setsockopt(zmq.IMMEDIATE, 1)
         self.socket.setsockopt(zmq.SNDHWM, self.queue_frames)
-        self.socket.connect(place["endpoint"])
-        self.label: str = place["label"]
+        self.socket.connect(host_spec["endpoint"])
+        self.label: str = host_spec["label"]
         self.latencies: list[float] | None = None
         self.greeted = False
         self.open = False
@@ -148,19 +148,19 @@ class StationHost(LightHost):
     def __init__(
         self,
         context: zmq.Context[zmq.Socket[bytes]],
-        place: dict[str, Any],
+        host_spec: dict[str, Any],
         counts: Counts,
         frames: OrderedDict[bytes, Parsed],
         ack_at: OrderedDict[StationHost, float],
     ) -> None:
         """Share with the fleet a cache of `frames` by prefix, and the acknowledgement deadlines `ack_at`."""
-        super().__init__(context, place, counts)
-        self.name: str = place["name"]
-        self._last: int = place["slot"]
-        self._incarnation: int = place["incarnation"]
+        super().__init__(context, host_spec, counts)
+        self.name: str = host_spec["name"]
+        self._last: int = host_spec["slot"]
+        self._incarnation: int = host_spec["incarnation"]
         self._frames = frames
         self._ack_at = ack_at
-        self._c = self._acked = 0
+        self._cursor = self._acked = 0
         self._number = 0
         self._ack_every = 128
         self.head_bytes: int | None = HEAD_BYTES
@@ -188,10 +188,10 @@ class StationHost(LightHost):
         parsed = self._frames.get(head) or self._parse(head, data)
         if parsed is None:
             return
-        if parsed.prev != self._c:
+        if parsed.prev != self._cursor:
             self.counts.lost += 1
             return
-        self._c = parsed.last
+        self._cursor = parsed.last
         counts = self.counts
         counts.deliveries += len(parsed.sent_ns)
         counts.frames += 1
@@ -199,7 +199,7 @@ class StationHost(LightHost):
         counts.header_bytes += parsed.header_bytes
         if self.latencies is not None:
             self.note(parsed.sent_ns)
-        if self._c - self._acked >= self._ack_every:
+        if self._cursor - self._acked >= self._ack_every:
             self.acknowledge()
         elif self not in self._ack_at:
             self._ack_at[self] = time.monotonic() + ACK_S
@@ -217,7 +217,7 @@ class StationHost(LightHost):
             return parsed
         if isinstance(frame, Welcome):
             self.open = True
-            self._c = self._acked = frame.at
+            self._cursor = self._acked = frame.at
             self._ack_every = min(256, frame.window_entries // 4)
             self.acknowledge()
         elif not isinstance(frame, (Uack, Pong)):
@@ -227,23 +227,23 @@ class StationHost(LightHost):
     def acknowledge(self) -> None:
         """Acknowledge everything received."""
         self._ack_at.pop(self, None)
-        self._acked = self._c
+        self._acked = self._cursor
         self.counts.acks += 1
-        self.send_frame(encode_up(Ack(1, self._c)))
+        self.send_frame(encode_up(Ack(1, self._cursor)))
 
     def ping(self) -> None:
         """Send a PING, which also acknowledges."""
         self._ack_at.pop(self, None)
-        self._acked = self._c
+        self._acked = self._cursor
         self.counts.acks += 1
-        self.send_frame(encode_up(Ping(1, self._c)))
+        self.send_frame(encode_up(Ping(1, self._cursor)))
 
     def publish(self, body: bytes, topic: str | None = None, to: str | None = None) -> None:
         """Send one DATA frame."""
         self._number += 1
-        frame: UpFrame = Data(1, self._number, self._c, to, body)
+        frame: UpFrame = Data(1, self._number, self._cursor, to, body)
         if topic is not None:
-            frame = TopicData(1, self._number, self._c, Kind.TOPIC, topic, body)
+            frame = TopicData(1, self._number, self._cursor, Kind.TOPIC, topic, body)
         self.send_frame(encode_up(frame))
 
     def send_frame(self, data: bytes) -> None:

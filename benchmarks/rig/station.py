@@ -1,7 +1,7 @@
 """`mss-station run` with a meter: `python -m benchmarks.rig.station DIR [--alone]`.
 
-The `split` request installs timers around the parts of the main thread (see split.py). Until then the station runs
-unchanged.
+The `split` request installs timers around the parts of the main thread (see cpu_breakdown.py). Until then the station
+runs unchanged.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import Any
 
 from benchmarks.rig.answers import AnswerMeter
 from benchmarks.rig.child import Json, serve_in_background, usage
+from benchmarks.rig.cpu_breakdown import DECODE_PEER, CpuBreakdown, PeerFrames
 from benchmarks.rig.figures import percentile
 from benchmarks.rig.lan_meter import LanMeter
-from benchmarks.rig.split import DECODE_PEER, PeerFrames, Split
 from benchmarks.rig.ticks import TickMeter
 from roamcast.mss_station import Station
 from roamcast.mss_station.net import peers, pubsub
@@ -30,7 +30,7 @@ class Meter:
     def __init__(self, station: Station) -> None:
         self._metrics = station._metrics
         self._station = station
-        self._split = Split()
+        self._split = CpuBreakdown()
         self._frames = PeerFrames()
         self._received = PeerFrames(DECODE_PEER, peers, pubsub)
         self._commits = 0

@@ -1,1 +1,1 @@
-"""The costs of one station: the default benchmark against a bare pyzmq relay, `--log` and `--restart`."""
+"""The costs of one station: the default benchmark, `--log`, `--restart`, `--sleeping` and `--erasure`."""

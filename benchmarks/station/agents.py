@@ -14,7 +14,7 @@ ATTACH_S_MAX = 20.0
 POLL_S = 0.05
 
 
-class Member(threading.Thread):
+class RecordingAgent(threading.Thread):
     """An agent with a thread that records the messages it receives."""
 
     def __init__(self, file: str) -> None:
@@ -48,7 +48,7 @@ class Member(threading.Thread):
                 raise TimeoutError(f"{self.agent.name} did not reach {station}: {self.agent.status}")
             return str(self._where[0]), self._where[1]
 
-    def go(self, station: str) -> float:
+    def move(self, station: str) -> float:
         """Move to `station`, and return the seconds until the session is open."""
         began = time.monotonic()
         self.agent.move(station)
@@ -61,25 +61,25 @@ class Member(threading.Thread):
         self.agent.close()
 
 
-class Members:
+class Agents:
     """All agents of the process."""
 
     def __init__(self) -> None:
-        self._members: list[Member] = []
+        self._agents: list[RecordingAgent] = []
 
     def open(self, files: list[str], at: list[str]) -> Json:
         """Open an agent for each credential file, and move it to its station in `at`."""
-        self._members = [Member(file) for file in files]
-        for member, station in zip(self._members, at, strict=True):
-            member.start()
-            if member.await_station(None)[0] != station:
-                member.go(station)
+        self._agents = [RecordingAgent(file) for file in files]
+        for recorder, station in zip(self._agents, at, strict=True):
+            recorder.start()
+            if recorder.await_station(None)[0] != station:
+                recorder.move(station)
         return {}
 
     def latency(self, seconds: float, rate: float, body_bytes: int) -> Json:
         """Broadcast from the first agent. Return the latencies at the others in microseconds, grouped by station."""
-        for member in self._members:
-            member.received.clear()
+        for recorder in self._agents:
+            recorder.received.clear()
         padding = b"." * (body_bytes - STAMP.size)
         began = time.monotonic()
         count = int(seconds * rate)
@@ -87,36 +87,36 @@ class Members:
         for i in range(count):
             time.sleep(max(0.0, began + i / rate - time.monotonic()))
             called = time.monotonic_ns()
-            self._members[0].agent.broadcast(STAMP.pack(called) + padding)
+            self._agents[0].agent.broadcast(STAMP.pack(called) + padding)
             calls.append((time.monotonic_ns() - called) / 1_000)
         self._settle(count)
         results: dict[str, list[float]] = {}
-        for member in self._members[1:]:
-            station = member.await_station(None)[0]
-            results.setdefault(station, []).extend((got - sent) / 1_000 for sent, got in member.received)
+        for recorder in self._agents[1:]:
+            station = recorder.await_station(None)[0]
+            results.setdefault(station, []).extend((got - sent) / 1_000 for sent, got in recorder.received)
         return {"messages": count, "latencies_us": results, "call_us": calls}
 
     def _settle(self, count: int) -> None:
         end = time.monotonic() + ATTACH_S_MAX
-        while any(len(member.received) < count for member in self._members) and time.monotonic() < end:
+        while any(len(recorder.received) < count for recorder in self._agents) and time.monotonic() < end:
             time.sleep(POLL_S)
 
     def moves(self, count: int, stations: list[str], pause_s: float) -> Json:
         """Move the agents in turn to their next station, and return the milliseconds of each move."""
-        for member in self._members:
-            member.received.clear()
+        for recorder in self._agents:
+            recorder.received.clear()
         durations_ms = []
         for i in range(count):
-            member = self._members[i % len(self._members)]
-            here = member.await_station(None)[0]
-            durations_ms.append(1_000 * member.go(stations[(stations.index(here) + 1) % len(stations)]))
+            recorder = self._agents[i % len(self._agents)]
+            here = recorder.await_station(None)[0]
+            durations_ms.append(1_000 * recorder.move(stations[(stations.index(here) + 1) % len(stations)]))
             time.sleep(pause_s)
         return {"ms": durations_ms}
 
     def verdict(self, count: int) -> Json:
         """Wait for `count` messages from one sender, and count those lost, duplicated or out of order."""
         self._settle(count)
-        sent = [[stamp for stamp, _ in member.received] for member in self._members]
+        sent = [[stamp for stamp, _ in recorder.received] for recorder in self._agents]
         return {
             "lost": sum(max(0, count - len(set(stamps))) for stamps in sent),
             "doubled": sum(len(stamps) - len(set(stamps)) for stamps in sent),
@@ -125,23 +125,23 @@ class Members:
 
     def close(self) -> None:
         """Close all agents."""
-        for member in self._members:
-            member.close()
+        for recorder in self._agents:
+            recorder.close()
 
 
 def main() -> None:
     """Serve until stdin ends."""
-    members = Members()
+    agents = Agents()
     serve(
         {
             "hello": dict,
-            "open": members.open,
-            "latency": members.latency,
-            "moves": members.moves,
-            "verdict": members.verdict,
+            "open": agents.open,
+            "latency": agents.latency,
+            "moves": agents.moves,
+            "verdict": agents.verdict,
         }
     )
-    members.close()
+    agents.close()
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ PACED_RATE = 100
 PACED_DELIVERIES = 20_000
 """Limit on deliveries per second in a paced round, so that each message gets a tick of its own."""
 
-ALONE = 1.2
+UNBATCHED_MAX = 1.2
 """Messages per tick up to which a paced round counts as unbatched."""
 
 SATURATED = "saturated"
@@ -64,11 +64,11 @@ def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
     """Measure with `hosts` hosts: CPU per delivery, memory, CPU by component, and bare frames of equal size."""
     with ExitStack() as stack:
         plan.progress(f"{hosts} hosts: starting a station and two bare relays, attaching the hosts of each")
-        station_result = Target(stack, StationGroup(workdir / f"station-{hosts}", 1, place_hosts(hosts, 1)))
+        station = Target(stack, StationGroup(workdir / f"station-{hosts}", 1, place_hosts(hosts, 1)))
         bare = Target(stack, RelayGroup(workdir / f"bare-{hosts}", 1, place_hosts(hosts, 1)))
         plain = Target(stack, RelayGroup(workdir / f"plain-{hosts}", 1, place_hosts(hosts, 1), plain=True))
         rates = {SATURATED: 0.0, PACED: min(PACED_RATE, PACED_DELIVERIES / hosts)}
-        targets = {"station": station_result, "bare": bare}
+        targets = {"station": station, "bare": bare}
         cases = {
             f"{name} {mode}": partial(target.round, plan.round_s, rate, IN_FLIGHT)
             for mode, rate in rates.items()
@@ -82,7 +82,7 @@ def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
         )
         memory = {name: _memory(target, hosts) for name, target in targets.items()}
         plan.progress(f"{hosts} hosts: where the CPU goes")
-        split = {mode: _split(station_result, plan, rate) for mode, rate in rates.items()}
+        split = {mode: _split(station, plan, rate) for mode, rate in rates.items()}
         best = {name: _best(result, PACED in name) for name, result in rounds.items()}
         frame = round(best[f"station {SATURATED}"]["bytes"] / best[f"station {SATURATED}"]["frames"])
         for name, target in ((FLOOR, bare), (FLOOR_PLAIN, plain)):
@@ -100,16 +100,16 @@ def measure(workdir: Path, hosts: int, plan: Plan) -> Json:
             "messages": sum(
                 entry["messages"] for name, result in rounds.items() if "station" in name for entry in result
             ),
-            "attach_cpu_us": {"station": station_result.attach_cpu_us, "bare": bare.attach_cpu_us},
+            "attach_cpu_us": {"station": station.attach_cpu_us, "bare": bare.attach_cpu_us},
         }
 
 
 def _best(rounds: list[Json], paced: bool) -> Json:
     """Return the cheapest round. Among paced rounds, consider only the unbatched or the least batched."""
-    shared = [entry["messages_per_tick"] or 1.0 for entry in rounds]
-    bound = max(ALONE, min(shared)) if paced else max(shared)
-    fair = [entry for entry, messages in zip(rounds, shared, strict=True) if messages <= bound]
-    return min(fair, key=lambda entry: entry["us_per_delivery"])
+    batch_sizes = [entry["messages_per_tick"] or 1.0 for entry in rounds]
+    bound = max(UNBATCHED_MAX, min(batch_sizes)) if paced else max(batch_sizes)
+    eligible = [entry for entry, messages in zip(rounds, batch_sizes, strict=True) if messages <= bound]
+    return min(eligible, key=lambda entry: entry["us_per_delivery"])
 
 
 def _memory(target: Target, hosts: int) -> Json:

@@ -95,8 +95,8 @@ def ticks_of(size: int, count: int) -> list[list[Effect]]:
             )
             writes.append(PutRow(row, n))
             flat = [part for pair in stamp for part in pair]
-            facts = (n, 1, n, 0, host, incarnation, number, 10**15 + n, 1, n - 1, 0, len(item), flat)
-            effects.append(Logged(ORDER, facts))
+            fields = (n, 1, n, 0, host, incarnation, number, 10**15 + n, 1, n - 1, 0, len(item), flat)
+            effects.append(Logged(ORDER, fields))
             if n % 4 == 0:
                 effects.append(Logged(ACK, (host, incarnation, 1, n - 1)))
         made.append([*effects, Persist(tuple(writes))])
@@ -137,7 +137,7 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
     """Return the user and system CPU seconds for committing all ticks."""
     identity = StationIdentity("s1", 1, 7)
     Store.create(folder, identity)
-    card = StationInfo(
+    info = StationInfo(
         id="s1",
         slot=1,
         group="bench",
@@ -149,7 +149,7 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
     )
     signer = Signer(Ed25519PrivateKey.generate(), "bench")
     with Store.open(folder, identity) as store:
-        log = DeliveryLog(folder, card, signer, [], dict, Clock(), Metrics())
+        log = DeliveryLog(folder, info, signer, [], dict, Clock(), Metrics())
         begin = time.process_time()
         for effects in ticks:
             writes: list[Any] = [write for effect in effects if type(effect) is Persist for write in effect.writes]
@@ -209,7 +209,7 @@ def _in_log(directory: Path) -> Counter[str]:
     return results
 
 
-# ---- text ----
+# ---- tables ----
 
 
 def report(results: Json) -> str:

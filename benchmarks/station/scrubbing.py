@@ -1,7 +1,7 @@
 """The cost and the effect of scrubbing a store after erasures, against SQLite's own modes of `secure_delete`.
 
 The store takes messages on a simulated clock. Each collection moves a fifth of them to the backlogs of ten hosts, and
-deletes the backlog of one host. Ballast makes the store too large to be rebuilt, except in the case of a small store.
+deletes the backlog of one host. Filler makes the store too large to be rebuilt, except in the case of a small store.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ CASES: dict[str, tuple[str, int, int]] = {
     "one each second": ("", 1, REBUILD_BYTES_MAX),
     "one erasure, small store": ("", SECONDS, REBUILD_BYTES_MAX // 2),
 }
-"""(mode in place of the store's, seconds between erasures, bytes of ballast). The first is the baseline."""
+"""(mode in place of the store's, seconds between erasures, bytes of filler). The first is the baseline."""
 IDENTITY = StationIdentity("s1", 1, 1)
 
 
@@ -46,14 +46,14 @@ def measure(workdir: Path, seconds: int) -> Json:
 
 
 def _run(workdir: Path, seconds: int, size: int, case: str) -> Json:
-    mode, erasure_s, ballast = CASES[case]
+    mode, erasure_s, filler = CASES[case]
     with tempfile.TemporaryDirectory(dir=workdir) as name:
         directory = Path(name)
         Store.create(directory, IDENTITY)
         with Store.open(directory, IDENTITY) as store:
             if mode:
                 store._connection.execute(f"PRAGMA secure_delete = {mode}")
-            store.commit([PutItems(tuple(SpoolItem(2, n, bytes(1024), 1024) for n in range(ballast // 1024)))])
+            store.commit([PutItems(tuple(SpoolItem(2, n, bytes(1024), 1024) for n in range(filler // 1024)))])
             store.checkpoint()
             written, cpu_s = _written(), time.process_time()
             messages, longest_s = _load(store, seconds, size, erasure_s)

@@ -58,12 +58,12 @@ def _attach_once(station: LocalStation, keys: Mapping[str, CurveKeys]) -> None:
     info = read_station(station.directory).info
     rng = random.Random(0)
     common = {"endpoint": info.hosts, "key": info.key, "slot": info.slot, "label": info.id}
-    places = [
+    host_specs = [
         {**common, "name": name, "public": pair.public, "secret": pair.secret, "incarnation": rng.getrandbits(64)}
         for name, pair in keys.items()
     ]
-    for start in range(0, len(places), ATTACHED_AT_ONCE):
-        with closing(Fleet("station", places[start : start + ATTACHED_AT_ONCE])) as fleet:
+    for start in range(0, len(host_specs), ATTACHED_AT_ONCE):
+        with closing(Fleet("station", host_specs[start : start + ATTACHED_AT_ONCE])) as fleet:
             fleet.attach()
             fleet.idle(0.05)  # closing discards the confirmations that have not left yet
 

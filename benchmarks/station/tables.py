@@ -13,19 +13,19 @@ def fan_out(results: list[Json]) -> str:
     rows = []
     for entry in results:
         for mode in (SATURATED, PACED):
-            station_result = entry["best"][f"station {mode}"]
+            station = entry["best"][f"station {mode}"]
             bare = entry["best"][f"bare {mode}"]
             rows.append(
                 [
                     f"{entry['hosts']} hosts, {mode}",
-                    f"{station_result['messages'] / station_result['seconds']:,.0f}",
-                    f"{station_result['messages_per_tick'] or 0:.1f}",
-                    f"{station_result['us_per_delivery']:.2f}",
+                    f"{station['messages'] / station['seconds']:,.0f}",
+                    f"{station['messages_per_tick'] or 0:.1f}",
+                    f"{station['us_per_delivery']:.2f}",
                     f"{bare['us_per_delivery']:.2f}",
-                    f"{station_result['us_per_delivery'] / bare['us_per_delivery']:.2f} x",
-                    f"{station_result['deliveries_per_second'] / 1e6:.2f}",
+                    f"{station['us_per_delivery'] / bare['us_per_delivery']:.2f} x",
+                    f"{station['deliveries_per_second'] / 1e6:.2f}",
                     f"{bare['deliveries_per_second'] / 1e6:.2f}",
-                    f"{station_result['acks'] / station_result['deliveries']:.3f}",
+                    f"{station['acks'] / station['deliveries']:.3f}",
                 ]
             )
     head = ["", "messages/s", "per tick", "station", "bare", "ratio", "station M/s", "bare M/s", "acks"]

@@ -30,19 +30,19 @@ from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 STATIONS = (2, 8, 20, 50, 100)
 LOADS = ("all equally", "one alone", "hot pairs")
-EARLIER = 1_000_000
+EARLIER_MESSAGES = 1_000_000
 """Messages that each station has sent, and all have collected, before the measurement."""
 
 BODY = bytes(128)
 WALL = 1_800_000_000 * SECOND
 TURN = 10 * MS
-EQUALLY = 0.1
+EQUAL_SEND_CHANCE = 0.1
 """Probability that a station sends in a tick under the load "all equally"."""
 
 HOT_PAIRS = 2
 """Number of station pairs that answer each other in alternate ticks under the load "hot pairs"."""
 
-RARELY = 0.01
+RARE_SEND_CHANCE = 0.01
 """Probability that any other station sends in a tick under the load "hot pairs"."""
 
 
@@ -51,13 +51,13 @@ def bound(stations: int) -> int:
     return 8 + 2 * stations
 
 
-class Count:
+class ByteCounts:
     """Byte counts of DATA frames. A frame counts once, regardless of the number of recipients."""
 
     def __init__(self) -> None:
         self.messages = self.header = self.whole = 0
 
-    def see(self, data: bytes) -> None:
+    def add(self, data: bytes) -> None:
         """Add a frame's causal header bytes to `header`, and all bytes except the payloads to `whole`."""
         _, origin, rows, _ = loads(data)
         self.messages += len(rows)
@@ -78,7 +78,7 @@ class CoreGroup:
 
     def __init__(self, stations: int) -> None:
         self.slots = tuple(range(1, stations + 1))
-        self.count = Count()
+        self.count = ByteCounts()
         self._now = 1_000 * SECOND
         self._inbox: dict[int, list[tuple[int, PeerFrame]]] = {slot: [] for slot in self.slots}
         self._own = dict.fromkeys(self.slots, 0)
@@ -87,14 +87,14 @@ class CoreGroup:
         self._cores = {}
         for slot in self.slots:
             image = DurableState(
-                streams={entry: Stream(EARLIER, EARLIER, EARLIER) for entry in self.slots},
-                last_position=EARLIER,
+                streams={entry: Stream(EARLIER_MESSAGES, EARLIER_MESSAGES, EARLIER_MESSAGES) for entry in self.slots},
+                last_position=EARLIER_MESSAGES,
                 hlc=WALL,
             )
             self._cores[slot] = StationCore(
                 slot=slot, founders=self.slots, settings=settings, image=image, encode_item=encode_item
             )
-        self._tick({slot: self._enter(slot) for slot in self.slots})
+        self._tick({slot: self._link_and_enrol(slot) for slot in self.slots})
         self._tick(
             {
                 slot: self._host_input(
@@ -116,12 +116,12 @@ class CoreGroup:
             }
         )
 
-    def _enter(self, slot: int) -> Callable[[StationCore], None]:
-        def enter(core: StationCore) -> None:
+    def _link_and_enrol(self, slot: int) -> Callable[[StationCore], None]:
+        def link_and_enrol(core: StationCore) -> None:
             core.set_linked()
             core.enrol(slot << 32 | 1, f"host{slot}")
 
-        return enter
+        return link_and_enrol
 
     def _host_input(self, slot: int, frame: UpFrame) -> Callable[[StationCore], None]:
         return lambda core: core.receive_host(slot, slot << 32 | 1, frame)
@@ -156,7 +156,7 @@ class CoreGroup:
     def _send(self, slot: int, peers: list[int], frame: PeerFrame) -> None:
         data = encode_peer(frame)
         if isinstance(frame, DataBatch):
-            self.count.see(data)
+            self.count.add(data)
         read = cast(PeerFrame, decode_peer(data))
         for peer in peers:
             self._inbox[peer].append((slot, on_the_wire(read, _nothing_left_out)))
@@ -175,11 +175,11 @@ def senders(load: str, slots: tuple[int, ...], turn: int, random: Random) -> Ite
     for slot in slots:
         match load:
             case "all equally":
-                sends = random.random() < EQUALLY
+                sends = random.random() < EQUAL_SEND_CHANCE
             case "one alone":
                 sends = slot == 1
             case _:
-                sends = turn % 2 == slot % 2 if slot <= 2 * HOT_PAIRS else random.random() < RARELY
+                sends = turn % 2 == slot % 2 if slot <= 2 * HOT_PAIRS else random.random() < RARE_SEND_CHANCE
         if sends:
             yield slot
 
@@ -195,7 +195,7 @@ def measure_one(stations: int, load: str, turns: int) -> Json:
     group = CoreGroup(stations)
     for _ in range(2):
         group.turn(iter(()))
-    first, group.count = group.count, Count()
+    first, group.count = group.count, ByteCounts()
     for turn in range(turns):
         group.turn(senders(load, group.slots, turn, random))
     for _ in range(3):

@@ -39,7 +39,7 @@ NEVER_PUBLISH = 1_000
 """A publishing threshold that no group reaches."""
 
 
-def measure(home: Path, plan: Plan) -> Json:
+def measure(workdir: Path, plan: Plan) -> Json:
     """Measure both transports for each number of peers."""
     return {"publish": [_measure(peers, plan) for peers in PEERS]}
 
@@ -66,10 +66,14 @@ def _rounds(
     sender: Rig, peers: dict[int, tuple[str, str]], received: Synchronized[int], cpu: Synchronized[float], plan: Plan
 ) -> Json:
     sender.meet(peers)
-    _until(sender, lambda: all(sender.links.is_linked(slot) for slot in peers), "not all are linked")
+    _until(sender, lambda: all(sender.links.is_linked(slot) for slot in peers), "not all peers are linked")
     polls = {DEALERS: _poll_us(sender)}
     sender.threshold = 0
-    _until(sender, lambda: len(sender.pubsub.status()[1]) == len(sender.pubsub.status()[2]) == len(peers), "deaf")
+    _until(
+        sender,
+        lambda: len(sender.pubsub.status()[1]) == len(sender.pubsub.status()[2]) == len(peers),
+        "not all peers have subscribed",
+    )
     polls[PUBLISHED] = _poll_us(sender)
     item = bytes(BODY_BYTES)
     row = Row(
@@ -90,13 +94,18 @@ def _rounds(
     found = alternate(
         (DEALERS, PUBLISHED),
         2 * plan.repeats,
-        lambda way: _round(sender, way == PUBLISHED, data, len(peers), received, cpu),
+        lambda transport: _round(sender, transport == PUBLISHED, data, len(peers), received, cpu),
     )
     best = {
-        way: {what: min(one[what] for one in found[way]) for what in ("thread_us", "process_us", "peer_us")}
-        for way in found
+        transport: {
+            figure: min(one[figure] for one in found[transport]) for figure in ("thread_us", "process_us", "peer_us")
+        }
+        for transport in found
     }
-    return {"best": {way: {**best[way], "poll_us": polls[way]} for way in best}, "rounds": found}
+    return {
+        "best": {transport: {**best[transport], "poll_us": polls[transport]} for transport in best},
+        "rounds": found,
+    }
 
 
 def _round(
@@ -107,7 +116,7 @@ def _round(
     thread_s = process_s = 0.0
     peer_s = cpu.value
     for _ in range(BURSTS):
-        aim = received.value + BURST * peers
+        expected = received.value + BURST * peers
         begun, process = time.thread_time(), time.process_time()
         for _ in range(BURST):
             if publishes:
@@ -117,10 +126,10 @@ def _round(
                     sender.port.send(slot, data)
         thread_s += time.thread_time() - begun
         end = time.monotonic() + BURST_S
-        while received.value < aim:
+        while received.value < expected:
             time.sleep(0.002)
             if time.monotonic() > end:
-                raise ChildFailed(f"peers have heard {received.value} frames of {aim}")
+                raise ChildFailed(f"the peers have received {received.value} of {expected} frames")
         process_s += time.process_time() - process
         sender.turn(0)
     frames = BURST * BURSTS
@@ -141,12 +150,12 @@ def _poll_us(sender: Rig) -> float:
     return statistics.median(times)
 
 
-def _until(sender: Rig, condition: Any, what: str) -> None:
+def _until(sender: Rig, condition: Any, failure: str) -> None:
     end = time.monotonic() + READY_S
     while not condition():
         sender.turn(5)
         if time.monotonic() > end:
-            raise ChildFailed(what)
+            raise ChildFailed(failure)
 
 
 def receive(
@@ -178,9 +187,9 @@ def report(found: Json) -> str:
     """Format the results as a table."""
     rows = []
     for one in found["publish"]:
-        for way in (DEALERS, PUBLISHED):
-            best = one["best"][way]
-            whats = "thread_us", "process_us", "peer_us", "poll_us"
-            rows.append([str(one["peers"]), way, *(f"{best[what]:.1f}" for what in whats)])
-    head = ["peers", "way", "thread", "process", "each peer", "one poll"]
+        for transport in (DEALERS, PUBLISHED):
+            best = one["best"][transport]
+            figures = "thread_us", "process_us", "peer_us", "poll_us"
+            rows.append([str(one["peers"]), transport, *(f"{best[figure]:.1f}" for figure in figures)])
+    head = ["peers", "transport", "thread", "process", "each peer", "one poll"]
     return table("CPU of one broadcast frame between stations, microseconds", head, rows)

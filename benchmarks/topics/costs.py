@@ -27,7 +27,7 @@ HEADERS_AT = (1, 10_000)
 INTEGER_BYTES = 4
 """Tolerance for topic numbers, which have 32 bits and take 1 to 5 bytes in CBOR."""
 
-HELD = (0, 1, 999)
+EXISTING_SUBSCRIPTIONS = (0, 1, 999)
 SUBSCRIBED = (0, 10, 1_000)
 PER_TICK = 20
 """Hosts that act in the same tick."""
@@ -76,14 +76,14 @@ def _headers(workdir: Path, count: int) -> Json:
         station.tick()
         plain = len(BODY) + len(sender.name)
         broadcast = {
-            "broadcast_to_host": len(station.downs[-1][1]) - plain,
+            "broadcast_to_host": len(station.to_hosts[-1][1]) - plain,
             "broadcast_to_station": station.sent["DataBatch"] - plain,
         }
         world.settle()
         world.reset()
         sender.publish(Kind.TOPIC, topic.name, BODY)
         station.tick()
-        (data,) = [data for last, data in station.downs if last >= 0]
+        (data,) = [data for last, data in station.to_hosts if last >= 0]
         frame = decode_down(data)
         assert isinstance(frame, Msg) and len(frame.entries) == 1
         row = station.core.station.table.row_at(frame.last)
@@ -111,7 +111,7 @@ FRAME_OF_ROW = 4
 def subscribing(workdir: Path, plan: Plan) -> list[Json]:
     """Measure a SUB at both stations, by the host's existing subscriptions, with and without a retained message."""
     results = []
-    for held in HELD:
+    for held in EXISTING_SUBSCRIPTIONS:
         for value in (False, True):
             plan.progress(f"topics: subscribing with {held} existing subscriptions{', retained message' * value}")
             rounds = [_subscribing(workdir / f"sub-{held}-{value}-{i}", held, value) for i in range(plan.repeats + 1)]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from benchmarks.rig.child import Json
 from benchmarks.rig.plan import Plan
-from benchmarks.topics import costs, fan, mail_rate
+from benchmarks.topics import costs, direct_messages, fan_out
 
 
 def measure(workdir: Path, plan: Plan) -> Json:
@@ -17,6 +17,6 @@ def measure(workdir: Path, plan: Plan) -> Json:
         "attaching": costs.attaching(workdir, plan),
         "revoking": costs.revoking(workdir, plan),
         "presence": costs.presence(workdir, plan),
-        "mail": mail_rate.measure(workdir, plan),
-        "fan": fan.measure(workdir, plan),
+        "mail": direct_messages.measure(workdir, plan),
+        "fan": fan_out.measure(workdir, plan),
     }

@@ -5,8 +5,8 @@ from __future__ import annotations
 from benchmarks.rig.child import Json
 from benchmarks.rig.tables import table
 from benchmarks.station.fan_out import PACED, SATURATED
-from benchmarks.topics.fan import BARE, BROADCAST, TOPIC
-from benchmarks.topics.mail_rate import BODY_BYTES, HOSTS_EACH, LEAN
+from benchmarks.topics.direct_messages import BODY_BYTES, HOSTS_EACH, LEAN
+from benchmarks.topics.fan_out import BARE, BROADCAST, TOPIC
 
 
 def report(results: Json) -> str:

@@ -22,9 +22,9 @@ class TunnelFleet(Fleet):
         self._route = relay, station
         return self.attach()
 
-    def _make(self, place: dict[str, Any]) -> LightHost:
+    def _make(self, host_spec: dict[str, Any]) -> LightHost:
         tunnel = Tunnel(*self._route, RouteOptions(), lambda: None)
-        return super()._make(place | {"endpoint": tunnel.endpoint})
+        return super()._make(host_spec | {"endpoint": tunnel.endpoint})
 
 
 def main(arguments: list[str]) -> None:

@@ -14,7 +14,7 @@ from benchmarks.clients.roamcast import RoamcastClient
 from benchmarks.links import lone_message
 from benchmarks.links import run as links
 from benchmarks.links import tables as link_tables
-from benchmarks.links.servers import Engine, serve_roamcast
+from benchmarks.links.servers import Server, serve_roamcast
 from benchmarks.links.trial import TRANSFERS, Trial
 from benchmarks.servers import mosquitto
 from examples.support.commands import CommandFailed
@@ -59,7 +59,7 @@ class DuplicatingClient(RoamcastClient):
 
 def test_a_duplicate_fails_the_benchmark(tmp_path: Path) -> None:
     with FaultInjector() as injector, serve_roamcast(tmp_path, injector) as server:
-        faulty = Engine(server.proxy, lambda name: DuplicatingClient(tmp_path / f"hosts/{name}.toml"))
+        faulty = Server(server.proxy, lambda name: DuplicatingClient(tmp_path / f"hosts/{name}.toml"))
         trial = Trial(faulty, PROFILES["lan"], 1_000, threading.Event()).run()
     link = {"profile": "", "payload_bytes": 1_000, "trials": {system: [trial] for system in links.SYSTEMS}}
     found = {"baseline": "", "links": {"lan": link}}

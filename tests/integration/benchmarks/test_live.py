@@ -109,11 +109,11 @@ def test_latencies_are_grouped_by_the_senders_station(host: Host) -> None:
 
 def test_a_message_after_a_lost_frame_is_not_delivered(host: Host) -> None:
     host.live(301, 1)
-    assert (host.stats.delivered, host.stats.unfit) == (0, 1)
+    assert (host.stats.delivered, host.stats.after_gap) == (0, 1)
     item = encode_item(Item(1, 1, "h2", 7, 1, Kind.BROADCAST, STAMP.pack(5) + b"row"))
     host.host.receive(encode_msg(300, 301, [(301, item)]))
     host.live(301, 1)
-    assert (host.stats.delivered, host.stats.unfit) == (1, 1)
+    assert (host.stats.delivered, host.stats.after_gap) == (1, 1)
 
 
 def test_lateness_excludes_the_readers_lag(host: Host) -> None:
@@ -131,7 +131,7 @@ def test_a_message_that_expired_in_transit_is_not_delivered(host: Host) -> None:
     host.live(300, 1)
     host.live(300, 1, transit_us=3_000_000, left=2_000_000)
     host.live(300, 1, transit_us=1_000_000, left=2_000_000)
-    assert (host.stats.delivered, host.stats.aged) == (2, 1)
+    assert (host.stats.delivered, host.stats.expired) == (2, 1)
 
 
 def test_refusals_are_counted_by_code(host: Host) -> None:

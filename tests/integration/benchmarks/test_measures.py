@@ -8,9 +8,9 @@ from collections import OrderedDict
 import pytest
 import zmq
 
+from benchmarks.rig.cpu_breakdown import CODEC, CORE, POLL, CpuBreakdown
 from benchmarks.rig.figures import difference, percentile
 from benchmarks.rig.light_host import STAMP, Counts, StationHost
-from benchmarks.rig.split import CODEC, CORE, POLL, Split
 from benchmarks.station.tables import headers_are_equal
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Refused, Welcome
 from roamcast.middleware.model.rows import Item, Kind
@@ -74,7 +74,7 @@ class Work:
 def test_a_part_does_not_count_the_parts_inside_it(monkeypatch):
     work = Work()
     monkeypatch.setattr(time, "thread_time", lambda: work.cpu_s)
-    split = Split([(Work, "outer", CORE), (Work, "inner", CODEC)])
+    split = CpuBreakdown([(Work, "outer", CORE), (Work, "inner", CODEC)])
     before = Work.outer
     split.begin()
     work.outer(0.01)

@@ -177,7 +177,7 @@ def test_the_capacity_is_the_last_rate_that_was_sent_and_confirmed_in_time(monke
     results = [({"offered": offered, "p99_ms": p99_ms}, NO_FAULTS) for offered, p99_ms in [*steps, (1, 1)]]
     monkeypatch.setattr("benchmarks.peers.rounds.prepare", lambda *_: None)
     monkeypatch.setattr("benchmarks.peers.rounds.run", lambda *_: results.pop(0))
-    series = CapacitySeries(replace(CASES["fleet-capacity"], ladder=(500, 1_000, 2_000)), None)
+    series = CapacitySeries(replace(CASES["fleet-capacity"], rate_steps=(500, 1_000, 2_000)), None)
     series.measure()
     assert series.finish()["figures"]["rate"]["rounds"] == [capacity]
     assert not results

@@ -12,9 +12,9 @@ from benchmarks.rig.core_world import CoreWorld
 from benchmarks.rig.group import StationGroup, place_hosts
 from benchmarks.rig.plan import quick_plan
 from benchmarks.topics import costs as topic_costs
-from benchmarks.topics import mail_rate
+from benchmarks.topics import direct_messages
 from benchmarks.topics import tables as topic_tables
-from benchmarks.topics.fan import Case, cases
+from benchmarks.topics.fan_out import Case, cases
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.topics import Topics
 
@@ -91,9 +91,11 @@ def test_presence_logs_each_attach_and_each_expired_grace_period(tmp_path: Path)
 
 
 def test_header_only_replication_sends_the_body_to_one_station(tmp_path: Path) -> None:
-    whole, lean = (mail_rate.cores(tmp_path / name, 4, size, ticks=3) for name, size in mail_rate.LEAN.items())
-    assert whole["bytes"] > 3 * mail_rate.BODY_BYTES
-    assert lean["bytes"] < 1.2 * mail_rate.BODY_BYTES
+    whole, lean = (
+        direct_messages.cores(tmp_path / name, 4, size, ticks=3) for name, size in direct_messages.LEAN.items()
+    )
+    assert whole["bytes"] > 3 * direct_messages.BODY_BYTES
+    assert lean["bytes"] < 1.2 * direct_messages.BODY_BYTES
     assert lean["pulls"] == 0
     result = {"cores": [{"stations": 4, "whole": whole, "lean": lean}], "processes": []}
     assert "4 stations, lean" in topic_tables.mail(result)

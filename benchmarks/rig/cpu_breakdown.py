@@ -61,7 +61,7 @@ PARTS: list[tuple[Any, str, str]] = [
 """(owner, name, part) of each timed function. Each is looked up per call, so it can be replaced at run time."""
 
 
-class Split:
+class CpuBreakdown:
     """CPU seconds of the calling thread by part. The time of an inner part is not charged to its caller."""
 
     def __init__(self, parts: Sequence[tuple[Any, str, str]] = PARTS) -> None:
