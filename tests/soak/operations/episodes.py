@@ -9,6 +9,7 @@ from contextlib import contextmanager, nullcontext
 from examples.support.cluster import Station
 from roamcast.mss_station.testing import wait_for
 from roamcast.mss_station.testing.waiting import poll
+from tests.soak.faults import partitioned
 from tests.soak.operations import workload
 from tests.soak.operations.fleet import BACKENDS
 from tests.soak.operations.group import PATIENCE_S, count_entries, is_ready
@@ -66,15 +67,13 @@ def _absent(stage: Stage, station: Station, cause: str) -> Iterator[None]:
     group = stage.group
     stage.show(f"{cause} of {station.id}")
     if cause in ("stop", "kill"):
-        group.take_down(station, gently=cause == "stop")
-        yield
-        group.bring_up(station)
+        with group.down(station, cleanly=cause == "stop"):
+            yield
         return
     with stage.history.isolation():
-        group.cut(station.id, silent=cause == "silence")
-        yield
-        group.wait_linked(station, False)
-        reconnect(group, station)
+        with partitioned(group, station, silent=cause == "silence"):
+            yield
+            group.wait_linked(station, False)
         group.wait_linked(station)
 
 
@@ -114,8 +113,7 @@ def forget(stage: Stage) -> None:
     wait_for(lambda: query(victim, deleted), "the first deletions", PATIENCE_S)
     stage.show(f"killing {victim.id}")
     with stage.history.isolation() if len(group.members) < 3 else nullcontext():
-        group.take_down(victim)
-        group.bring_up(victim)
+        group.kill_and_start(victim)
         group.wait_linked(victim)
     wait_deleted(group.members, erased)
     group.calendar.advance(MONTH, group.members)
@@ -170,7 +168,5 @@ def _upset(stage: Stage, station: Station, upset: str) -> None:
         victims = {"kill": [station], "kill-peer": one_peer, "kill-all": [station, *peers]}[upset]
         stage.show(f"killing {', '.join(victim.id for victim in victims)}")
         with history.isolation() if set(peers) <= set(victims) else nullcontext():
-            for victim in victims:
-                group.take_down(victim)
-            group.bring_up(*victims)
+            group.kill_and_start(*victims)
             group.wait_linked(station)

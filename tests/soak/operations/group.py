@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ from examples.support.ports import free_port
 from roamcast.mss_station import ControlError
 from roamcast.mss_station.testing import GroupError, wait_for
 from roamcast.mss_station.testing.waiting import poll
+from tests.soak.faults import stop_cleanly
 from tests.soak.operations.code import Code
 from tests.soak.operations.history import History, Span
 from tests.soak.small.group import expect
@@ -76,16 +77,20 @@ class Group(Cluster):
         wait_for(lambda: "started" in log.read_text(), f"the API of {station.id}")
         self._urls[station] = f"http://127.0.0.1:{port}/v1"
 
-    def take_down(self, station: Station, gently: bool = False) -> None:
-        self._check_running(station)
-        self._history.downtimes.setdefault(station.id, []).append(Span(self._history.now()))
-        if not gently:
-            station.kill()
-        elif code := station.stop():
-            raise GroupError(f"{station.id} stopped with code {code}:\n{station.output()[-2000:]}")
+    @contextmanager
+    def down(self, *stations: Station, cleanly: bool = False) -> Iterator[None]:
+        """Kill or stop the stations, and record their downtime. Afterwards start all at once, and wait for answers.
 
-    def bring_up(self, *stations: Station) -> None:
-        """Start stations after `take_down`, and wait only until they answer."""
+        Unlike `faults.killed`, this allows a retiring station to exit instead of answering.
+        """
+        for station in stations:
+            self._check_running(station)
+            self._history.downtimes.setdefault(station.id, []).append(Span(self._history.now()))
+            if cleanly:
+                stop_cleanly(station)
+            else:
+                station.kill()
+        yield
         for station in stations:
             station.spawn()
         for station in stations:
@@ -93,6 +98,11 @@ class Group(Cluster):
                 station.wait_ready()
             self._check_running(station)
             self._history.downtimes[station.id][-1].end = self._history.now()
+
+    def kill_and_start(self, *stations: Station) -> None:
+        """Kill the stations, and start them again at once."""
+        with self.down(*stations):
+            pass
 
     def _check_running(self, station: Station) -> None:
         if not station.running and not self.has_left(station):

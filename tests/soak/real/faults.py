@@ -1,4 +1,4 @@
-"""The faults of an endurance run. Each is a context manager that ends its fault, and yields the name of its target."""
+"""The faults of an endurance run. Each is a context manager that chooses its target and yields the target's name."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from examples.support.cluster import Cluster
 from examples.support.commands import check_command
 from examples.support.link_profiles import PROFILES
 from roamcast.mss_station.testing.fault_proxy import Proxy
+from tests.soak.faults import asleep, frozen, killed, partitioned, restarted
 from tests.soak.real.fleet import Fleet
 from tests.soak.real.small_disk import SmallDisk
 
@@ -61,35 +62,26 @@ class Faults:
     @contextmanager
     def _kill(self) -> Iterator[str]:
         station = self._rng.choice(self._cluster.stations[1:])
-        station.kill()
-        yield station.id
-        station.spawn()
-        station.wait_ready()
+        with killed(station):
+            yield station.id
 
     @contextmanager
     def _restart(self) -> Iterator[str]:
         station = self._rng.choice(self._cluster.stations[1:])
-        assert station.stop() == 0, station.output()[-2000:]
-        station.spawn()
-        yield station.id
-        station.wait_ready()
+        with restarted(station, at_once=True):
+            yield station.id
 
     @contextmanager
     def _freeze(self) -> Iterator[str]:
         station = self._rng.choice(self._cluster.stations)
-        station.freeze()
-        yield station.id
-        station.thaw()
+        with frozen(station):
+            yield station.id
 
     @contextmanager
     def _partition(self) -> Iterator[str]:
         station = self._rng.choice(self._cluster.stations)
-        proxies = [proxy for ends, proxy in self._cluster.links.of_stations.items() if station.id in ends]
-        for proxy in proxies:
-            proxy.blackhole()
-        yield station.id
-        for proxy in proxies:
-            proxy.heal()
+        with partitioned(self._cluster, station, silent=True):
+            yield station.id
 
     @contextmanager
     def _slow_station_link(self) -> Iterator[str]:
@@ -128,9 +120,8 @@ class Faults:
     @contextmanager
     def _sleep(self) -> Iterator[str]:
         hosts = self._rng.sample(self._fleet.hosts, math.ceil(len(self._fleet.hosts) * SLEEPING))
-        self._fleet.ask("suspend", hosts)
-        yield f"{len(hosts)} hosts"
-        self._fleet.ask("resume", hosts)
+        with asleep(self._fleet, hosts):
+            yield f"{len(hosts)} hosts"
 
     @contextmanager
     def _kill_agents(self) -> Iterator[str]:

@@ -12,6 +12,7 @@ from roamcast.mss_station import Error
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.markers import rollback_reason
 from roamcast.mss_station.testing import wait_for
+from tests.soak.faults import killed
 from tests.soak.small.group import expect
 from tests.soak.small.hosts import NAMES
 from tests.soak.small.stage import Stage
@@ -130,15 +131,13 @@ def rekey(stage: Stage) -> None:
     stage.show(f"replacing the device of {host} at {station.id}" + "".join(f", without {each.id}" for each in down))
     worker = hosts.worker_of[host]
     worker.kill()
-    for each in down:
-        each.kill()
-    hosts.give_new_device(host, station.admin.hosts.rekey(host).credential)
-    worker.start()
-    # The checker takes both devices for one sender. So the new one is quiet until all stations have the old one's past.
-    hosts.load(name for name in worker.hosts if name != host)
-    hosts.wait_attached([host])
-    for each in down:
-        each.start()
+    with killed(*down):
+        hosts.give_new_device(host, station.admin.hosts.rekey(host).credential)
+        worker.start()
+        # The checker takes both devices for one sender. So the new one stays quiet until all stations have the messages
+        # of the old one.
+        hosts.load(name for name in worker.hosts if name != host)
+        hosts.wait_attached([host])
 
 
 def rotate(stage: Stage) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from examples.support.commands import CommandFailed
+from tests.soak.faults import frozen, killed, partitioned, restarted
 from tests.soak.small.stage import Stage
 
 
@@ -10,41 +10,35 @@ def kill(stage: Stage) -> None:
     members = stage.group.members
     stations = stage.rng.sample(members, stage.rng.randint(1, len(members)) if stage.chance(0.3) else 1)
     stage.show(f"killing {', '.join(station.id for station in stations)}")
-    for station in stations:
-        station.kill()
-    _last(stage, is_single=len(stations) == 1)
-    for station in stations:
-        station.start()
+    with killed(*stations):
+        _last(stage, is_single=len(stations) == 1)
 
 
 def restart(stage: Stage) -> None:
     for station in stage.rng.sample(stage.group.members, len(stage.group.members)):
         stage.show(f"restarting {station.id}")
-        if code := station.stop():
-            raise CommandFailed(f"{station.id} stopped with code {code}:\n{station.output()[-2000:]}")
-        stage.pause(0.1)
-        station.start()
+        with restarted(station):
+            stage.pause(0.1)
 
 
 def freeze(stage: Stage) -> None:
     station = stage.rng.choice(stage.group.members)
     stage.show(f"freezing {station.id}")
-    station.freeze()
-    _last(stage)
-    station.thaw()
+    with frozen(station):
+        _last(stage)
 
 
 def isolate(stage: Stage) -> None:
     station, silent = stage.rng.choice(stage.group.members), stage.chance()
     stage.show(f"cutting {station.id} from its peers{' silently' * silent}")
-    stage.group.cut(station.id, silent=silent)
+    stage.until_healing.enter_context(partitioned(stage.group, station, silent=silent))
     _last(stage)
 
 
 def one_link(stage: Stage) -> None:
     (one, other), silent = stage.rng.sample(stage.group.members, 2), stage.chance()
     stage.show(f"cutting {one.id} from {other.id}{' silently' * silent}")
-    stage.group.cut(one.id, other.id, silent=silent)
+    stage.until_healing.enter_context(partitioned(stage.group, one, other, silent=silent))
     stage.pause(1.5)
 
 

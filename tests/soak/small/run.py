@@ -111,6 +111,7 @@ def _play(scenario: Scenario, group: Group, hosts: Hosts, result: Result, show: 
                 stack.enter_context(getattr(sides, side)(stage))
             getattr(outages if episode.fault in OUTAGES else changes, episode.fault.replace("-", "_"))(stage)
         show("healing")
+        stage.until_healing.close()
         _recover(group, hosts)
         if stage.discards is not None:
             result.losses.append(Loss(since, now(), stage.discards))

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from roamcast.mss_station import Error
+from tests.soak.faults import asleep
 from tests.soak.small.clocks import set_offset
 from tests.soak.small.stage import Stage
 
@@ -14,11 +15,9 @@ STEPS_S = (2, 90, 600, 86_400)
 
 @contextmanager
 def sleep(stage: Stage) -> Iterator[None]:
-    """Suspend a host. It keeps queueing messages."""
-    with _absent(stage, "suspending") as host:
-        stage.hosts.ask("suspend", [host])
+    """Suspend a host."""
+    with _absent(stage, "suspending") as host, asleep(stage.hosts, [host]):
         yield
-        stage.hosts.ask("resume", [host])
 
 
 @contextmanager

@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 
 from tests.soak.small.group import Group
 from tests.soak.small.hosts import Hosts
@@ -27,6 +28,8 @@ class Stage:
     hosts: Hosts
     rng: random.Random
     show: Callable[[str], None]
+    until_healing: ExitStack = field(default_factory=ExitStack)
+    """Holds the partitions. They outlast the side faults, some of which act at their end and need the partition."""
     discards: bool | None = None
     """Set by a fault that loses a store: whether the manual allows acknowledged messages to be lost with it."""
 
