@@ -6,7 +6,7 @@ import pytest
 
 from tests.soak.operations.checker import check
 from tests.soak.operations.history import Account, Answer, Delivery, History, Inventory, Notice, Readiness, Sent, Span
-from tests.soak.operations.scenario import ABSENCES, UPSETS, Scenario
+from tests.soak.operations.scenario import ABSENCES, INTERRUPTIONS, Scenario
 
 EARLY, BEFORE, NOW, LATER = Span(1, 2), Span(5, 6), Span(10, 11), Span(20, 21)
 
@@ -48,8 +48,8 @@ def test_ten_seeds_have_every_kind_of_episode():
     episodes = [episode for scenario in scenarios for episode in scenario.episodes]
     assert {scenario.stations for scenario in scenarios} == {1, 3}
     assert {episode.cause for episode in episodes} == {*ABSENCES, "join", "replace"}
-    assert {episode.upset for episode in episodes} == set(UPSETS)
-    assert any(episode.inherits for episode in episodes)
+    assert {episode.interruption for episode in episodes} == set(INTERRUPTIONS)
+    assert any(episode.succeeds_a_peer for episode in episodes)
 
 
 def test_a_good_history_needs_no_excuse(history):

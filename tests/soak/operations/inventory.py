@@ -12,44 +12,44 @@ from roamcast.mss_station.admin.credentials import Issued
 from roamcast.mss_station.config.keys import read_host_keys
 from roamcast.mss_station.testing import wait_for
 from roamcast.transport.identity.credential import StationAddress
+from tests.soak.operations.context import Context
 from tests.soak.operations.history import NEVER, Inventory
-from tests.soak.operations.stage import Stage
 
 KEYS_TRIED = 6
 """Of erased keys, and of replaced ones."""
 
 
-def take_inventory(stage: Stage, station: Station) -> Inventory:
+def take_inventory(context: Context, station: Station) -> Inventory:
     def items(path: str) -> Iterator[Any]:
-        page = stage.group.get(station, f"{path}?limit=1000")
+        page = context.group.get(station, f"{path}?limit=1000")
         yield from page["items"]
         while page["next"]:
-            page = stage.group.get(station, f"{path}?limit=1000&after={page['next']}")
+            page = context.group.get(station, f"{path}?limit=1000&after={page['next']}")
             yield from page["items"]
 
     hosts = {host["name"]: host for host in items("/hosts")}
     groups = {group["name"]: set(items(f"/groups/{group['name']}")) for group in items("/groups")}
     receivers = {topic["name"]: set(topic["receive"] or ()) for topic in items("/topics")}
-    return Inventory(hosts, groups, receivers, _admitted(stage, station, _withdrawn_keys(stage, hosts)))
+    return Inventory(hosts, groups, receivers, _admitted(context, station, _withdrawn_keys(context, hosts)))
 
 
-def _withdrawn_keys(stage: Stage, hosts: dict[str, dict]) -> Iterator[tuple[str, str]]:
+def _withdrawn_keys(context: Context, hosts: dict[str, dict]) -> Iterator[tuple[str, str]]:
     """Yield a sample of names with keys. Those that the station lists as valid come first."""
-    accounts = list(stage.history.accounts.items())
+    accounts = list(context.history.accounts.items())
     valid = {host["public_key"] for host in hosts.values() if not host["revoked"]}
     erased = [(name, each.key) for name, each in accounts if each.erasure and each.erasure.end < NEVER]
     replaced = [(name, key) for name, each in accounts for key in each.former_keys]
     for keys in (erased, replaced):
-        stage.rng.shuffle(keys)
+        context.rng.shuffle(keys)
         yield from sorted(keys, key=lambda pair: pair[1] not in valid)[:KEYS_TRIED]
 
 
-def _admitted(stage: Stage, station: Station, keys: Iterator[tuple[str, str]]) -> list[str]:
+def _admitted(context: Context, station: Station, keys: Iterator[tuple[str, str]]) -> list[str]:
     address = StationAddress(station.id, station.slot, station.hosts, read_host_keys(station.directory).public)
     with ExitStack() as stack:
         agents = []
         for name, key in keys:
-            credential = Issued(stage.group.name, name, key, stage.operator.secrets[key], station.slot, (address,))
+            credential = Issued(context.group.name, name, key, context.operator.secrets[key], station.slot, (address,))
             agents.append(agent := Agent(credential.text(), state=None))
             stack.callback(agent.close, 0)
         wait_for(lambda: all(map(_has_answer, agents)), f"{station.id} to judge the withdrawn keys")

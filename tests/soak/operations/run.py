@@ -16,6 +16,7 @@ from roamcast.mss_station import Error
 from tests.soak.operations import episodes, workload
 from tests.soak.operations.checker import check
 from tests.soak.operations.code import Code
+from tests.soak.operations.context import Context
 from tests.soak.operations.fleet import STEP_S, Fleet
 from tests.soak.operations.group import Group, summary
 from tests.soak.operations.history import History
@@ -23,7 +24,6 @@ from tests.soak.operations.inventory import take_inventory
 from tests.soak.operations.operator import Operator
 from tests.soak.operations.requests import Requests
 from tests.soak.operations.scenario import ABSENCES, Scenario
-from tests.soak.operations.stage import Stage
 from tests.support.incoming_links import reconnect, throttle
 
 SIGN_UP_S = 0.4
@@ -42,14 +42,14 @@ def run(scenario: Scenario, home: Path, code: Code) -> list[str]:
             print(time.strftime("%H:%M:%S", time.gmtime()), line, file=log)
 
     with _agents_logging_to(home / "agents.log"), ExitStack() as stack:
-        stage = _set_stage(stack, scenario, home, code, history, show)
+        context = _set_up(stack, scenario, home, code, history, show)
         for part in (_play, _take_inventories):
             try:
-                part(stage)
+                part(context)
             except Error as error:
                 show(f"stopped: {error}")
                 failures.append(str(error))
-        statuses = {station.id: summary(station) for station in stage.group.members}
+        statuses = {station.id: summary(station) for station in context.group.members}
     (home / "statuses.json").write_text(json.dumps(statuses, indent=1))
     (home / "history.pickle").write_bytes(pickle.dumps(history))
     verdict = check(history)
@@ -59,9 +59,9 @@ def run(scenario: Scenario, home: Path, code: Code) -> list[str]:
     return failures + verdict.failures()
 
 
-def _set_stage(
+def _set_up(
     stack: ExitStack, scenario: Scenario, home: Path, code: Code, history: History, show: Callable[[str], None]
-) -> Stage:
+) -> Context:
     joins = scenario.stations - 1 + sum(episode.cause not in ABSENCES for episode in scenario.episodes)
     group = stack.enter_context(closing(Group(home, joins, code, history)))
     requests = Requests(group, history, scenario.seed)
@@ -69,44 +69,44 @@ def _set_stage(
     fleet = stack.enter_context(closing(Fleet(group, history, operator, scenario.seed)))
     pool = stack.enter_context(ThreadPoolExecutor(THREADS))
     stack.callback(requests.cancelled.set)
-    return Stage(scenario, history, group, operator, fleet, pool, random.Random(f"{scenario.seed} steps"), show)
+    return Context(scenario, history, group, operator, fleet, pool, random.Random(f"{scenario.seed} steps"), show)
 
 
-def _play(stage: Stage) -> None:
-    group = stage.group
+def _play(context: Context) -> None:
+    group = context.group
     (first,) = group.members
     first.start()
     group.start_api(first)
-    for _ in range(1, stage.scenario.stations):
-        stage.operator.join(first).start()
+    for _ in range(1, context.scenario.stations):
+        context.operator.join(first).start()
     group.wait_all_ready()
-    with stage.repeating(stage.fleet.step, STEP_S):
-        stage.show("-- enrolling")
-        workload.populate(stage)
-        stage.fleet.is_talking = True
-        with stage.repeating(workload.steady_sign_up(stage), SIGN_UP_S):
-            for number, episode in enumerate(stage.scenario.episodes):
-                stage.episode = number
-                stage.show(f"-- {episode}")
-                episodes.play(stage, episode)
-            if stage.scenario.forgets:
-                stage.show("-- forgetting")
-                episodes.forget(stage)
-        stage.show("-- draining")
-        stage.fleet.drain()
+    with context.repeating(context.fleet.step, STEP_S):
+        context.show("-- enrolling")
+        workload.populate(context)
+        context.fleet.is_talking = True
+        with context.repeating(workload.steady_sign_up(context), SIGN_UP_S):
+            for number, episode in enumerate(context.scenario.episodes):
+                context.episode = number
+                context.show(f"-- {episode}")
+                episodes.play(context, episode)
+            if context.scenario.forgets:
+                context.show("-- forgetting")
+                episodes.forget(context)
+        context.show("-- draining")
+        context.fleet.drain()
 
 
-def _take_inventories(stage: Stage) -> None:
+def _take_inventories(context: Context) -> None:
     """Let the stations converge, also after an episode has failed, and then list what they have."""
-    group = stage.group
+    group = context.group
     for station in group.members:
         station.retired = group.has_left(station)
         throttle(group, station)
         reconnect(group, station)
     group.wait_all_ready()
-    stage.operator.sync(group.members)
+    context.operator.sync(group.members)
     for station in group.members:
-        stage.history.inventories[station.id] = take_inventory(stage, station)
+        context.history.inventories[station.id] = take_inventory(context, station)
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 ABSENCES = ("stop", "kill", "partition", "silence")
 """The ways in which a station misses changes."""
-UPSETS = ("none", "kill", "hold", "kill-peer", "kill-all")
+INTERRUPTIONS = ("none", "kill", "hold", "kill-peer", "kill-all")
 """The faults in the middle of a transfer."""
 
 
@@ -17,12 +17,16 @@ class Episode:
 
     cause: str
     """One of `ABSENCES`, `join`, or `replace` for a join and a retirement with the new station as the successor."""
-    upset: str = "none"
-    inherits: bool = False
+    interruption: str = "none"
+    succeeds_a_peer: bool = False
     """Whether a returning station is made the successor of a peer at once, which leaves two stations."""
 
     def __str__(self) -> str:
-        return self.cause + " and succession" * self.inherits + f" with {self.upset}" * (self.upset != "none")
+        return (
+            self.cause
+            + " and succession" * self.succeeds_a_peer
+            + f" with {self.interruption}" * (self.interruption != "none")
+        )
 
 
 @dataclass(frozen=True)
@@ -47,9 +51,9 @@ class Scenario:
             causes = ["replace", "join", "join", rng.choice(ABSENCES)]
         else:
             causes = rng.sample(["replace", *rng.sample(ABSENCES, 3)], 4)
-        upsets = rng.sample(("none", *UPSETS), len(causes))
-        *episodes, last = map(Episode, causes, upsets)
-        last = replace(last, inherits=last.cause in ABSENCES and rng.random() < 0.6)
+        interruptions = rng.sample(("none", *INTERRUPTIONS), len(causes))
+        *episodes, last = map(Episode, causes, interruptions)
+        last = replace(last, succeeds_a_peer=last.cause in ABSENCES and rng.random() < 0.6)
         return cls(seed, 1 if is_lone else 3, (*episodes, last), forgets=True)
 
     def __str__(self) -> str:

@@ -145,10 +145,10 @@ class Group(Cluster):
 
     def wait_healthy(self) -> None:
         """Wait until all stations are ready, linked, agreed on the members, and have the same configuration."""
-        expect(lambda: (text for each in self.members for text in self._ailments(each)), "the stations are healthy")
+        expect(lambda: (text for each in self.members for text in self._problems(each)), "the stations are healthy")
         self.sync()
 
-    def _ailments(self, station: Station) -> Iterable[str]:
+    def _problems(self, station: Station) -> Iterable[str]:
         status = self.status_of(station)
         health = status["health"]
         if not health["ready"]:

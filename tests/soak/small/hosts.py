@@ -93,7 +93,7 @@ class Hosts:
 
         expect(uninformed, "the hosts know all stations")
 
-    def converse(self, hosts: Collection[str], unless: Callable[[], bool] = bool) -> None:
+    def exchange_messages(self, hosts: Collection[str], unless: Callable[[], bool] = bool) -> None:
         """Quieten these hosts, and wait until each has received a last broadcast from each.
 
         They have then received all that they sent to each other, except what is lost. The wait ends early once

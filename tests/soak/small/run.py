@@ -15,14 +15,14 @@ from examples.demo.losses import Loss
 from examples.demo.verdict import Verdict
 from examples.demo.worker_process import WorkerFailed
 from roamcast.mss_station import Error
-from tests.soak.small import changes, outages, sides
+from tests.soak.small import changes, outages, side_faults
 from tests.soak.small.audit import audit_run
 from tests.soak.small.clocks import midnight_in
+from tests.soak.small.context import Context, now
 from tests.soak.small.convergence import View, converge
 from tests.soak.small.group import TOPICS, Group
 from tests.soak.small.hosts import NAMES, Hosts
 from tests.soak.small.scenario import OUTAGES, Scenario
-from tests.soak.small.stage import Stage, now
 
 
 @dataclass
@@ -100,21 +100,21 @@ def _play(scenario: Scenario, group: Group, hosts: Hosts, result: Result, show: 
     hosts.load()
     _recover(group, hosts)
     for number, episode in enumerate(scenario.episodes):
-        stage = Stage(scenario, episode, group, hosts, random.Random(f"{scenario.seed} {number}"), show)
+        context = Context(scenario, episode, group, hosts, random.Random(f"{scenario.seed} {number}"), show)
         hosts.load()
-        stage.pause(0.2)
+        context.pause(0.2)
         since = now()
         group.wait_replicated()
         show(f"-- {episode}")
         with ExitStack() as stack:
             for side in episode.sides:
-                stack.enter_context(getattr(sides, side)(stage))
-            getattr(outages if episode.fault in OUTAGES else changes, episode.fault.replace("-", "_"))(stage)
+                stack.enter_context(getattr(side_faults, side)(context))
+            getattr(outages if episode.fault in OUTAGES else changes, episode.fault.replace("-", "_"))(context)
         show("healing")
-        stage.until_healing.close()
+        context.until_healing.close()
         _recover(group, hosts)
-        if stage.discards is not None:
-            result.losses.append(Loss(since, now(), stage.discards))
+        if context.discards is not None:
+            result.losses.append(Loss(since, now(), context.discards))
     show("-- comparing the stations")
     view = converge(group, hosts)
     hosts.log_receipts()
@@ -131,4 +131,4 @@ def _recover(group: Group, hosts: Hosts) -> None:
     group.wait_healthy()
     group.wait_replicated()
     hosts.introduce_stations()
-    hosts.converse(NAMES)
+    hosts.exchange_messages(NAMES)

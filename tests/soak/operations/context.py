@@ -17,7 +17,7 @@ from tests.soak.operations.scenario import Scenario
 
 
 @dataclass
-class Stage:
+class Context:
     scenario: Scenario
     history: History
     group: Group
@@ -32,12 +32,12 @@ class Stage:
     """The hosts without agents that the script has neither erased nor rekeyed."""
     _tasks: list[Future] = field(default_factory=list)
 
-    def meanwhile(self, step: Callable[..., object], *arguments: object) -> None:
+    def in_background(self, step: Callable[..., object], *arguments: object) -> None:
         """Begin a step in another thread."""
         self._tasks.append(self.pool.submit(step, *arguments))
 
     def finish_steps(self) -> None:
-        """Wait for the steps that `meanwhile` has begun, and raise the first error."""
+        """Wait for the steps that `in_background` has begun, and raise the first error."""
         while self._tasks:
             self._tasks.pop(0).result()
 

@@ -19,7 +19,7 @@ def now() -> int:
 
 
 @dataclass
-class Stage:
+class Context:
     """The group and its hosts during one episode. The group is healthy when it begins."""
 
     scenario: Scenario
@@ -49,7 +49,7 @@ class Stage:
         """Whether the manual promises that hosts carry on while any one station is out."""
         return self.scenario.failover and self.copies == 2 and len(self.group.members) >= 3
 
-    def converse(self, unless: Callable[[], bool] = bool) -> None:
-        """Require that the present hosts can talk to each other, or that `unless` becomes true."""
-        self.hosts.converse(self.hosts.present, unless)
+    def exchange_messages(self, unless: Callable[[], bool] = bool) -> None:
+        """Require that the present hosts can exchange messages, or that `unless` becomes true."""
+        self.hosts.exchange_messages(self.hosts.present, unless)
         self.hosts.load(self.hosts.present)
