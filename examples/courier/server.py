@@ -22,7 +22,7 @@ CONTENT_POLICY: Final = "default-src 'self' 'unsafe-inline' 'unsafe-eval' blob: 
 """Keeps the pages on this server. Despite `no_cdn`, Flet's client asks a CDN for an animation library."""
 
 
-class Application(BaseModel):
+class EnrolmentRequest(BaseModel):
     """The body of a phone's request to enrol."""
 
     code: str
@@ -46,9 +46,9 @@ def web_app(dispatcher: Dispatching | None, phone: App | None = None) -> FastAPI
     if dispatcher is not None:
 
         @app.post("/enrol")
-        async def enrol(application: Application) -> dict[str, str]:
+        async def enrol(enrolment: EnrolmentRequest) -> dict[str, str]:
             try:
-                return {"credential": await dispatcher.enrol(application.code, application.public_key)}
+                return {"credential": await dispatcher.enrol(enrolment.code, enrolment.public_key)}
             except Refused as refused:
                 raise HTTPException(403, str(refused)) from None
             except Unavailable as unavailable:

@@ -40,10 +40,10 @@ from examples.demo.deliveries import Deliveries
 from examples.demo.history import Event, History, load
 from examples.demo.losses import Loss, Losses
 from examples.demo.ordering import Order
-from examples.demo.presence import Presence, find_stand_ins
+from examples.demo.presence import Presence, find_offline_from_peers
 from examples.demo.retained import RetainedMessages
 from examples.demo.subscriptions import Subscriptions
-from examples.demo.verdict import Case, Message, Verdict
+from examples.demo.verdict import CheckState, Message, Verdict
 
 FATES = {"unknown": "doubt", "refused": "refused", "lost": "lost"}
 """Receipt outcome -> the fate of the message. Any other outcome means "sent"."""
@@ -77,7 +77,7 @@ class _Checker:
         self.hosts = sorted(set(history.events) | set(members or ()))
         self.members = frozenset(self.hosts if members is None else members)
         self.number = {host: i for i, host in enumerate(self.hosts)}
-        self.case = Case(self.hosts, sent_by=[[] for _ in self.hosts])
+        self.case = CheckState(self.hosts, sent_by=[[] for _ in self.hosts])
         self.messages = self.case.messages
         self.sent_by = self.case.sent_by
         self.verdict = self.case.verdict
@@ -232,9 +232,9 @@ class _Checker:
         """Classify `message` as lost, missed or lost with a station, unless `host` has it or nobody need have it."""
         if message.uid in self.counted[host] or (message.fate == "doubt" and message.uid not in self.seen):
             return
-        if self.knows_losses and (objection := self.losses.objection(host, message)):
+        if self.knows_losses and (why_required := self.losses.why_required(host, message)):
             self.verdict.lost += 1
-            self.verdict.witness(f"{self._describe_loss(message, host, self.counted[host])}; {objection}")
+            self.verdict.witness(f"{self._describe_loss(message, host, self.counted[host])}; {why_required}")
         elif message.fate == "lost":
             self.verdict.gone += 1
         elif any(event.kind in ("gap", "lost") for event in self.events.get(host, ())):
@@ -252,7 +252,7 @@ class _Checker:
         """Check subscriptions, retained messages and presence."""
         values = RetainedMessages(self.case, history.attached, self.losses)
         renewed = {host for host, events in self.events.items() if any(event.kind == "lost" for event in events)}
-        stand_ins = find_stand_ins(self.events.values())
+        offline_from_peers = find_offline_from_peers(self.events.values())
         for host in self.hosts:
             events = self.events.get(host, [])
             revoked = {topic: times for (name, topic), times in history.revoked.items() if name == host}
@@ -263,7 +263,7 @@ class _Checker:
                 if self.is_recipient(message, host):
                     self._require(message, host)
             values.walk(host, events, subscribed.at_the_end)
-            Presence(self.case, host, renewed, stand_ins).walk(events)
+            Presence(self.case, host, renewed, offline_from_peers).walk(events)
         values.compare()
 
     def _describe_loss(self, message: Message, host: str, counted: dict[str, int]) -> str:

@@ -1,4 +1,4 @@
-"""Hold losses and their notifications to what the operator's actions allow.
+"""Check that the operator's actions explain every lost message and every notification of a loss.
 
 A run that knows when it has lost stations passes them to the checker. A notification then excuses only this:
 
@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from examples.demo.history import Event
-from examples.demo.verdict import Case, Message
+from examples.demo.verdict import CheckState, Message
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Loss:
 class Losses:
     """The rules above for one history. `events` is `History.events`."""
 
-    def __init__(self, case: Case, events: Mapping[str, Sequence[Event]], losses: Sequence[Loss]) -> None:
+    def __init__(self, case: CheckState, events: Mapping[str, Sequence[Event]], losses: Sequence[Loss]) -> None:
         self._case = case
         self._events = events
         self._losses = losses
@@ -58,7 +58,7 @@ class Losses:
         exposing = [loss for loss in self._discarding if loss.exposes(message)]
         return any(loss.since < t <= before for loss in exposing for t in self._gaps[host])
 
-    def objection(self, host: str, message: Message) -> str | None:
+    def why_required(self, host: str, message: Message) -> str | None:
         """Return why `host` had to receive `message`, or None if a loss excuses that it has not."""
         if not self.is_exposed(message):
             return "no loss explains that"

@@ -34,7 +34,7 @@ RETIRE_STATIONS_MIN = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Awaited:
+class Expectation:
     """A condition that is expected to become true, and the action that follows it."""
 
     what: str
@@ -56,7 +56,7 @@ class Operator:
         self._progress = progress
         self._rng = rng
         self._report = report
-        self._awaited: list[Awaited] = []
+        self._awaited: list[Expectation] = []
         self._loaded = True
         self._sleeper_reported = False
         """Whether other hosts have seen the suspended host go offline."""
@@ -257,4 +257,4 @@ class Operator:
 
     def _await(self, what: str, holds: Callable[[], bool], then: Callable[[], None], optional: bool = False) -> None:
         if self._loaded or not optional:
-            self._awaited.append(Awaited(what, holds, then, optional))
+            self._awaited.append(Expectation(what, holds, then, optional))

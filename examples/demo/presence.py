@@ -1,8 +1,8 @@
 """Check Presence events: they never go back in time, and no message arrives from a host that is reported offline.
 
 A station publishes "online" before any message of the host, and "offline" after all of them. Both are entries in the
-causal order, so this holds at every subscriber. Only the "offline" of a station that stands in for a silent one can
-overtake messages: those that the silent station still holds.
+causal order, so this holds at every subscriber. There is one exception. When a station falls silent, a peer
+publishes "offline" for its hosts, and that can overtake the messages that only the silent station has.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Sequence
 
 from examples.demo.history import Event
-from examples.demo.verdict import Case
+from examples.demo.verdict import CheckState
 
 PREFIX = "$presence/"
 
 
-def find_stand_ins(histories: Iterable[Sequence[Event]]) -> set[tuple[int, ...]]:
+def find_offline_from_peers(histories: Iterable[Sequence[Event]]) -> set[tuple[int, ...]]:
     """Return the stamp of each "offline" that comes from another station than the "online" of its session."""
     reports = [event for events in histories for event in events if event.kind == "presence" and event.stamp]
     online_at = {(event.of, event.attempt): event.stamp[1] for event in reports if event.online}
@@ -28,9 +28,11 @@ class Presence:
     The hosts in `renewed` have lost their state, and with it their count of attempts. Events about them are skipped.
     """
 
-    def __init__(self, case: Case, host: str, renewed: Container[str], stand_ins: Container[tuple[int, ...]]) -> None:
+    def __init__(
+        self, case: CheckState, host: str, renewed: Container[str], offline_from_peers: Container[tuple[int, ...]]
+    ) -> None:
         self._renewed = renewed
-        self._stand_ins = stand_ins
+        self._stand_ins = offline_from_peers
         self._case = case
         self._host = host
         self._last: dict[str, Event] = {}

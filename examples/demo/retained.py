@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from examples.demo.history import Event
 from examples.demo.losses import Losses
-from examples.demo.verdict import Case, Message
+from examples.demo.verdict import CheckState, Message
 
 Stamp = tuple[int, ...]
 
@@ -24,7 +24,7 @@ Stamp = tuple[int, ...]
 class RetainedMessages:
     """The check: call `walk` for every host, then `compare`. `attached` is `History.attached`."""
 
-    def __init__(self, case: Case, attached: Mapping[str, Iterable[tuple[int, int]]], losses: Losses) -> None:
+    def __init__(self, case: CheckState, attached: Mapping[str, Iterable[tuple[int, int]]], losses: Losses) -> None:
         self._case = case
         self._losses = losses
         self._attached = {host: sorted(t for t, _ in sessions) for host, sessions in attached.items()}

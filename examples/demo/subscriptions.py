@@ -18,7 +18,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from examples.demo.history import Event
-from examples.demo.verdict import Case, Message
+from examples.demo.verdict import CheckState, Message
 
 
 @dataclass(slots=True)
@@ -29,9 +29,9 @@ class Interval:
     since: int
     first: dict[int, int]
     """Sender -> the index of its first message that is known to follow the subscription."""
-    fresh: bool = True
+    is_unacknowledged: bool = True
     """Whether the `subscribed` event is still unacknowledged."""
-    firm: bool = False
+    is_acked_in_session: bool = False
     """Whether that event was acknowledged in the session that delivered it."""
     revoked: bool = False
     past: list[int] | None = None
@@ -61,7 +61,7 @@ class Subscriptions:
 
     def __init__(
         self,
-        case: Case,
+        case: CheckState,
         host: str,
         counted: Container[str],
         revoked: Mapping[str, Sequence[int]],
@@ -118,7 +118,7 @@ class Subscriptions:
     @property
     def at_the_end(self) -> list[str]:
         """The topics to which the host is certainly subscribed when its log ends."""
-        return [interval.topic for interval in self._open() if not (interval.revoked or interval.fresh)]
+        return [interval.topic for interval in self._open() if not (interval.revoked or interval.is_unacknowledged)]
 
     def _open(self) -> list[Interval]:
         return [state.interval for state in self._states.values() if state.interval is not None]
@@ -139,17 +139,17 @@ class Subscriptions:
         for state in [self._states[event.topic]] if event.topic else self._states.values():
             state.acknowledged = set(state.may_be)
             interval = state.interval
-            if interval is not None and interval.fresh:
-                interval.fresh = False
+            if interval is not None and interval.is_unacknowledged:
+                interval.is_unacknowledged = False
                 before = [epoch for t, epoch in self._attached if t < interval.since]
-                interval.firm = not self._attached or event.epoch in before
+                interval.is_acked_in_session = not self._attached or event.epoch in before
 
     def _end_boot(self) -> None:
         """Allow for an unacknowledged change to be delivered again, or not."""
         for state in self._states.values():
             state.may_be |= state.acknowledged
             state.acknowledged = set(state.may_be)
-            if state.interval is not None and state.interval.fresh:
+            if state.interval is not None and state.interval.is_unacknowledged:
                 state.interval = None
 
     def _reincarnate(self) -> None:
@@ -170,7 +170,7 @@ class Subscriptions:
         if counts and message.clock:
             self._past = [max(a, b) for a, b in zip(self._past, message.clock, strict=True)]
             for interval in self._open():
-                if interval.firm:
+                if interval.is_acked_in_session:
                     interval.first.setdefault(message.sender, message.index)
 
     def _cut(self, interval: Interval, now: int) -> None:

@@ -70,7 +70,7 @@ class Verdict:
 
     @property
     def good(self) -> bool:
-        """Whether there is no violation. A loss or repeat that was reported to the application is none."""
+        """Whether there is no violation. A loss or repeat that was reported to the application is not one."""
         bad = self.lost + self.duplicated + self.out_of_order + self.unexpected + self.diverged + self.unreported
         return not bad + self.unexplained
 
@@ -95,7 +95,7 @@ class Verdict:
 
 
 @dataclass(slots=True)
-class Case:
+class CheckState:
     """The tables that all parts of the checker read, and the verdict that they fill in."""
 
     hosts: list[str]

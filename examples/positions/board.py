@@ -19,14 +19,14 @@ from examples.positions.vehicle import TOPIC, Roaming, Scan, Vehicle, decode
 from roamcast.mh_agent import Agent, Discontinuity, Error, Live, Message, Status
 
 POLL_S: Final = 0.1
-TAPE: Final = 600
+TIMELINE_MAX: Final = 600
 """The number of recent deliveries that are kept for the page's timeline."""
-FEED: Final = 60
+FEED_MAX: Final = 60
 """The number of lines that are kept for the page's feed of arrivals and operator actions."""
 
 
 @dataclass(slots=True)
-class Seen:
+class VehicleView:
     """The viewer's knowledge of one vehicle."""
 
     x: float = 0.0
@@ -50,15 +50,15 @@ class Board(threading.Thread):
         self._vehicles = vehicles
         self._closing = threading.Event()
         self._mutex = threading.Lock()
-        self._seen = {vehicle.name: Seen() for vehicle in vehicles}
+        self._seen = {vehicle.name: VehicleView() for vehicle in vehicles}
         self._status: Mapping[str, Any] = {"state": "off", "station": None, "waiting": None}
         self._expired = 0
         self._counts = {"live": 0, "durable": 0, "skipped": 0, "checked": 0, "violations": 0}
         self._gaps: set[str] = set()
         """The vehicles whose arrivals may have been missed, after a Discontinuity."""
-        self._tape: deque[tuple[str, bool]] = deque(maxlen=TAPE)
+        self._timeline: deque[tuple[str, bool]] = deque(maxlen=TIMELINE_MAX)
         self._taped = 0
-        self._feed: deque[dict[str, Any]] = deque(maxlen=FEED)
+        self._feed: deque[dict[str, Any]] = deque(maxlen=FEED_MAX)
         self._fed = 0
 
     def run(self) -> None:
@@ -120,7 +120,7 @@ class Board(threading.Thread):
             self._counts["durable"] += 1
             self._write(event.sender, f"arrived at depot {fields['depot']}", fields)
         self._taped += 1
-        self._tape.append((event.sender, isinstance(event, Message)))
+        self._timeline.append((event.sender, isinstance(event, Message)))
 
     def _check_order(self, known: dict[str, int]) -> None:
         """Count a violation if the sender knew of an arrival that the viewer lacks without a Discontinuity."""
@@ -150,11 +150,11 @@ class Board(threading.Thread):
         now = time.monotonic()
         with self._mutex:
             hosts = [self._host(vehicle, now) for vehicle in self._vehicles]
-            unseen = min(self._taped - taped, len(self._tape))
+            unseen = min(self._taped - taped, len(self._timeline))
             return {
                 "hosts": hosts,
                 "viewer": _place(self._status),
-                "tape": list(self._tape)[len(self._tape) - unseen :],
+                "tape": list(self._timeline)[len(self._timeline) - unseen :],
                 "taped": self._taped,
                 "feed": [line for line in self._feed if line["no"] > fed],
                 "fed": self._fed,

@@ -1,4 +1,4 @@
-"""Network conditions that the relay can impose on a link, and named profiles for common networks."""
+"""Network conditions that the fault proxy can impose on a link, and named profiles for common networks."""
 
 from __future__ import annotations
 

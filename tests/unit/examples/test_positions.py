@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from examples.positions.board import TAPE, Board
+from examples.positions.board import TIMELINE_MAX, Board
 from examples.positions.streets import HEIGHT, MASTS, SPEED, WIDTH, Drive, Town
 from examples.positions.vehicle import Roaming, Vehicle
 from roamcast.mh_agent import Discontinuity, Live, Message
@@ -146,9 +146,9 @@ def test_a_frame_contains_only_what_the_reader_lacks(board: Board) -> None:
     for number in range(1, 4):
         board.handle(position("ada", number))
     assert len(board.frame(1, 0)["tape"]) == 2 and board.frame(3, 0)["tape"] == []
-    for number in range(4, TAPE + 10):
+    for number in range(4, TIMELINE_MAX + 10):
         board.handle(position("ada", number))
-    assert len(board.frame(3, 0)["tape"]) == TAPE
+    assert len(board.frame(3, 0)["tape"]) == TIMELINE_MAX
     board.add_notice("s1 was killed")
     board.add_notice("s2 was killed")
     assert [line["text"] for line in board.frame(0, 1)["feed"]] == ["s2 was killed"]
