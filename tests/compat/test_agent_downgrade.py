@@ -15,8 +15,8 @@ from roamcast.middleware.mobile_host import optional_facts as facts
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.mss_station.testing import LocalGroup
 from tests.compat.conftest import only
+from tests.compat.interpreters import python
 from tests.compat.releases import SINCE_0_4, V0_2, V0_3
-from tests.compat.test_released_fields import python
 from tests.support.waiting import TIMEOUT_S
 
 EXAMPLES = (

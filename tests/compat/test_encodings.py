@@ -21,9 +21,9 @@ from roamcast.middleware.peer_link.core import UPGRADE_REMEDY, Links
 from roamcast.middleware.peer_link.effects import Answer, Identity, Member
 from roamcast.transport import codec
 from tests.compat.conftest import only
+from tests.compat.interpreters import python
 from tests.compat.plain_values import plain, without_additions
 from tests.compat.releases import RELEASES, V0_1, V0_3, Release
-from tests.compat.test_released_fields import python
 
 pytestmark = pytest.mark.quick
 

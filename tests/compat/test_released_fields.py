@@ -2,38 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-
 from roamcast.middleware.released_paths import MOVED
 from tests.compat.conftest import only
+from tests.compat.interpreters import python
 from tests.compat.releases import V0_1
+from tests.compat.removed_names import REMOVED_CLASSES, REMOVED_FIELDS
 
 CORE_INTERFACES = ("mobile_host.effects", "mobile_host.state", "causal_unicast.effects", "lan_update.effects")
-
-# The frames between stations changed once, with failover (station link 2.0), and stations of the release refuse to link
-# with newer ones. These frames, and the parts of the stored state that only they used, are the only exceptions.
-REMOVED_CLASSES = {
-    "station_frames": {
-        *("Accept", "Released", "Cancel", "Query", "Probe", "NoRec"),
-        *("Expire", "XAck", "Spooled", "Claimed", "Noted", "GroupQuery"),
-    },
-    "writes": {"PutLastSeq"},
-}
-REMOVED_FIELDS = {
-    "membership.view Closing": "guard",
-    "membership.view GroupView": "off",
-    "membership.view View": "dropped",
-    "station_frames HandoffReq": "una",
-    "station_frames State": "sent lastseq last_id",
-    "station_frames HandoffNack": "order",
-    "station_frames SnapshotReq": "topic",
-    "station_frames Snapshot": "after host topic streams",
-    "writes RecordImage": (
-        "state prev link t_vector t_position ready closed lastseq last_id sdep succ_ok exp_acked ext"
-    ),
-}
 
 LIST_FIELDS = """
 import dataclasses, importlib, sys
@@ -74,12 +49,6 @@ from roamcast.transport.codec import decode_up
 ack = decode_up(bytes.fromhex(sys.argv[1]))
 print(ack.e, ack.c)
 """
-
-
-def python(program: str, *arguments: str, code=None, stdin: str = "") -> str:
-    environment = {**os.environ, "PYTHONPATH": str(code)} if code else None
-    command = [sys.executable, "-c", program, *arguments]
-    return subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
 @only(V0_1)

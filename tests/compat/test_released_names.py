@@ -17,7 +17,7 @@ from roamcast.middleware.released_paths import MOVED
 from tests.compat.conftest import cases
 from tests.compat.deployment import CURRENT_CODE
 from tests.compat.releases import RELEASES, V0_1, Release
-from tests.compat.test_released_fields import REMOVED_CLASSES
+from tests.compat.removed_names import REMOVED_CLASSES
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
 

@@ -13,6 +13,8 @@ from tests.conformance.host import Host, Launcher
 from tests.support.waiting import TIMEOUT_S
 
 SETTINGS = {"window-entries": 100, "attach-interval": "100ms", "presence": "on", "presence-grace": "100ms"}
+PUSH_S = 8
+"""The time that a phone gives an app to handle a push."""
 
 _numbers = itertools.count(1)
 
@@ -103,3 +105,10 @@ def read_through(peer: Agent, last: str) -> list[str]:
     while bodies[-1] != last:
         bodies.append(next_message(peer).text)
     return bodies
+
+
+def expect_problem(host: Host, credential: str, text: str) -> None:
+    """Open an agent, wait until its status names a problem with `text`, and close it."""
+    host.call("open", credential=credential, acknowledge="auto")
+    host.wait(lambda: text in (host.call("status")["problem"] or ""), f"the problem {text!r}")
+    host.call("close")

@@ -22,9 +22,7 @@ from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.conformance.agents import ADAPTERS
 from tests.conformance.host import Host, Launcher
 from tests.conformance.processes import Command, PythonAdapter
-from tests.conformance.scene import Scene, new_group, send_all
-from tests.conformance.test_kotlin import expect_problem
-from tests.conformance.test_push import PUSH_S
+from tests.conformance.scene import PUSH_S, Scene, expect_problem, new_group, send_all
 from tests.support.bundles import node_command
 from tests.support.certificates import write_certificates
 from tests.support.relays import RelayProcess

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from tests.conformance.agents import in_jvm
-from tests.conformance.scene import Scene, new_group, texts
+from tests.conformance.scene import Scene, expect_problem, new_group, texts
 from tests.support import jvm
 from tests.support.certificates import write_certificates
 from tests.support.kotlin import need_tools
@@ -18,12 +18,6 @@ def shared():
     need_tools()
     with new_group(3, failover="on") as group:
         yield group
-
-
-def expect_problem(host, credential, text):
-    host.call("open", credential=credential, acknowledge="auto")
-    host.wait(lambda: text in (host.call("status")["problem"] or ""), f"the problem {text!r}")
-    host.call("close")
 
 
 @pytest.mark.parametrize("kotlin", ["kotlin", pytest.param("kotlin-relay", marks=pytest.mark.long)])

@@ -17,12 +17,11 @@ from examples.support.link_profiles import WORST_CASE, LinkProfile
 from roamcast.mh_agent import AsyncAgent
 from roamcast.mss_station.testing.fault_proxy import Proxy
 from tests.conformance.host import Host
-from tests.conformance.scene import Scene, fresh, next_message, send_all, texts
+from tests.conformance.scene import PUSH_S, Scene, fresh, next_message, send_all, texts
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("drain")
 
-PUSH_S = 8
 FORMS = pytest.mark.parametrize("form", ["catch_up", "drain"])
 
 

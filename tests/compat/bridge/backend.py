@@ -19,6 +19,13 @@ HEADERS = {"type": "text/plain"}
 INBOX_KINDS = {"message", "live", "presence", "subscription_ended", "discontinuity", "state_lost"}
 INBOX_STATES = {"waiting", "done", "expired", "failed"}
 OUTBOX_STATES = {"new", "pending", "stored", "refused", "expired", "lost", "unknown"}
+GRANTS = (
+    "USAGE ON SCHEMA roamcast",
+    "SELECT, UPDATE ON roamcast.inbox",
+    "SELECT, INSERT ON roamcast.outbox",
+    "SELECT, INSERT, UPDATE, DELETE ON roamcast.heads",
+)
+"""The privileges that the manual of 0.3.0 gives a worker."""
 
 
 def start_bridge(group: Deployment, url: str, options: str = "") -> int:

@@ -12,13 +12,12 @@ import pytest
 
 from examples.support.postgres import PASSWORD, Postgres
 from roamcast.mss_station.testing import LocalGroup
-from tests.compat.bridge.backend import start_bridge, wait_for_row
+from tests.compat.bridge.backend import GRANTS, start_bridge, wait_for_row
 from tests.compat.bridge.dump import sql
-from tests.compat.bridge.test_upgrade import GRANTS
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, request, wait
+from tests.compat.interpreters import python
 from tests.compat.releases import RELEASES, SINCE_0_3, SINCE_0_4, V0_3, Release
-from tests.compat.test_released_fields import python
 from tests.integration.bridge.conftest import Backend, texts
 from tests.integration.bridge.test_recovery import NOTICES
 

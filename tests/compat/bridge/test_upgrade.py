@@ -11,24 +11,18 @@ import pytest
 
 from examples.support.postgres import PASSWORD, Postgres
 from tests.compat.bridge import backend, dump, sql_surface
+from tests.compat.bridge.backend import GRANTS
 from tests.compat.bridge.dump import sql
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, request, wait
+from tests.compat.interpreters import python
 from tests.compat.plain_values import without_additions
 from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, Release
 from tests.compat.relocation import start_relocated
 from tests.compat.surface import breaking_changes, metrics_surface
-from tests.compat.test_released_fields import python
 
 pytestmark = only(*SINCE_0_3)
 
-GRANTS = (
-    "USAGE ON SCHEMA roamcast",
-    "SELECT, UPDATE ON roamcast.inbox",
-    "SELECT, INSERT ON roamcast.outbox",
-    "SELECT, INSERT, UPDATE, DELETE ON roamcast.heads",
-)
-"""The rights that the manual of 0.3.0 asks for."""
 RELEASED_WORKER = """
 import json, signal, sys
 from roamcast.mss_station.backend.bridge import Worker, send

@@ -8,9 +8,9 @@ import time
 import pytest
 
 from roamcast.middleware.model import host_frames as frames
+from tests.conformance.scene import PUSH_S
 from tests.conformance.scripted.script import Script, Session, mail
 from tests.conformance.scripted.station import Connection, station_clock
-from tests.conformance.test_push import PUSH_S
 
 pytestmark = [pytest.mark.needs("drain"), pytest.mark.long]
 

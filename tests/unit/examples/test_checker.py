@@ -11,22 +11,8 @@ import pytest
 
 from examples.demo.checker import check
 from examples.demo.history import Event, History, load
-from examples.demo.losses import Loss
-from examples.demo.verdict import Verdict
 from tests.unit.calls import counting_calls
-
-
-def run(script: str, members: list[str] | None = None, losses: list[Loss] | None = None) -> Verdict:
-    """Check the history written as lines of ``HOST EVENT [UID [TO or OUTCOME]]`` in program order."""
-    history = History()
-    for t, line in enumerate(filter(None, script.splitlines())):
-        host, kind, *rest = line.split()
-        uid = rest[0] if rest else ""
-        more = rest[1] if len(rest) > 1 else None
-        outcome = more or "" if kind == "receipt" else ""
-        history.events.setdefault(host, []).append(Event(kind, uid, more, t * 1000, outcome))
-    return check(history, members, losses)
-
+from tests.unit.examples.scripted_histories import run
 
 CHAIN = """
 A start

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from examples.demo.losses import Loss
-from tests.unit.examples.test_checker import run
+from tests.unit.examples.scripted_histories import run
 
 ONE_COPY = [Loss(since=500, until=2_500, discards=True)]
 TWO_COPIES = [Loss(since=500, until=2_500, discards=False)]
