@@ -1,17 +1,14 @@
-"""Long-running commands with a log file, and `mss-station api` with a client. Everything listens on loopback."""
+"""`mss-station api` as a process, with a client. It listens on loopback."""
 
 from __future__ import annotations
 
-import os
-import signal
-from collections.abc import Mapping
 from pathlib import Path
 
 import httpx
 
 from examples.support.ports import free_port
-from tests.support.forking import ForkedProcess
-from tests.support.waiting import TIMEOUT_S, until
+from tests.support.logged_commands import Command
+from tests.support.waiting import TIMEOUT_S
 
 ADMIN = "admin-token-0123456789"
 LOGIN = "login-token-0123456789"
@@ -24,33 +21,6 @@ def write_tokens(file: Path, text: str = TOKENS) -> Path:
     draft.touch(0o600)
     draft.write_text(text)
     return draft.replace(file)
-
-
-class Command:
-    """A process of `mss-station`, with further environment `variables`. Other options are those of `ForkedProcess`."""
-
-    def __init__(self, log: Path, *arguments: object, variables: Mapping[str, str] | None = None, **options) -> None:
-        self._log = log
-        with log.open("w") as output:
-            command, environment = ["mss-station", *map(str, arguments)], {**os.environ, **(variables or {})}
-            self.process = ForkedProcess(command, stdout=output, stderr=output, env=environment, **options)
-
-    def output(self) -> str:
-        return self._log.read_text()
-
-    def wait_for(self, text: str) -> None:
-        try:
-            until(lambda: text in self.output() or self.process.poll() is not None, repr(text))
-        finally:
-            assert text in self.output(), self.output()
-
-    def stop(self) -> int:
-        self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(TIMEOUT_S)
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait(TIMEOUT_S)
 
 
 class ApiProcess(Command):

@@ -2,44 +2,29 @@
 
 from __future__ import annotations
 
-import os
-import signal
-from http.client import HTTPConnection
 from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from examples.support.ports import free_port
-from tests.support.forking import ForkedProcess
-from tests.support.waiting import TIMEOUT_S, until
+from tests.support.fetching import fetch
+from tests.support.logged_commands import Command
+from tests.support.waiting import until
 
 
-class BridgeProcess:
+class BridgeProcess(Command):
     def __init__(self, credential: Path, url: str, *options: str, log: Path) -> None:
         self.port = free_port()
-        self.log = log
-        with log.open("ab") as output:
-            self.process = ForkedProcess(
-                ["mss-station", "bridge", str(credential), "--http", f"127.0.0.1:{self.port}", *options],
-                env={**os.environ, "ROAMCAST_DATABASE": url},
-                stdout=output,
-                stderr=output,
-            )
-
-    def output(self) -> str:
-        return self.log.read_text()
+        arguments = ("bridge", credential, "--http", f"127.0.0.1:{self.port}", *options)
+        super().__init__(log, *arguments, variables={"ROAMCAST_DATABASE": url}, append=True)
 
     def get(self, path: str) -> tuple[int, str]:
         """Return the status and the text of a resource; 0 if the port does not answer."""
-        connection = HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
         try:
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return response.status, response.read().decode().strip()
+            answer = fetch(self.port, path)
         except OSError:
             return 0, ""
-        finally:
-            connection.close()
+        return answer.status, answer.text.strip()
 
     def metrics(self) -> dict[str, float]:
         """Return the samples by name without the prefix, followed by the value of any label."""
@@ -62,13 +47,3 @@ class BridgeProcess:
             return until(role, f"the bridge is {' or '.join(roles)}")
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.get('/readyz')}\n{self.output()}") from None
-
-    def stop(self) -> int:
-        self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(TIMEOUT_S)
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    close = kill

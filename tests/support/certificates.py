@@ -1,4 +1,4 @@
-"""Certificates for mutually authenticated TLS with the baseline servers."""
+"""Certificates for mutually authenticated TLS on loopback."""
 
 from __future__ import annotations
 

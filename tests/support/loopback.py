@@ -1,4 +1,4 @@
-"""Connections to the baseline servers on loopback."""
+"""Connections to servers on loopback, such as the benchmarks' baselines."""
 
 from __future__ import annotations
 

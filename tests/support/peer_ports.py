@@ -75,7 +75,7 @@ class Rig:
         self.zap = ZapResponder(self.context, self._allow, lambda *_: None)
         self.router = bind_stations(self.context, endpoint, self.keys)
         self.endpoint = self.router.getsockopt_string(zmq.LAST_ENDPOINT)
-        card = StationInfo(
+        info = StationInfo(
             id=f"s{slot}",
             slot=slot,
             group="g",
@@ -86,9 +86,9 @@ class Rig:
             signing_key="",
         )
         self.config = StationConfig(
-            info=card,
+            info=info,
             keys=self.keys,
-            bind_hosts=card.hosts,
+            bind_hosts=info.hosts,
             bind_stations=self.endpoint,
             durability=None,
             spacing_us=None,
@@ -100,7 +100,7 @@ class Rig:
         self._read: dict[Any, Callable[[], object]] = {}
         self.poller = zmq.Poller()
         self.fed: list[tuple[int, Any]] = []
-        me = Identity("g", card.id, slot, card.generation, 1_000 * starts + slot, starts)
+        me = Identity("g", info.id, slot, info.generation, 1_000 * starts + slot, starts)
         self.links = Links(me, [], {}, lambda slot: 0, False)
         sockets = PublishSockets(self.context, lambda: self.config, self.router.addresses)
         self.pubsub = PublishPort(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import re
 import select
-import signal
 import socket
 import socketserver
 import ssl
@@ -18,25 +17,19 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from examples.support.ports import free_port
 from tests.support.fetching import fetch
-from tests.support.forking import ForkedProcess
-from tests.support.waiting import TIMEOUT_S, until
+from tests.support.logged_commands import Command
 
 
-class RelayProcess:
+class RelayProcess(Command):
     """The command with these arguments, on free ports. Further options are those of `ForkedProcess`."""
 
     def __init__(self, home: Path, *arguments: object, **options) -> None:
         self.port, self.http = free_port(), free_port()
         self.url = f"ws://127.0.0.1:{self.port}"
-        self._log = home / f"relay-{self.port}.log"
-        command = ["mss-station", "relay", *map(str, (*arguments, "--listen", self.port, "--http", self.http))]
-        with self._log.open("w") as log:
-            self.process = ForkedProcess(command, stdout=log, stderr=log, **options)
-        until(lambda: "started" in self.output() or self.process.poll() is not None, "the relay to start")
+        ports = ("--listen", self.port, "--http", self.http)
+        super().__init__(home / f"relay-{self.port}.log", "relay", *arguments, *ports, **options)
+        self.wait_for("started")
         assert self.process.poll() is None, self.output()
-
-    def output(self) -> str:
-        return self._log.read_text()
 
     def metrics(self) -> dict[str, float]:
         """Return the relay's own samples, by their label's value or else their name without the prefix."""
@@ -46,14 +39,6 @@ class RelayProcess:
 
     def resident_kib(self) -> float:
         return float(re.search(r"(?m)^process_resident_memory_bytes (.*)", fetch(self.http, "/metrics").text)[1]) / 1024
-
-    def stop(self) -> int:
-        self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(TIMEOUT_S)
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait(TIMEOUT_S)
 
 
 class ConnectProxy(socketserver.ThreadingTCPServer):

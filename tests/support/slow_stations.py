@@ -20,7 +20,7 @@ from examples.support.commands import station_command
 from examples.support.link_profiles import LinkProfile
 from roamcast.mh_agent import Agent, Message
 from roamcast.mss_station.config.stored import read_configuration
-from tests.support.harness import until
+from tests.support.waiting import until
 
 BYTES_PER_S = 32_000
 SLOW = LinkProfile(round_trip_s=1, up_bits_per_s=8 * BYTES_PER_S, down_bits_per_s=8 * BYTES_PER_S)
@@ -90,8 +90,7 @@ class Group:
 
 
 def links(station: Station) -> int:
-    status = station.status()
-    return 0 if status is None else sum(link["linked"] for link in status["links"])
+    return len(station.linked_peers())
 
 
 def random_bodies(count: int, size: int) -> list[bytes]:

@@ -31,12 +31,12 @@ class WireHost:
     """
 
     def __init__(self, credential: Path, endpoint: str = "", properties: Iterable[bytes] = ()) -> None:
-        card = read_credential(credential)
-        port = int((endpoint or card.stations[0].endpoint).rpartition(":")[2])
+        parsed = read_credential(credential)
+        port = int((endpoint or parsed.stations[0].endpoint).rpartition(":")[2])
         with ExitStack() as stack, socket.create_server(("127.0.0.1", 0)) as server:
             context = stack.enter_context(zmq.Context())
             self._dealer = stack.enter_context(context.socket(zmq.DEALER))
-            set_client(self._dealer, card.keys, card.stations[0].key)
+            set_client(self._dealer, parsed.keys, parsed.stations[0].key)
             self._dealer.sndhwm, self._dealer.reconnect_ivl = 0, -1
             for each in properties:
                 self._dealer.set(METADATA, each)
