@@ -32,7 +32,7 @@ class Presence:
         self, case: CheckState, host: str, renewed: Container[str], offline_from_peers: Container[tuple[int, ...]]
     ) -> None:
         self._renewed = renewed
-        self._stand_ins = offline_from_peers
+        self._offline_from_peers = offline_from_peers
         self._case = case
         self._host = host
         self._last: dict[str, Event] = {}
@@ -59,7 +59,7 @@ class Presence:
             elif event.kind == "delivered" and message is not None:
                 sender = self._case.hosts[message.sender]
                 last = self._last.get(sender)
-                if last is not None and not last.online and last.stamp not in self._stand_ins:
+                if last is not None and not last.online and last.stamp not in self._offline_from_peers:
                     self._report(f"received {message.uid} of {sender}, which was reported offline")
 
     def _is_outdated(self, event: Event) -> bool:
