@@ -1,6 +1,6 @@
 """Cost of the LAN update layer: the recovery of one station, and the propagation of one configuration change.
 
-Recoveries are simulated with the real core and codec (lan_world.py) and compared with sending all entries. Propagation
+Recoveries are simulated with the real core and codec (world.py) and compared with sending all entries. Propagation
 is both simulated and measured with station processes on loopback.
 """
 
@@ -11,9 +11,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.lan.world import DELAY, LanWorld, full_push
-from benchmarks.rig.child import Child, Json, percentile
+from benchmarks.rig.child import Child, Json
+from benchmarks.rig.figures import percentile
 from benchmarks.rig.group import StationGroup
 from benchmarks.rig.plan import Plan
+from benchmarks.station import latency
 from roamcast.middleware.model.settings import MS
 from roamcast.mss_station.config.schema import setting_value
 
@@ -23,7 +25,7 @@ GROUPS = ((5, 1_000), (10, 5_000))
 CHANGES = (0, 1, 20)
 """Numbers of keys changed while the recovering station is down."""
 
-SPREADS = (3, 10, 30)
+PROPAGATION_GROUPS = (3, 10, 30)
 """Group sizes at which propagation is measured."""
 
 DELAY_MS = DELAY / MS
@@ -32,7 +34,7 @@ FIRST_VALUE = 100
 
 PAUSE_S = 0.3
 POLL_S = 0.1
-SPREAD_S_MAX = 20.0
+PROPAGATION_S_MAX = 20.0
 
 
 class NotConverged(Exception):
@@ -40,12 +42,13 @@ class NotConverged(Exception):
 
 
 def measure(workdir: Path, plan: Plan) -> Json:
-    """Measure all recoveries and propagations."""
-    return {
+    """Measure all recoveries and propagations, and then the latency that the setting `copies` adds."""
+    replication = {
         "delay_ms": DELAY_MS,
         "recovery": [results for stations, keys in GROUPS for results in recoveries(stations, keys, plan)],
-        "spread": [spread(workdir, stations, plan) for stations in SPREADS],
+        "spread": [propagation(workdir, stations, plan) for stations in PROPAGATION_GROUPS],
     }
+    return {"lan": replication, "copies": latency.copies(workdir, plan)}
 
 
 # ---- recovery, simulated ----
@@ -68,7 +71,7 @@ def recoveries(stations: int, keys: int, plan: Plan) -> list[Json]:
 # ---- propagation of one change ----
 
 
-def spread(workdir: Path, stations: int, plan: Plan) -> Json:
+def propagation(workdir: Path, stations: int, plan: Plan) -> Json:
     """Time repeated `config set` commands until all stations have the value, and simulate one such change."""
     plan.progress(f"lan: one change to {stations} stations, simulated")
     simulated = LanWorld(stations, 1, len(setting_value(FIRST_VALUE))).change()
@@ -80,9 +83,9 @@ def spread(workdir: Path, stations: int, plan: Plan) -> Json:
         stack.callback(group.close)
         group.wait_linked()
         _poll_meters(group.stations)
-        _spread_once(group, 0)
+        _propagate_once(group, 0)
         plan.progress(f"lan: {plan.lan_changes} changes to {stations} stations")
-        rounds = [_spread_once(group, i) for i in range(1, plan.lan_changes + 1)]
+        rounds = [_propagate_once(group, i) for i in range(1, plan.lan_changes + 1)]
     last = [entry["last_ms"] for entry in rounds]
     return {
         "stations": stations,
@@ -101,14 +104,14 @@ def _poll_meters(stations: list[Child]) -> list[Json]:
     return [station.ask("lan") for station in stations]
 
 
-def _spread_once(group: StationGroup, number: int) -> Json:
+def _propagate_once(group: StationGroup, number: int) -> Json:
     """Make one change. Return the milliseconds until the first and last commit, and the traffic of all stations."""
     value = str(FIRST_VALUE + number)
     name = f"{SETTING} {value}"
     began = time.monotonic_ns()
     group.config_set(f"settings/{SETTING}", value)
     time.sleep(PAUSE_S)  # polling would disturb the measurement
-    end = time.monotonic() + SPREAD_S_MAX
+    end = time.monotonic() + PROPAGATION_S_MAX
     frames: list[list[int]] = []
     while True:
         result = _poll_meters(group.stations)

@@ -10,12 +10,12 @@ from pathlib import Path
 
 from benchmarks.peers.bodies import total
 from benchmarks.peers.cases import CASES, SYSTEMS, Case
-from benchmarks.peers.series import Series, with_medians
+from benchmarks.peers.series import Series
 from benchmarks.releases.versions import CURRENT, RELEASES, Contestant, JetStream, Version
 from benchmarks.rig.child import Json, ask_all
+from benchmarks.rig.figures import by_figure, with_medians
 from benchmarks.rig.plan import Plan
 from benchmarks.servers import nats_server
-from examples.support.debian_packages import nats_can_sync
 
 ROUNDS = 9
 QUICK_ROUNDS = 3
@@ -55,11 +55,15 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """Hosts that send in turn. Their pings depend on an unbroken rhythm, so each round starts its contestant anew."""
+    """Hosts that send in turn.
+
+    A pause in the traffic would change how often the agents ping. So the contestants do not wait for each other, and
+    each round starts its own servers.
+    """
 
     case: Case
     settle_s: float = 50
-    """The time in which agents leave the pings after attaching behind, and recognise that they only report."""
+    """The warm-up, in which the agents end their frequent pings after attaching and notice that they only send."""
 
     @property
     def title(self) -> str:
@@ -166,8 +170,8 @@ def _contestants(case: Case, versions: Sequence[Version]) -> Sequence[Contestant
     """Return all versions, or for a replicated case the last release, the current code and, if possible, JetStream."""
     if not case.replicated:
         return versions
-    program = nats_server.find()
-    return [*versions[-2:], *([JetStream(program)] if program and nats_can_sync(program) else [])]
+    program = nats_server.find_synced()
+    return [*versions[-2:], *([JetStream(program)] if program else [])]
 
 
 def _turns(versions: Sequence[Contestant], rounds: int) -> Iterator[list[str]]:
@@ -179,5 +183,4 @@ def _turns(versions: Sequence[Contestant], rounds: int) -> Iterator[list[str]]:
 
 
 def _figures(rounds: Sequence[Json]) -> Json:
-    columns = {name: [each[name] for each in rounds] for name in rounds[0]}
-    return with_medians(columns)
+    return with_medians(by_figure(rounds))

@@ -6,6 +6,7 @@ import json
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -46,6 +47,19 @@ def place_hosts(hosts: int, stations: int, prefix: str = "h") -> list[Placement]
     return [Placement(f"{prefix}{i:04d}", i % stations) for i in range(hosts)]
 
 
+def place_in_processes(hosts: int, per_process: int) -> tuple[list[Placement], list[str]]:
+    """Assign `hosts` hosts to the first station. Also return the name prefixes that divide them among processes."""
+    placements = [Placement(f"p{i // per_process:02d}-{i}", 0) for i in range(hosts)]
+    return placements, sorted({placement.name[:3] for placement in placements})
+
+
+def attach(stack: ExitStack, fleet: Child) -> Child:
+    """Attach the hosts of a load generator, and return it. `stack` stops it."""
+    stack.callback(fleet.close)
+    fleet.ask("attach")
+    return fleet
+
+
 class StationGroup:
     """Instrumented station processes. Hosts and topics are set up at the first station before the group starts."""
 
@@ -78,7 +92,7 @@ class StationGroup:
     def _enrol(self, subscribed: Mapping[str, Sequence[str]]) -> None:
         """Enrol all hosts in one commit, like `hosts enrol` at a stopped station, and copy the result to the others."""
         first, *others = self._group.stations
-        cards = [
+        records = [
             HostRecord(name, first.slot << 32 | i, keys.public, first.slot)
             for i, (name, keys) in enumerate(self._keys.items(), 1)
         ]
@@ -91,15 +105,15 @@ class StationGroup:
             for each in (core, node):
                 each.begin(clock.now(), clock.wall())
             core.set_linked()
-            for card in cards:
-                node.put(host_key(card.name), host_value(card))
-                core.enrol(card.number, card.name)
+            for record in records:
+                node.put(host_key(record.name), host_value(record))
+                core.enrol(record.number, record.name)
             topics = self._add_topics(node, subscribed)
             states = [
                 write
-                for card in cards
-                if card.name in topics
-                for write in subscribe(core, (card.number, self._incarnation(card.name)), topics[card.name])
+                for record in records
+                if record.name in topics
+                for write in subscribe(core, (record.number, self._incarnation(record.name)), topics[record.name])
             ]
             result = [write for effect in node.flush() if isinstance(effect, LanPersist) for write in effect.writes]
             rows = [write for effect in core.flush() if isinstance(effect, Persist) for write in effect.writes]
@@ -145,19 +159,19 @@ class StationGroup:
 
     def fleet(self, module: str = "rig.fleet", only: str = "") -> Child:
         """Start the load generator `module` with the hosts whose names start with `only`. They are not attached yet."""
-        cards = [read_station(station.directory).info for station in self._group.stations]
-        places = [
+        infos = [read_station(station.directory).info for station in self._group.stations]
+        host_specs = [
             {
-                **_place(
-                    placement, cards[placement.station].hosts, cards[placement.station].key, self._keys[placement.name]
+                **_host_spec(
+                    placement, infos[placement.station].hosts, infos[placement.station].key, self._keys[placement.name]
                 ),
-                "slot": cards[0].slot,
+                "slot": infos[0].slot,
                 "incarnation": self._incarnation(placement.name),
             }
             for placement in self._light
             if placement.name.startswith(only)
         ]
-        return _fleet(self.workdir, "station", places, module, only)
+        return _fleet(self.workdir, "station", host_specs, module, only)
 
     def wait_linked(self) -> None:
         """Wait until all stations are linked to each other. Raise GroupError on timeout."""
@@ -167,8 +181,10 @@ class StationGroup:
         """Run `config set` through the first station's control socket, which replies once the change is durable."""
         ask(self._group.stations[0].directory, {"command": "config set", "key": key, "text": text})
 
-    def wait_setting(self, name: str, value: Plain) -> None:
-        """Wait until the setting has `value` at every station. Raise GroupError on timeout."""
+    def configure(self, name: str, value: Plain) -> None:
+        """Change a setting, and wait until every station has the new value. Raise GroupError on timeout."""
+        self.wait_linked()
+        self.config_set(f"settings/{name}", str(value))
         self._wait_all(lambda station: read_configuration(station.directory)[2].value(name) == value)
 
     def _wait_all(self, is_done: Callable[[LocalStation], bool]) -> None:
@@ -214,11 +230,11 @@ class RelayGroup:
     def fleet(self, module: str = "rig.fleet") -> Child:
         """Start the load generator `module`. Its hosts are not attached yet."""
         hellos = [relay.hello for relay in self.stations]
-        places = [
-            _place(placement, hellos[placement.station]["hosts"], hellos[placement.station]["key"], generate())
+        host_specs = [
+            _host_spec(placement, hellos[placement.station]["hosts"], hellos[placement.station]["key"], generate())
             for placement in self._light
         ]
-        return _fleet(self.workdir, "bare", places, module)
+        return _fleet(self.workdir, "bare", host_specs, module)
 
     def usage(self) -> list[Json]:
         """Return each relay's resource usage so far."""
@@ -235,12 +251,12 @@ def _is_linked(station: LocalStation) -> bool:
     return status is not None and all(link["linked"] for link in status["links"])
 
 
-def _place(placement: Placement, endpoint: str, key: str | None, keys: CurveKeys) -> dict[str, Any]:
+def _host_spec(placement: Placement, endpoint: str, key: str | None, keys: CurveKeys) -> dict[str, Any]:
     pair = {"public": keys.public, "secret": keys.secret}
     return {"name": placement.name, "endpoint": endpoint, "key": key, "label": str(placement.station + 1), **pair}
 
 
-def _fleet(workdir: Path, kind: str, places: list[dict[str, Any]], module: str, only: str = "") -> Child:
+def _fleet(workdir: Path, kind: str, host_specs: list[dict[str, Any]], module: str, only: str = "") -> Child:
     file = workdir / f"fleet{only}.json"
-    file.write_text(json.dumps({"kind": kind, "hosts": places}))
+    file.write_text(json.dumps({"kind": kind, "hosts": host_specs}))
     return Child(file.stem, workdir, module, file)

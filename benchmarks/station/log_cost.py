@@ -16,7 +16,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.group import StationGroup, place_hosts
+from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.tables import table
 from roamcast.middleware.custody.progress import HOSTS_PER_ENTRY
@@ -59,10 +59,8 @@ class LogGrowsWithHosts(Exception):
 
 def measure(workdir: Path, plan: Plan) -> Json:
     """Measure the CPU cost at each batch size, and count the events at each host count."""
-    return {
-        "cost": [cost(workdir, size, plan) for size in TICKS],
-        "hosts": [logged(workdir, hosts, plan) for hosts in HOSTS],
-    }
+    costs = [cost(workdir, size, plan) for size in TICKS]
+    return {"log": {"cost": costs, "hosts": [logged(workdir, hosts, plan) for hosts in HOSTS]}}
 
 
 # ---- CPU ----
@@ -97,8 +95,8 @@ def ticks_of(size: int, count: int) -> list[list[Effect]]:
             )
             writes.append(PutRow(row, n))
             flat = [part for pair in stamp for part in pair]
-            facts = (n, 1, n, 0, host, incarnation, number, 10**15 + n, 1, n - 1, 0, len(item), flat)
-            effects.append(Logged(ORDER, facts))
+            fields = (n, 1, n, 0, host, incarnation, number, 10**15 + n, 1, n - 1, 0, len(item), flat)
+            effects.append(Logged(ORDER, fields))
             if n % 4 == 0:
                 effects.append(Logged(ACK, (host, incarnation, 1, n - 1)))
         made.append([*effects, Persist(tuple(writes))])
@@ -139,7 +137,7 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
     """Return the user and system CPU seconds for committing all ticks."""
     identity = StationIdentity("s1", 1, 7)
     Store.create(folder, identity)
-    card = StationInfo(
+    info = StationInfo(
         id="s1",
         slot=1,
         group="bench",
@@ -151,7 +149,7 @@ def _round(folder: Path, ticks: list[list[Effect]], is_logged: bool) -> float:
     )
     signer = Signer(Ed25519PrivateKey.generate(), "bench")
     with Store.open(folder, identity) as store:
-        log = DeliveryLog(folder, card, signer, [], dict, Clock(), Metrics())
+        log = DeliveryLog(folder, info, signer, [], dict, Clock(), Metrics())
         begin = time.process_time()
         for effects in ticks:
             writes: list[Any] = [write for effect in effects if type(effect) is Persist for write in effect.writes]
@@ -174,9 +172,7 @@ def logged(workdir: Path, hosts: int, plan: Plan) -> Json:
     with ExitStack() as stack:
         group = StationGroup(workdir / f"log-hosts-{hosts}", 1, place_hosts(hosts, 1))
         stack.callback(group.close)
-        fleet = group.fleet()
-        stack.callback(fleet.close)
-        fleet.ask("attach")
+        fleet = attach(stack, group.fleet())
         began = time.monotonic()
         time.sleep(SETTLE_S)
         before = _in_log(group.directory)
@@ -213,7 +209,7 @@ def _in_log(directory: Path) -> Counter[str]:
     return results
 
 
-# ---- text ----
+# ---- tables ----
 
 
 def report(results: Json) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.tables import table
+from benchmarks.rig.tables import latency_cells, table
 from benchmarks.station.fan_out import FLOOR, FLOOR_PLAIN, PACED, SATURATED
 from benchmarks.station.latency import BARE, FULL, NORMAL
 
@@ -13,19 +13,19 @@ def fan_out(results: list[Json]) -> str:
     rows = []
     for entry in results:
         for mode in (SATURATED, PACED):
-            station_result = entry["best"][f"station {mode}"]
+            station = entry["best"][f"station {mode}"]
             bare = entry["best"][f"bare {mode}"]
             rows.append(
                 [
                     f"{entry['hosts']} hosts, {mode}",
-                    f"{station_result['messages'] / station_result['seconds']:,.0f}",
-                    f"{station_result['messages_per_tick'] or 0:.1f}",
-                    f"{station_result['us_per_delivery']:.2f}",
+                    f"{station['messages'] / station['seconds']:,.0f}",
+                    f"{station['messages_per_tick'] or 0:.1f}",
+                    f"{station['us_per_delivery']:.2f}",
                     f"{bare['us_per_delivery']:.2f}",
-                    f"{station_result['us_per_delivery'] / bare['us_per_delivery']:.2f} x",
-                    f"{station_result['deliveries_per_second'] / 1e6:.2f}",
+                    f"{station['us_per_delivery'] / bare['us_per_delivery']:.2f} x",
+                    f"{station['deliveries_per_second'] / 1e6:.2f}",
                     f"{bare['deliveries_per_second'] / 1e6:.2f}",
-                    f"{station_result['acks'] / station_result['deliveries']:.3f}",
+                    f"{station['acks'] / station['deliveries']:.3f}",
                 ]
             )
     head = ["", "messages/s", "per tick", "station", "bare", "ratio", "station M/s", "bare M/s", "acks"]
@@ -92,18 +92,18 @@ def latency(paths: Json, agents: Json) -> str:
     """Format the host-to-host latencies."""
     bare = paths[BARE]
     rows = [
-        ["bare relay", *_latency_cells(bare), "", "", ""],
+        ["bare relay", *latency_cells(bare), "", "", ""],
         *(
             [
                 f"station, {name}",
-                *_latency_cells(paths[name]),
+                *latency_cells(paths[name]),
                 f"{paths[name]['one']['p50'] / bare['one']['p50']:.2f} x",
                 f"{paths[name]['two']['p50'] / bare['two']['p50']:.2f} x",
                 " + ".join(f"{commit['p50_ms']:.2f}" for commit in paths[name]["commits"]),
             ]
             for name in (NORMAL, FULL)
         ),
-        *([f"agents, {name}", *_latency_cells(agents[name]), "", "", ""] for name in (NORMAL, FULL)),
+        *([f"agents, {name}", *latency_cells(agents[name]), "", "", ""] for name in (NORMAL, FULL)),
     ]
     commits = sum(commit["p50_ms"] for commit in paths[FULL]["commits"])
     left = (paths[FULL]["two"]["p50"] - commits) / bare["two"]["p50"]
@@ -118,10 +118,6 @@ def latency(paths: Json, agents: Json) -> str:
     ]
     head = ["", "one p50", "p99", "two p50", "p99", "one x", "two x", "commits p50"]
     return table("Host-to-host latency over one and two stations", head, rows, notes)
-
-
-def _latency_cells(result: Json) -> list[str]:
-    return [f"{result[path][share]:.2f}" for path in ("one", "two") for share in ("p50", "p99")]
 
 
 def handoff(result: Json) -> str:

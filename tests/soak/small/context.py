@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 
 from tests.soak.small.group import Group
 from tests.soak.small.hosts import Hosts
@@ -18,7 +19,7 @@ def now() -> int:
 
 
 @dataclass
-class Stage:
+class Context:
     """The group and its hosts during one episode. The group is healthy when it begins."""
 
     scenario: Scenario
@@ -27,6 +28,8 @@ class Stage:
     hosts: Hosts
     rng: random.Random
     show: Callable[[str], None]
+    until_healing: ExitStack = field(default_factory=ExitStack)
+    """Holds the partitions. They outlast the side faults, some of which act at their end and need the partition."""
     discards: bool | None = None
     """Set by a fault that loses a store: whether the manual allows acknowledged messages to be lost with it."""
 
@@ -46,7 +49,7 @@ class Stage:
         """Whether the manual promises that hosts carry on while any one station is out."""
         return self.scenario.failover and self.copies == 2 and len(self.group.members) >= 3
 
-    def converse(self, unless: Callable[[], bool] = bool) -> None:
-        """Require that the present hosts can talk to each other, or that `unless` becomes true."""
-        self.hosts.converse(self.hosts.present, unless)
+    def exchange_messages(self, unless: Callable[[], bool] = bool) -> None:
+        """Require that the present hosts can exchange messages, or that `unless` becomes true."""
+        self.hosts.exchange_messages(self.hosts.present, unless)
         self.hosts.load(self.hosts.present)
