@@ -67,7 +67,7 @@ def test_the_manual_lists_exactly_the_metrics() -> None:
     page = (ROOT / "docs" / "operations" / "monitoring.md").read_text().partition("## Metrics")[2].partition("\n## ")[0]
     cells = re.findall(r"^\| (`.*?`) \|", page, re.MULTILINE)
     listed = {name for cell in cells for name in re.findall(r"`(\w+)", cell)}
-    assert listed == set(re.findall(r"# TYPE roamcast_(\w+)", text_of(snapshot())))
+    assert listed == set(re.findall(r"# TYPE roamcast_(\w+)", text_of(snapshot()))), "run `python3 dev.py docs`"
 
 
 def test_the_rules_name_only_metrics_and_label_values_that_exist() -> None:
