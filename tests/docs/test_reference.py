@@ -93,4 +93,4 @@ def test_a_shared_argument_is_described_once():
 
 def test_columns_in_a_description_are_kept():
     listen = PAGES[REFERENCE / "commands.md"].partition("### mh-agent listen\n")[2]
-    assert re.search(r"(?m)^@host  +online or offline$", listen)
+    assert re.search(r"(?m)^@host  +online  +or offline$", listen)
