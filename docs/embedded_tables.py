@@ -72,7 +72,7 @@ def routes() -> str:
 
 
 def _route_row(route: APIRoute, scope: str) -> tuple[str, str, str, str]:
-    [method] = route.methods or ()
+    [method] = route.methods or set()
     effect = inspect.getdoc(route.endpoint) or ""
     if right := _NEEDED_RIGHT.search(effect):
         scope, effect = f"`{right[1]}`", effect.replace(right[0], "")
