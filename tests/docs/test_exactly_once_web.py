@@ -22,7 +22,7 @@ from tests.support.tools import run_tool
 from tests.support.waiting import until
 from tests.typescript import built
 
-GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/exactly-once-web.md"
+GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/exactly-once.md"
 [CODE] = re.findall(r"```ts.*?\n(.*?)```", GUIDE.read_text(), re.DOTALL)
 
 
