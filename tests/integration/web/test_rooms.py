@@ -69,9 +69,11 @@ def device(rooms):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("page", ["rooms", "web", "backend"])
+@pytest.mark.parametrize(
+    "page", ["applications/rooms", "applications/web", "applications/backend", "operations/provisioning"]
+)
 def test_the_guides_listings_are_the_examples(page):
-    text = (ROOT / f"docs/applications/{page}.md").read_text()
+    text = (ROOT / f"docs/{page}.md").read_text()
     listings = re.findall(r'```\w+ title="((?:app|backend)/\S+)"\n(.*?)```', text, re.DOTALL)
     assert listings
     for name, code in listings:

@@ -1,4 +1,4 @@
-"""A broadcast chat on `createClient` alone, as release 0.4.0 taught it, and the guide's code for adopting a state."""
+"""A broadcast chat on `createClient` alone, without `createAuth`, and the reference's code for adopting a state."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 from tests.support.tools import run_tool
 from tests.typescript import built
 
-GUIDE = (Path(__file__).resolve().parents[4] / "docs/applications/web.md").read_text()
-[UPGRADE] = re.findall(r'```ts title="upgrade.ts"\n(.*?)```', GUIDE, re.DOTALL)
+REFERENCE = (Path(__file__).resolve().parents[4] / "docs/reference/client.md").read_text()
+[UPGRADE] = re.findall(r'```ts title="upgrade.ts"\n(.*?)```', REFERENCE, re.DOTALL)
 BUNDLE = """
 const common = { bundle: true, outdir: "built", jsx: "automatic", minifyWhitespace: true };
 require("esbuild").build({ ...common, entryPoints: ["page.tsx", "worker.ts"] });
