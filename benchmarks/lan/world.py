@@ -28,7 +28,7 @@ from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.world import World
 from roamcast.middleware.simulator.nodes.lan import (
     WALL,
-    KeysNode,
+    LanDriver,
     apply_writes,
     copy_image,
     membership,
@@ -67,7 +67,7 @@ class LanWorld:
         self._lacking: set[tuple[int, str]] = set()
         """(node, key) pairs for which the node lacks the newest version."""
         self.nodes = [
-            KeysNode(
+            LanDriver(
                 self._world,
                 self,
                 i,
@@ -80,7 +80,7 @@ class LanWorld:
         self.entries = self._make_entries(keys)
         for node in self.nodes:
             node.disk.reset(LanImage(dict(self.entries), WALL))
-            node.born = True
+            node.is_initialised = True
         self._reset_counters()
         for node in self.nodes:
             node.start()
@@ -154,7 +154,7 @@ class LanWorld:
 
     # ---- callbacks of the nodes ----
 
-    def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
+    def send(self, node: LanDriver, peer: str, packet: LanPacket) -> None:
         """Send a packet from `node` to `peer`."""
         self._carry(node.number, int(peer[1:]), packet)
 
@@ -176,10 +176,10 @@ class LanWorld:
         elif isinstance(frame, LanPacket) and node.take(name, frame):
             self._carry(target, source, LanAck(frame.number))
 
-    def ticked(self, node: KeysNode) -> None:
+    def ticked(self, node: LanDriver) -> None:
         """Do nothing: only packets and commits are measured."""
 
-    def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
+    def committed(self, node: LanDriver, writes: tuple[LanWrite, ...]) -> None:
         """Track which nodes have committed the newest version of each key."""
         for write in writes:
             if not isinstance(write, PutEntry):
@@ -193,7 +193,7 @@ class LanWorld:
                 self._lacking.discard((node.number, key))
                 self._equal_at = self._world.now
 
-    def crash(self, node: KeysNode) -> None:
+    def crash(self, node: LanDriver) -> None:
         """Do nothing: these scenarios inject no crashes."""
 
 

@@ -50,10 +50,10 @@ from roamcast.middleware.peer_link.effects import (
     Member,
     NoMail,
     NoStreams,
-    Remember,
-    SayLink,
     Seen,
+    SendLink,
     Stop,
+    StorePeerBoot,
     StreamCounters,
 )
 
@@ -403,7 +403,7 @@ class Links:
         seen = Seen(frame.starts, frame.boot)
         if seen != peer.seen:
             peer.seen = seen
-            self._effects.append(Remember(frame.slot, seen))
+            self._effects.append(StorePeerBoot(frame.slot, seen))
             self._relink(peer, now)  # the peer has restarted, so the previous handshake is void
         if peer.refusal.startswith("version:"):  # the peer has been upgraded, so the long wait after a refusal ends
             peer.due = min(peer.due, now + NOLINK_INTERVAL)
@@ -515,7 +515,7 @@ class Links:
         peer.sent_at = now
         if self._first_sent_at is None:
             self._first_sent_at = now
-        self._effects.append(SayLink(slot, self._link(peer, wall)))
+        self._effects.append(SendLink(slot, self._link(peer, wall)))
 
     def _link(self, peer: LinkPeer, wall: int) -> Link:
         return Link(

@@ -94,7 +94,7 @@ class NoMail:
 
 
 @dataclass(slots=True)
-class SayLink:
+class SendLink:
     """Send `frame` on the DEALER to `slot`. If the socket cannot accept it, call `Links.unsent`."""
 
     slot: int
@@ -110,7 +110,7 @@ class Answer:
 
 
 @dataclass(slots=True)
-class Remember:
+class StorePeerBoot:
     """Store `seen` for `slot` across restarts. Losing it only weakens the rollback check."""
 
     slot: int
@@ -131,4 +131,4 @@ class Stop:
     text: str
 
 
-LinkEffect = SayLink | Answer | Remember | Linked | Stop | Notice | Reject
+LinkEffect = SendLink | Answer | StorePeerBoot | Linked | Stop | Notice | Reject

@@ -37,7 +37,7 @@ from roamcast.middleware.model.station_frames import (
     WentBack,
 )
 from roamcast.middleware.peer_link.core import Links
-from roamcast.middleware.peer_link.effects import Answer, Linked, LinkEffect, Remember, SayLink, Seen, Stop
+from roamcast.middleware.peer_link.effects import Answer, Linked, LinkEffect, Seen, SendLink, Stop, StorePeerBoot
 from roamcast.middleware.peer_link.in_transit import Keys
 from roamcast.middleware.peer_link.publication import Audience
 from roamcast.mss_station.net.auth import has_chosen_id, kind_and_name
@@ -447,12 +447,12 @@ class PeerPort:
     def _perform(self, effects: list[LinkEffect], now: int) -> None:
         for effect in effects:
             match effect:
-                case SayLink(slot, frame):
+                case SendLink(slot, frame):
                     if slot not in self._dealers or not write(self._dealers[slot], encode_peer(frame)):
                         self.links.unsent(slot, now)
                 case Answer(channel, answer):
                     self._answer(channel, answer)
-                case Remember(slot, seen):
+                case StorePeerBoot(slot, seen):
                     self._remember(slot, seen)
                     self.pubsub.peer_restarted(slot)
                 case Linked(slot):

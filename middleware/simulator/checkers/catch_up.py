@@ -22,7 +22,7 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.simulator.checkers.lan import LanChecker
 from roamcast.middleware.simulator.engine.result import Violation
-from roamcast.middleware.simulator.nodes.lan import KeysNode, role
+from roamcast.middleware.simulator.nodes.lan import LanDriver, role
 
 Snapshot = Mapping[str, Entry]
 
@@ -47,13 +47,13 @@ class CatchUpChecker:
         self._asks.pop(node, None)
         self._offers.pop(node, None)
 
-    def sent(self, node: KeysNode, target: int, packet: LanPacket) -> None:
+    def sent(self, node: LanDriver, target: int, packet: LanPacket) -> None:
         """Observe an outgoing packet."""
         if packet.progress is not None and packet.progress.ask:
             asks = self._asks.setdefault(node.number, {})
             asks.setdefault((f"n{target}", packet.progress.ask), dict(self._stores.has(target)))
 
-    def offered(self, node: KeysNode, ticket: int) -> None:
+    def offered(self, node: LanDriver, ticket: int) -> None:
         """Observe the start of an offer."""
         self._offers[node.number] = ticket, dict(self._stores.has(node.number))
 
@@ -61,7 +61,7 @@ class CatchUpChecker:
         """Return whether some peer has yet to confirm the node's last offer."""
         return node in self._offers
 
-    def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
+    def committed(self, node: LanDriver, writes: tuple[LanWrite, ...]) -> None:
         """Check a commit, which `stores` has seen."""
         number = node.number
         is_complete = not node.disk.state.incomplete
@@ -80,7 +80,7 @@ class CatchUpChecker:
             for entry in self._unchecked.pop(number, ()):
                 self._require(number, self._pasts[entry.key, entry.version], f"is complete with {entry.key}")
 
-    def check(self, node: KeysNode) -> None:
+    def check(self, node: LanDriver) -> None:
         """Check the claims of a running node."""
         if (core := node.core) is None:
             return

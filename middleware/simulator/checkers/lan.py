@@ -33,7 +33,7 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.simulator.engine.lan_schedule import Runs, earliest_paths
 from roamcast.middleware.simulator.engine.result import Violation
-from roamcast.middleware.simulator.nodes.lan import KeysNode, role
+from roamcast.middleware.simulator.nodes.lan import LanDriver, role
 
 
 @dataclass(slots=True)
@@ -170,7 +170,7 @@ class LanChecker:
         if before is None or before[0] < entry.version:
             self.complete[entry.key] = entry.version, time
 
-    def sent(self, node: KeysNode, target: int, packet: LanPacket) -> None:
+    def sent(self, node: LanDriver, target: int, packet: LanPacket) -> None:
         """Check an outgoing packet."""
         if node.core is None or not node.core.status()["stale"]:
             return

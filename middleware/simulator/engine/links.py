@@ -312,7 +312,7 @@ class WiredNet:
             station.receive_peer(source, frame)
 
 
-def has_lapsed(frame: PeerFrame, state: DurableState) -> bool:
+def refers_to_deleted_payload(frame: PeerFrame, state: DurableState) -> bool:
     """Return whether the frame refers to a payload that was deleted later in the same tick.
 
     Such a frame is not sent: the peer either does not need it or requests it again.

@@ -78,20 +78,20 @@ def apply_writes(image: LanImage, writes: tuple[LanWrite, ...]) -> None:
 class Environment(Protocol):
     """The network and the observer of a run."""
 
-    def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
+    def send(self, node: LanDriver, peer: str, packet: LanPacket) -> None:
         """Send a packet."""
 
-    def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
+    def committed(self, node: LanDriver, writes: tuple[LanWrite, ...]) -> None:
         """Observe writes that have become durable."""
 
-    def ticked(self, node: KeysNode) -> None:
+    def ticked(self, node: LanDriver) -> None:
         """Observe a node whose tick is durable."""
 
-    def crash(self, node: KeysNode) -> None:
+    def crash(self, node: LanDriver) -> None:
         """Crash the node now."""
 
 
-class KeysNode:
+class LanDriver:
     """One LAN node across restarts. `UptimeController` starts and stops it. It may crash between any two effects."""
 
     def __init__(
@@ -107,7 +107,7 @@ class KeysNode:
         self.name = f"n{number}"
         self.disk = disk
         self.core: LanNode | None = None
-        self.born = False
+        self.is_initialised = False
         """Whether the disk has been initialised. Until then the node cannot start."""
         self.skew = 0
         """Offset of the node's clock from the true time, in microseconds."""
@@ -126,7 +126,7 @@ class KeysNode:
 
     def start(self) -> None:
         """Start a new core on the durable state, if the disk has been initialised."""
-        if not self.born:
+        if not self.is_initialised:
             return
         boot = self._rng.getrandbits(64)
         image = self.disk.load()

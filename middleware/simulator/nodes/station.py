@@ -36,7 +36,14 @@ from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, PutStart
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
 from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item
-from roamcast.middleware.simulator.engine.links import Connection, HostSide, RadioNet, WiredNet, has_lapsed, on_the_wire
+from roamcast.middleware.simulator.engine.links import (
+    Connection,
+    HostSide,
+    RadioNet,
+    WiredNet,
+    on_the_wire,
+    refers_to_deleted_payload,
+)
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.late_configuration import LateConfiguration
@@ -546,7 +553,7 @@ class StationNode:
         return replace(frame, entries=tuple((at, item.as_of(station.wall)) for at, item in frame.entries))
 
     def _send_peer(self, slot: int, frame: PeerFrame) -> None:
-        if not has_lapsed(frame, self.disk.state):
+        if not refers_to_deleted_payload(frame, self.disk.state):
             self._wired.send(self.slot, slot, on_the_wire(frame, self._load))
 
     def _send_host(self, channel: Any, frame: Any) -> None:

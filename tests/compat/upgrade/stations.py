@@ -138,7 +138,7 @@ class UpgradableStation(ClusterStationNode):
             return
         try:
             frame = self._as_received(frame)
-        except KeyError:  # a payload was deleted later in the same tick; see `has_lapsed`
+        except KeyError:  # a payload was deleted later in the same tick; see `refers_to_deleted_payload`
             return
         self._wired.send(self.slot, slot, frame)
 

@@ -14,7 +14,7 @@ from roamcast.middleware.simulator.engine.lan_medium import Medium
 from roamcast.middleware.simulator.engine.lan_schedule import Run, Schedule, UptimeController
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.world import Trace, World
-from roamcast.middleware.simulator.nodes.lan import REMOVED, KeysNode, membership, membership_key
+from roamcast.middleware.simulator.nodes.lan import REMOVED, LanDriver, membership, membership_key
 from roamcast.middleware.simulator.scenarios.lan.options import LanOptions
 
 
@@ -31,7 +31,7 @@ class RunParts(Protocol):
     schedule: Schedule
     night_start: int
     """The start of the night, the period in which all nodes are off."""
-    nodes: list[KeysNode]
+    nodes: list[LanDriver]
 
 
 class Adversary:
@@ -126,7 +126,7 @@ class Adversary:
         else:
             node.act(lambda core: self.parts.catch_up_checker.offered(node, core.catch_up.offer()))
 
-    def _put_something(self, node: KeysNode, rng: Random) -> None:
+    def _put_something(self, node: LanDriver, rng: Random) -> None:
         self.put(node, self._key(rng), self._value(rng))
 
     def _key(self, rng: Random) -> str:
@@ -138,7 +138,7 @@ class Adversary:
         self._labels += 1
         return b"value %d" % self._labels
 
-    def put(self, node: KeysNode, key: str, value: bytes | None) -> bool:
+    def put(self, node: LanDriver, key: str, value: bytes | None) -> bool:
         """Make a local update. Return whether it is durable."""
         try:
             version = node.act(LanNode.put, key, value)
@@ -228,13 +228,13 @@ class Adversary:
         if not parts.options.sponsor_writes:
             self._write_membership(joiner, joiner)
 
-    def enter(self, node: KeysNode) -> None:
+    def enter(self, node: LanDriver) -> None:
         """Count the node as a member, and allow it to start."""
-        node.born = True
+        node.is_initialised = True
         self.parts.checker.members[node.number] = node.name
         self.parts.checker.replaced(self.parts.world.now, node.number, node.disk.load())
 
-    def _write_membership(self, author: KeysNode, joiner: KeysNode) -> None:
+    def _write_membership(self, author: LanDriver, joiner: LanDriver) -> None:
         """Let `author` write the membership entry of the joining node, retrying until it is durable."""
         key = membership_key(joiner.name)
         if key not in self.parts.checker.has(author.number) and not self.put(author, key, membership(joiner.name)):

@@ -22,7 +22,7 @@ from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Result, Violation
 from roamcast.middleware.simulator.nodes.lan import (
     WALL,
-    KeysNode,
+    LanDriver,
     apply_writes,
     copy_image,
     membership,
@@ -77,11 +77,11 @@ class LanRun(Run[LanOptions]):
         self.in_flight = [0] * options.population
         """By node: the number of unfinished sends of its current boot."""
 
-    def _make_node(self, seed: int, number: int, disk_faults: frozenset[str]) -> KeysNode:
+    def _make_node(self, seed: int, number: int, disk_faults: frozenset[str]) -> LanDriver:
         faults = parse_disk_faults(sorted(disk_faults), "station")
         disk = Disk(LanImage(), apply_writes, copy_image, stream(seed, f"disk {number}"), faults)
         rng = stream(seed, f"node {number}")
-        node = KeysNode(self.world, self, number, self.settings, disk, rng)
+        node = LanDriver(self.world, self, number, self.settings, disk, rng)
         node.crash_per_effect = self.options.crash_per_effect
         return node
 
@@ -97,11 +97,11 @@ class LanRun(Run[LanOptions]):
         self.catch_up_checker.stopped(number)
         self.in_flight[number] = 0
 
-    def crash(self, node: KeysNode) -> None:
+    def crash(self, node: LanDriver) -> None:
         """Crash a node between two of its effects."""
         self.uptime.crash(node.number)
 
-    def send(self, node: KeysNode, peer: str, packet: LanPacket) -> None:
+    def send(self, node: LanDriver, peer: str, packet: LanPacket) -> None:
         """Check a packet and pass it to the medium."""
         target = int(peer[1:])
         self.checker.sent(node, target, packet)
@@ -111,7 +111,7 @@ class LanRun(Run[LanOptions]):
         self.in_flight[node.number] += 1
         self.medium.send(node.number, target, packet, partial(self._done, node, peer, packet.number))
 
-    def _done(self, node: KeysNode, peer: str, number: int, arrived: bool) -> None:
+    def _done(self, node: LanDriver, peer: str, number: int, arrived: bool) -> None:
         self.in_flight[node.number] -= 1
         node.act(LanNode.acked if arrived else LanNode.failed, peer, number)
 
@@ -124,13 +124,13 @@ class LanRun(Run[LanOptions]):
         self.checker.received(source, target, before, knew)
         return taken
 
-    def committed(self, node: KeysNode, writes: tuple[LanWrite, ...]) -> None:
+    def committed(self, node: LanDriver, writes: tuple[LanWrite, ...]) -> None:
         """Check writes that have become durable."""
         self.trace.note("commit", node.number, *map(line_of, writes))
         self.checker.committed(self.world.now, node.number, node.name, writes)
         self.catch_up_checker.committed(node, writes)
 
-    def ticked(self, node: KeysNode) -> None:
+    def ticked(self, node: LanDriver) -> None:
         """Check what the node now believes of itself and its peers."""
         self.catch_up_checker.check(node)
 

@@ -27,10 +27,10 @@ from roamcast.middleware.peer_link.effects import (
     Linked,
     LinkEffect,
     Member,
-    Remember,
-    SayLink,
     Seen,
+    SendLink,
     Stop,
+    StorePeerBoot,
 )
 
 WALL = 1_700_000_000 * SECOND
@@ -70,13 +70,13 @@ class Station:
         return self.acknowledged.get(peer, {})
 
     def keep(self, effects: list[LinkEffect]) -> list[LinkEffect]:
-        self.remembered.update({effect.slot: effect.seen for effect in effects if isinstance(effect, Remember)})
+        self.remembered.update({effect.slot: effect.seen for effect in effects if isinstance(effect, StorePeerBoot)})
         return effects
 
 
 def next_link(station: Station, now: int = 0) -> Link:
     """Return the `Link` that `station` sends to its first peer at `now`."""
-    return next(effect.frame for effect in station.links.run_timers(now, WALL) if isinstance(effect, SayLink))
+    return next(effect.frame for effect in station.links.run_timers(now, WALL) if isinstance(effect, SendLink))
 
 
 def answer(effects: list[LinkEffect]) -> LinkFrame:
@@ -122,7 +122,7 @@ def test_a_peer_that_ignores_probes_becomes_unresponsive(is_active: bool, most: 
     for i in range(1, most + 1):
         if is_active:
             a.links.frame_received(2, i * PROBE - 1)
-        assert kinds(a.links.run_timers(i * PROBE, WALL)) == ["SayLink"]
+        assert kinds(a.links.run_timers(i * PROBE, WALL)) == ["SendLink"]
         a.links.unsent(2, i * PROBE)
         assert not a.links.is_unresponsive(2) and a.links.is_linked(2)
     if is_active:
@@ -139,7 +139,7 @@ def test_a_peer_that_ignores_probes_becomes_unresponsive(is_active: bool, most: 
 def test_a_local_pause_does_not_end_a_link() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
-    assert kinds(a.links.run_timers(1_000 * PROBE, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(1_000 * PROBE, WALL)) == ["SendLink"]
     assert not a.links.is_unresponsive(2)
 
 
@@ -147,7 +147,7 @@ def test_a_link_is_repeated_with_doubling_until_answered() -> None:
     a = Station(1)
     times, now = [], 0
     for _ in range(8):
-        assert kinds(a.links.run_timers(now, WALL)) == ["SayLink"]
+        assert kinds(a.links.run_timers(now, WALL)) == ["SendLink"]
         times.append(now)
         now = a.links.next_deadline() or 0
         assert a.links.run_timers(now - 1, WALL) == []
@@ -159,7 +159,7 @@ def test_an_unsent_link_is_retried_soon_without_backoff() -> None:
     a = Station(1)
     for attempt in range(5):
         now = attempt * UNSENT_RETRY
-        assert kinds(a.links.run_timers(now, WALL)) == ["SayLink"]
+        assert kinds(a.links.run_timers(now, WALL)) == ["SendLink"]
         a.links.unsent(2, now)
         assert a.links.next_deadline() == now + UNSENT_RETRY
 
@@ -191,11 +191,11 @@ def test_a_burst_of_nolinks_makes_one_link() -> None:
     a, b = Station(1), Station(2)
     link_pair(a, b)
     a.links.answered(2, NoLink(), SECOND, WALL)
-    assert kinds(a.links.run_timers(SECOND, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(SECOND, WALL)) == ["SendLink"]
     a.links.answered(2, NoLink(), SECOND + 1, WALL)
     assert a.links.run_timers(SECOND + 1, WALL) == []
     a.links.answered(2, NoLink(), SECOND + NOLINK_INTERVAL, WALL)
-    assert kinds(a.links.run_timers(SECOND + NOLINK_INTERVAL, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(SECOND + NOLINK_INTERVAL, WALL)) == ["SendLink"]
 
 
 def test_the_newest_two_channels_of_a_peer_stay_bound() -> None:
@@ -218,9 +218,9 @@ def test_a_peer_restart_causes_a_new_handshake() -> None:
     link_pair(a, b)
     b.restart(starts=2, boot=8)
     effects = a.keep(a.links.introduced("ba", 2, next_link(b), SECOND, WALL))
-    assert Remember(2, Seen(2, 8)) in effects
+    assert StorePeerBoot(2, Seen(2, 8)) in effects
     assert not a.links.is_linked(2)
-    assert kinds(a.links.run_timers(SECOND, WALL)) == ["SayLink"]
+    assert kinds(a.links.run_timers(SECOND, WALL)) == ["SendLink"]
 
 
 @pytest.mark.parametrize("user", [None, 3])

@@ -17,10 +17,10 @@ from roamcast.middleware.peer_link.effects import (
     Linked,
     LinkEffect,
     Member,
-    Remember,
-    SayLink,
     Seen,
+    SendLink,
     Stop,
+    StorePeerBoot,
 )
 
 WALL = 1_700_000_000 * SECOND
@@ -45,11 +45,11 @@ class Station:
         self.links = Links(me, members, self.seen, lambda slot: 0, False, self.mail)
 
     def keep(self, effects: list[LinkEffect]) -> list[LinkEffect]:
-        self.seen.update({effect.slot: effect.seen for effect in effects if isinstance(effect, Remember)})
+        self.seen.update({effect.slot: effect.seen for effect in effects if isinstance(effect, StorePeerBoot)})
         return effects
 
     def next_link(self, now: int = 0) -> Link:
-        return next(effect.frame for effect in self.links.run_timers(now, WALL) if isinstance(effect, SayLink))
+        return next(effect.frame for effect in self.links.run_timers(now, WALL) if isinstance(effect, SendLink))
 
     def send(self, count: int) -> list[Mail]:
         """Send `count` mails to the other station, without delivering them."""

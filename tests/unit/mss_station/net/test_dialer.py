@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from roamcast.middleware.peer_link.core import PROBE, PROBES_MAX, Links
-from roamcast.middleware.peer_link.effects import Identity, Member, SayLink
+from roamcast.middleware.peer_link.effects import Identity, Member, SendLink
 from roamcast.mss_station.net.dialer import PAUSE, Dialer
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
@@ -179,7 +179,7 @@ def test_a_linked_peer_that_stops_answering_is_redialled(make_wires: Callable[..
     (text,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).run_timers(
         0, 0
     )
-    assert isinstance(text, SayLink)
+    assert isinstance(text, SendLink)
     wires.peers.links.answered(4, text.frame, 0, 0)
     for i in range(1, PROBES_MAX + 2):
         wires.dialer.retry()
