@@ -25,7 +25,7 @@ from roamcast.analytics.model.days import WHOLE, parse_days, today
 from roamcast.analytics.storage.locations import Location, UnsupportedLocation, check_apart
 from roamcast.transport.extras import how_to_install
 from roamcast.transport.signal_handlers import restoring_handlers
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 from roamcast.transport.values import choice_argument, tidy
 
 if TYPE_CHECKING:
@@ -124,7 +124,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except SystemExit:
         raise
     except BaseException as error:  # Python would exit with 1, which means "violated"
-        return _fail(shown(_describe_unexpected(error), *arguments))
+        return _fail(redact_urls(_describe_unexpected(error), *arguments))
 
 
 def _run(options: argparse.Namespace) -> int:
@@ -134,7 +134,7 @@ def _run(options: argparse.Namespace) -> int:
     try:
         return _audit(options) if options.message is None and options.host is None else _show_timeline(options)
     except FAILURES as error:
-        return _fail(shown(_describe(error), options.logs or "", options.out, options.staging or ""))
+        return _fail(redact_urls(_describe(error), options.logs or "", options.out, options.staging or ""))
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:

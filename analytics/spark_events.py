@@ -14,7 +14,7 @@ from roamcast.analytics.ingest.decoding import EVENT_CODES, LAYOUTS, READ, SKIP,
 from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import FOREIGN, SegmentFile, without_copies
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -59,4 +59,4 @@ def event_frames(
 
 def _row(file: SegmentFile) -> tuple[Any, ...]:
     header = file.header
-    return file.file, header.get("id"), header.get("seq"), file.status, sum(file.used.values()), shown(file.path)
+    return file.file, header.get("id"), header.get("seq"), file.status, sum(file.used.values()), redact_urls(file.path)

@@ -105,7 +105,7 @@ class LifeCycle:
             drain.suspends_after = self._calls
             self._driver.tick(AgentCore.resume)
         if is_first:
-            self._driver.tick(AgentCore.hurry)
+            self._driver.tick(AgentCore.reconnect_if_dead)
         self._drains.enter(drain)
 
     def _has_caught_up(self, drain: DrainProgress, core: AgentCore) -> bool:

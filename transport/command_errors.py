@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
-from roamcast.transport.url_secrets import HIDDEN, shown
+from roamcast.transport.url_secrets import HIDDEN, redact_urls
 
 _SECRET: Final = re.compile(r'(secret\s*=\s*")[^"]*|(\brci\d+\.)[\w-]{16,}(?:(?:\s|\\[nr])+[\w-]{16,})*')
 """The secret key of a credential, or an invitation token, which may be wrapped over several lines."""
@@ -35,4 +35,4 @@ class RedactingParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the usage and the redacted message, and exit with code 2."""
-        super().error(shown(redact(message)))
+        super().error(redact_urls(redact(message)))

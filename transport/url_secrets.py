@@ -24,7 +24,7 @@ def secrets_of(url: str) -> list[str]:
     return sorted(forms - {""}, key=len, reverse=True)
 
 
-def shown(text: str, *urls: str) -> str:
+def redact_urls(text: str, *urls: str) -> str:
     """Return `text` without the users, passwords and tokens of URLs in it, and without any secret of `urls`."""
     for url in urls:
         if user := _USER.search(url):

@@ -22,7 +22,7 @@ from roamcast.analytics.ingest.decoding import SCHEMA, Decoder, unreadable
 from roamcast.analytics.storage.locations import Location
 from roamcast.analytics.storage.remote import open_remote
 from roamcast.transport.segment.keys import KEYS_NAME
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 _UPLOADED = re.compile(r"(?:^|/)([^/]+)/([0-9]{8,18})\.rclog$")
 
@@ -60,7 +60,7 @@ class LogFolder:
             sizes = _local_files(location.local_path)
         else:
             self._root = url.rstrip("/")
-            self.shown = shown(self._root) + "/"
+            self.shown = redact_urls(self._root) + "/"
             if isinstance(engine, FileReader) and (listed := engine.list_files(url)) is not None:
                 self._reader, sizes = engine, listed
             else:
@@ -169,7 +169,7 @@ def _remote_files(location: Location) -> dict[str, int]:
         paths = system.find(root, detail=True)
         exists = bool(paths) or system.isdir(root)
     except Exception as error:  # each file system has exceptions of its own
-        raise EngineError(f"{shown(location.url)}: cannot be listed ({error})") from None
+        raise EngineError(f"{redact_urls(location.url)}: cannot be listed ({error})") from None
     if not exists:
-        raise EngineError(f"{shown(location.url)}: no such directory")
+        raise EngineError(f"{redact_urls(location.url)}: no such directory")
     return {path.removeprefix(root + "/"): paths[path].get("size") or 0 for path in paths if not path.endswith("/")}

@@ -15,7 +15,7 @@ from roamcast.analytics.report.formatting import listed, shown
 from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.storage.locations import Location
-from roamcast.transport.url_secrets import shown as redacted
+from roamcast.transport.url_secrets import redact_urls
 
 Rows = Sequence[Mapping[str, Any]]
 
@@ -59,7 +59,7 @@ class Remedies:
         self._usual = min(
             filter(None, self._destinations.values()),
             key=lambda path: (path.count("/"), path),
-            default=redacted(logs) if local is None else os.path.abspath(local),
+            default=redact_urls(logs) if local is None else os.path.abspath(local),
         )
 
     def of(self, rows: Rows) -> str:

@@ -30,8 +30,7 @@ from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
 from roamcast.analytics.report.reopened import ReopenedDay, with_reopened
 from roamcast.middleware.model.delivery_log import CAUSES as MISS_CAUSES
-from roamcast.transport.url_secrets import secrets_of
-from roamcast.transport.url_secrets import shown as redacted
+from roamcast.transport.url_secrets import redact_urls, secrets_of
 
 SCHEMA = 1
 EXAMPLES = 100
@@ -139,7 +138,7 @@ def _without_url_secrets(value: Any) -> Any:
         return {key: _without_url_secrets(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [_without_url_secrets(item) for item in value]
-    return redacted(value) if isinstance(value, str) else value
+    return redact_urls(value) if isinstance(value, str) else value
 
 
 def _by_kind(rows: Iterable[Mapping[str, Any]], severity: str) -> dict[str, int]:

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from roamcast.transport.storage_urls import url_mistake
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 PACKAGES = {
     "s3": "s3fs",
@@ -41,7 +41,9 @@ class Location:
         if mistake := url_mistake(self.url):
             raise UnsupportedLocation(mistake)
         if self.url.startswith("file:") and urlsplit(self.url).netloc.lower() not in ("", "localhost"):
-            raise UnsupportedLocation(f"{shown(self.url)}: a file: URL cannot name a host; write it as file:///PATH")
+            raise UnsupportedLocation(
+                f"{redact_urls(self.url)}: a file: URL cannot name a host; write it as file:///PATH"
+            )
 
     @property
     def local_path(self) -> str | None:
@@ -65,10 +67,10 @@ class Location:
             fsspec.get_filesystem_class(scheme)
         except ImportError as error:
             remedy = f"pip install {PACKAGES[scheme]}" if scheme in PACKAGES else str(error)
-            raise UnsupportedLocation(f"{shown(self.url)}: {scheme}:// needs another package: {remedy}") from None
+            raise UnsupportedLocation(f"{redact_urls(self.url)}: {scheme}:// needs another package: {remedy}") from None
         except ValueError:
             raise UnsupportedLocation(
-                f"{shown(self.url)}: no installed package serves {scheme}://; install its fsspec implementation"
+                f"{redact_urls(self.url)}: no installed package serves {scheme}://; install its fsspec implementation"
             ) from None
         system, path = fsspec.core.url_to_fs(self.url)
         return system, path.rstrip("/")

@@ -21,7 +21,7 @@ from typing import Any, BinaryIO, NamedTuple
 from roamcast.analytics.storage.interface import PART, Create, PublishError
 from roamcast.analytics.storage.locations import Location
 from roamcast.analytics.storage.remote import is_file, open_remote, store_errors
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 MANIFEST = "manifest.json"
 PROBE = ".writable"
@@ -93,7 +93,7 @@ class ObjectStoreOutput:
     """
 
     def __init__(self, location: Location) -> None:
-        self._url = shown(location.url).rstrip("/")
+        self._url = redact_urls(location.url).rstrip("/")
         self._location = location
         self._system, self._root = location.open()
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, BinaryIO, cast
 
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 
 @contextmanager
@@ -17,12 +17,12 @@ def store_errors(url: str, failure: type[Exception]) -> Iterator[None]:
     try:
         yield
     except FileNotFoundError:
-        raise FileNotFoundError(errno.ENOENT, "No such file or directory", shown(url)) from None
+        raise FileNotFoundError(errno.ENOENT, "No such file or directory", redact_urls(url)) from None
     except Exception as error:
-        cause = shown(str(error), url) or type(error).__name__
+        cause = redact_urls(str(error), url) or type(error).__name__
         if isinstance(error, PermissionError):
-            raise PermissionError(errno.EACCES, f"the store refuses access: {cause}", shown(url)) from None
-        raise failure(f"{shown(url)}: cannot be read ({cause}); check the connection and try again") from None
+            raise PermissionError(errno.EACCES, f"the store refuses access: {cause}", redact_urls(url)) from None
+        raise failure(f"{redact_urls(url)}: cannot be read ({cause}); check the connection and try again") from None
 
 
 def is_file(system: Any, path: str) -> bool:

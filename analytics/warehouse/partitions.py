@@ -26,7 +26,7 @@ from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.report.totals import Totals
 from roamcast.analytics.storage.interface import Output
 from roamcast.analytics.warehouse import schemas
-from roamcast.transport.url_secrets import shown as redacted
+from roamcast.transport.url_secrets import redact_urls
 
 FOLDER = "warehouse"
 NAMES = ("messages", "deliveries", "discards", "findings", "daily")
@@ -172,5 +172,5 @@ def _finding(row: Mapping[str, Any], names: Names) -> dict[str, Any]:
         "message": f"{row['slot']}:{row['n']}" if row["slot"] else None,
         "other": f"{row['other_slot']}:{row['other_n']}" if row["other_slot"] else None,
         "occurred_at": row["wall"] or None,
-        "witness": redacted(names.in_text(row["witness"])),
+        "witness": redact_urls(names.in_text(row["witness"])),
     }

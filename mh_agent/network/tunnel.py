@@ -31,7 +31,7 @@ from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.transport import web_link
 from roamcast.transport.forks import CloseOnFork
 from roamcast.transport.plain_text import printable
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 from roamcast.transport.version import package_version
 from roamcast.transport.web_link import Close
 
@@ -242,7 +242,7 @@ class Tunnel:
                 remedy = "use a name of the certificate in the URL"
             whose = "the HTTP proxy's" if self._is_at_proxy else "its"
             return f"{whose} certificate is not trusted ({error.verify_message}); {remedy}"
-        text = printable(shown(str(error) or type(error).__name__))[:TEXT_CHARS_MAX]
+        text = printable(redact_urls(str(error) or type(error).__name__))[:TEXT_CHARS_MAX]
         if self._is_at_proxy:
             return f"the proxy cannot be used: {text}"
         if isinstance(error, ConnectionResetError):

@@ -220,7 +220,7 @@ class AgentCore:
             self._attachment.roaming.forget_failures()
             self._attachment.start_round(self._attachment.last)
 
-    def hurry(self) -> None:
+    def reconnect_if_dead(self) -> None:
         """Test the link, and replace it within seconds if it is dead, because a drain has begun. See `hurry.py`."""
         if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
             self._fast_reconnect.begin()

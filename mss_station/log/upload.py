@@ -27,7 +27,7 @@ from roamcast.transport.segment.files import end_of
 from roamcast.transport.segment.keys import KEYS_NAME, SignedBy
 from roamcast.transport.segment.reader import read_segment
 from roamcast.transport.storage_urls import url_mistake
-from roamcast.transport.url_secrets import secrets_of, shown
+from roamcast.transport.url_secrets import redact_urls, secrets_of
 
 
 class UploadError(Error):
@@ -91,7 +91,7 @@ def upload(
         if not secrets_of(destination):
             raise
         kind = type(error) if isinstance(error, UploadError) else UploadError
-        redacted = kind(shown(str(error), destination) or type(error).__name__)
+        redacted = kind(redact_urls(str(error), destination) or type(error).__name__)
     raise redacted  # outside the handler, so that the file system's own exception is not attached
 
 
@@ -114,7 +114,7 @@ def _upload(
             system.makedirs(folder, exist_ok=True)
         sizes = _sizes(system, folder)
     except (OSError, ValueError, ImportError) as error:
-        raise UploadError(f"{shown(destination)}: cannot be written ({shown(str(error))})") from error
+        raise UploadError(f"{redact_urls(destination)}: cannot be written ({redact_urls(str(error))})") from error
     seqs = segments(directory)
     conflicts: list[ConflictingFile] = []
     for index, seq in enumerate(seqs, 1):
@@ -186,7 +186,7 @@ def _repair(system: Any, folder: str, path: Path, is_genuine: Callable[[bytes], 
     try:
         copy = system.cat_file(target)
     except OSError as error:
-        raise UploadError(f"{target}: cannot be read ({shown(str(error))})") from error
+        raise UploadError(f"{target}: cannot be read ({redact_urls(str(error))})") from error
     if copy == data:
         return THERE, len(data)
     if not is_genuine(data):
@@ -224,7 +224,7 @@ def _put(system: Any, data: bytes, target: str) -> None:
                 system.rm(part)
             raise
     except OSError as error:
-        raise UploadError(f"{target}: cannot be written ({shown(str(error))})") from error
+        raise UploadError(f"{target}: cannot be written ({redact_urls(str(error))})") from error
 
 
 def _put_object(system: Any, data: bytes, target: str) -> None:

@@ -20,7 +20,7 @@ from roamcast.mss_station.log.upload import NOT_CLOSED, upload
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import LogUpload
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 FIRST_S: Final = 1.0
 """The delay of the first upload after the start."""
@@ -89,7 +89,7 @@ class Uploader:
         """The reason why the running upload is stalled or the last one failed; otherwise None."""
         progress_at = self._progress_at
         if progress_at is not None and (stalled := self._clock.now() - progress_at) > SILENT:
-            return f"{shown(self._settings.destination)}: no answer for {stalled // SECOND} s"
+            return f"{redact_urls(self._settings.destination)}: no answer for {stalled // SECOND} s"
         return self._failure
 
     def has(self, seq: int) -> bool:
@@ -118,7 +118,7 @@ class Uploader:
             try:
                 self._upload()
             except Exception as error:  # third-party file systems may raise anything
-                self._failure = shown(f"{error}") or type(error).__name__
+                self._failure = redact_urls(f"{error}") or type(error).__name__
                 self._failures += 1
                 wait = min(RETRY_S, self._settings.every / SECOND)
             else:

@@ -44,7 +44,7 @@ from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.format import STATION, SegmentHeader, key_id
 from roamcast.transport.segment.rows import Packed, numbered, pack
-from roamcast.transport.segment.tail import decode_tail, encode_tail, lacking
+from roamcast.transport.segment.tail import decode_tail, encode_tail, find_gap
 from roamcast.transport.segment.writer import SegmentEncoder
 
 BLOCK_EVENTS: Final = 1_024
@@ -452,7 +452,7 @@ def _recover(directory: Path, tail: Sequence[PutTail], published: int) -> tuple[
         raise damaged(directory / STORE_NAME, f"the tail of the delivery log: {error.reason}") from None
     found = resume(directory, max([published, *(part.segment - 1 for part in parts)]))
     written = found.encoder.events if found.encoder is not None else 0
-    gap_end, synced = lacking(parts, found.seq, written)
+    gap_end, synced = find_gap(parts, found.seq, written)
     unwritten = [
         event
         for part in parts

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from roamcast.transport.limits import UP_FRAME_BYTES_MAX
-from roamcast.transport.sockets.accepted import Accepted, Intake
+from roamcast.transport.sockets.accepted import Accepted, SocketCounters
 
 MEMORY_PER_BYTE: Final = 4.5
 """A frame of 36 bytes on the wire takes 160 in libzmq. Unread bytes count as such frames, as their sizes are hidden."""
@@ -56,7 +56,7 @@ class Connection:
         """The memory that outlasts the connection. libzmq frees an unfinished message at once."""
         return 0 if self.is_stuck else self.size
 
-    def input_size(self, intake: Intake) -> int:
+    def input_size(self, intake: SocketCounters) -> int:
         """Return the most memory that the unread input can take, once libzmq has taken all of it."""
         unread = max(0, intake.taken - self.read - USUAL_HANDSHAKE_BYTES)
         handshake = min(self.handshake, unread)

@@ -26,7 +26,7 @@ from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.memory import resident_bytes
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.limits import UP_FRAME_BYTES_MAX
-from roamcast.transport.sockets.accepted import Accepted, Intake, wire_bytes
+from roamcast.transport.sockets.accepted import Accepted, SocketCounters, wire_bytes
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import HOSTS, WRONG_KEY, HandshakeMonitor
 
@@ -246,7 +246,7 @@ class PortGuard:
             for each in connections:
                 each.tcp.shut_down(discard_output=True)
 
-    def _update_size(self, connection: Connection, intake: Intake) -> None:
+    def _update_size(self, connection: Connection, intake: SocketCounters) -> None:
         if self.budget is not None:
             self.budget.update_size(connection, intake)
             self._check_stuck(connection, intake.taken - connection.read)

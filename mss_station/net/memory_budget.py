@@ -14,7 +14,7 @@ from roamcast.middleware.model.settings import MIB, Settings
 from roamcast.mss_station.net.connection import MEMORY_PER_BYTE, Connection
 from roamcast.mss_station.system.memory import resident_bytes
 from roamcast.transport.limits import DOWN_FRAME_BYTES_MAX
-from roamcast.transport.sockets.accepted import Intake
+from roamcast.transport.sockets.accepted import SocketCounters
 
 SHARES: Final = 4
 """One key may use this fraction of the budget, and so may all unidentified connections together."""
@@ -77,7 +77,7 @@ class MemoryBudget:
         """The budget in bytes."""
         return self._settings().connection_memory_max
 
-    def update_size(self, connection: Connection, intake: Intake) -> int:
+    def update_size(self, connection: Connection, intake: SocketCounters) -> int:
         """Update a connection's size. Return the most by which it can exceed its part of the resident memory.
 
         One delivery window of output is free. Every slow host has it, and the recipients of a message share its bytes.

@@ -55,7 +55,7 @@ class TailPart(NamedTuple):
         return self.segment, self.synced
 
 
-def lacking(parts: Sequence[TailPart], segment: int, written: int) -> tuple[int, int]:
+def find_gap(parts: Sequence[TailPart], segment: int, written: int) -> tuple[int, int]:
     """Find events that are neither among the `written` events of the segment's file nor in the tail.
 
     Returns:

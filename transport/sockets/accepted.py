@@ -31,7 +31,7 @@ def wire_bytes(size: int) -> int:
     return size + (2 if size < 256 else 9)
 
 
-class Intake(NamedTuple):
+class SocketCounters(NamedTuple):
     """The kernel's view of a connection."""
 
     taken: int
@@ -74,7 +74,7 @@ class Accepted:
         except OSError:
             return False
 
-    def intake(self) -> Intake | None:
+    def intake(self) -> SocketCounters | None:
         """Return the kernel's counts, or None if the connection has ended or the system is not Linux."""
         if sys.platform == "linux":
             with suppress(OSError, struct.error), borrowed_socket(self.descriptor) as connection:
@@ -82,7 +82,7 @@ class Accepted:
                 sent, received = TCP_COUNTS.unpack(info)
                 waiting, unsent = self._queued(termios.FIONREAD), self._queued(termios.TIOCOUTQ)
                 if self.is_open:
-                    return Intake(received - waiting, waiting, sent, unsent)
+                    return SocketCounters(received - waiting, waiting, sent, unsent)
         return None
 
     def _queued(self, request: int) -> int:

@@ -25,7 +25,7 @@ from roamcast.analytics.engines.spark.session import engine_errors, reason, star
 from roamcast.analytics.engines.spark.settings import Settings, configured, private_copy
 from roamcast.analytics.engines.spark.stores import ArrowTask, ExecutorStore, ParquetStore, Store, StoredTable
 from roamcast.analytics.storage.locations import Location
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -274,7 +274,7 @@ class SparkEngine:
             if any(text in str(error) for text in NO_FILE_SYSTEM):
                 return None
             problem = "no such directory" if "PATH_NOT_FOUND" in str(error) else f"cannot be listed ({reason(error)})"
-            raise EngineError(f"{shown(root)}: {problem}") from None
+            raise EngineError(f"{redact_urls(root)}: {problem}") from None
         return {_relative(url, root): length for url, length in files}
 
     def read_files(self, root: str, paths: Sequence[str], bytes_max: int) -> list[tuple[str, bytes]]:

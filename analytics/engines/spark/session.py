@@ -22,7 +22,7 @@ from roamcast.analytics.engines.spark import tuning
 from roamcast.analytics.engines.spark.java import java_home
 from roamcast.analytics.engines.staging import Staging
 from roamcast.transport.extras import how_to_install
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 if TYPE_CHECKING:
     from pyspark import SparkConf, SparkContext
@@ -56,7 +56,7 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int
     remote = master if master and master.startswith(CONNECT) else None if master else os.environ.get("SPARK_REMOTE")
     with closing(Staging(scratch)) as folder:
         if remote:
-            with engine_errors(f"cannot connect to {shown(remote.partition(';')[0])}"):
+            with engine_errors(f"cannot connect to {redact_urls(remote.partition(';')[0])}"):
                 session = SparkSession.builder.remote(remote).getOrCreate()
         else:
             session = _start_classic(master, conf, str(folder.path / "spark"), folder.path / "spark.log", events)

@@ -73,7 +73,7 @@ function start(name: string, { records, enrolment, clocks, seed, settings }: Sta
     runTimers: () => (context.now >= core.nextDeadline ? core.runTimers() : undefined),
     resume: () => core.resume(),
     suspend: () => core.suspend(),
-    hurry: () => core.reconnectIfDead(),
+    reconnectIfDead: () => core.reconnectIfDead(),
     networkChanged: () => core.networkChanged(),
     move: (id: string) => core.move(id),
     leave: () => core.leave(),

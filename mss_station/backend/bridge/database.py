@@ -14,7 +14,7 @@ from roamcast.middleware.errors import Error
 from roamcast.mss_station.backend.bridge.hang_probe import Address, ReportingConnection, session_probe
 from roamcast.mss_station.errors import UsageError
 from roamcast.transport.plain_text import printable
-from roamcast.transport.url_secrets import shown
+from roamcast.transport.url_secrets import redact_urls
 
 Connection = psycopg.Connection[tuple[Any, ...]]
 
@@ -125,5 +125,5 @@ class Database:
     def explain(self, error: BaseException) -> str:
         """Return an error as one line, without the password and without the details that quote a row."""
         primary = error.diag.message_primary if isinstance(error, psycopg.Error) else None
-        text = shown(primary or str(error), self._url, f"://:{self._given.get('password', '')}@")
+        text = redact_urls(primary or str(error), self._url, f"://:{self._given.get('password', '')}@")
         return printable(" ".join(text.split()))

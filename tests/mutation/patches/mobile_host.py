@@ -54,7 +54,7 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "c_late",
+        "cursor_late",
         "The acknowledged position is saved after it is reported.",
         Edit(
             "middleware/mobile_host/effect_buffer.py",
@@ -66,7 +66,7 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "hand_kept",
+        "buffer_kept",
         "Messages that the application has not yet received survive a re-attach and are delivered twice.",
         Edit("middleware/mobile_host/inbox.py", "Inbox._outlives_session", "", "return True"),
     ),
@@ -86,7 +86,7 @@ MUTANTS = (
         Edit("middleware/mobile_host/inbox.py", "Inbox.put_live", "self._age.observe(now, at)", "0"),
     ),
     Mutant(
-        "value_unheld",
+        "retained_not_awaited",
         "The acknowledged position passes a subscription before its retained message is acknowledged.",
         Edit(
             "middleware/mobile_host/inbox.py", "Inbox.advance", "queue[0].settled", "queue[0].settled or queue[0].acked"

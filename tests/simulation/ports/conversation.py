@@ -313,5 +313,5 @@ class Conversation:
             self._ask("submit", [message] * dice.randrange(4), ttl, key)
 
     def _command(self) -> None:
-        usual = [("suspend",), ("networkChanged",), ("receipts",), ("move", "s0"), ("move", "s2"), ("hurry",)]
+        usual = [("suspend",), ("networkChanged",), ("receipts",), ("move", "s0"), ("move", "s2"), ("reconnectIfDead",)]
         self._ask(*self._dice.choice([*usual, *usual, ("leave",)]))

@@ -185,7 +185,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         self.advance_by(IDLE_TIME)
         self._drop_link()
         self._send(self.server, phone, 1, 20)
-        phone.act(AgentCore.hurry)
+        phone.act(AgentCore.reconnect_if_dead)
         if self._round_trip <= PUSH_ROUND_TRIP_MAX and self._slower_rate >= PUSH_RATE_MIN and not self.options.stall:
             self._expect("push too slow", PUSH_TIME, self._delivered)
         for _ in range(PUSHES):
@@ -194,7 +194,7 @@ class NetworkSimulation(Run[NetworkOptions]):
             self.advance_by(rng.randint(0, 4 * self._round_trip))
             if rng.random() < 0.5:
                 self._drop_link()
-            phone.act(AgentCore.hurry)
+            phone.act(AgentCore.reconnect_if_dead)
             self.advance_by(rng.randint(0, 8 * self._round_trip + PUSH_TIME))
         self._expect("not delivered", 1_200 * SECOND, self._delivered)
 

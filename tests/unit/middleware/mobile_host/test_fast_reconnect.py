@@ -20,7 +20,7 @@ def attach(rig, handshake=10 * MS):
 
 
 def push(rig):
-    rig.tick(AgentCore.hurry, AgentCore.probe)
+    rig.tick(AgentCore.reconnect_if_dead, AgentCore.probe)
 
 
 def spares(rig, seconds):
@@ -77,7 +77,7 @@ def test_the_next_spare_goes_to_another_station_and_the_period_ends(rig):
 def test_a_drain_that_only_waits_for_its_messages_tests_the_link_too(rig):
     attach(rig)
     rig.submit()
-    rig.tick(AgentCore.hurry)
+    rig.tick(AgentCore.reconnect_if_dead)
     rig.tick(after=250 * MS)
     assert rig.sent(Ping) and [after for after, _ in spares(rig, 5)] == [4]
 
@@ -178,7 +178,7 @@ def test_a_freeze_does_not_count_as_time_behind_other_frames(rig):
     rig.tick(AgentCore.probe)
     rig.receive(Pong(0), after=5 * SECOND)  # the allowance grows, so that no timeout ends the session first
     rig.tick(AgentCore.probe)
-    rig.tick(AgentCore.hurry, AgentCore.probe, after=600 * SECOND)
+    rig.tick(AgentCore.reconnect_if_dead, AgentCore.probe, after=600 * SECOND)
     assert [after for after, _ in spares(rig, 5)] == [4]
 
 
@@ -186,6 +186,6 @@ def test_a_drain_tests_a_link_that_has_confirmed_only_some_of_its_messages(rig):
     attach(rig)
     rig.submit()
     rig.submit()
-    rig.tick(AgentCore.hurry)
+    rig.tick(AgentCore.reconnect_if_dead)
     rig.receive(Uack(rig.epoch, 1, 1, 1), after=50 * MS)
     assert [after for after, _ in spares(rig, 5)] == [4.2]

@@ -38,7 +38,7 @@ def welcome_late(rig, make_item) -> bool:
     return not acknowledged or (rig.hello.last_epoch, rig.hello.cursor) == (1, -4)
 
 
-def c_late(rig, make_item) -> bool:
+def cursor_late(rig, make_item) -> bool:
     """A crash does not undo a position that was acknowledged to the station."""
     rig.attach(window=4)
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -89,7 +89,7 @@ def msg_before_welcome(rig, make_item) -> bool:
     return rig.hello.cursor == 0
 
 
-def hand_kept(rig, make_item) -> bool:
+def buffer_kept(rig, make_item) -> bool:
     """A message that was buffered at the end of a session is delivered once."""
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -142,7 +142,7 @@ def seen_not_saved(rig, make_item) -> bool:
     return left(rig, Seen)[-1].seen == reported
 
 
-def value_unheld(rig, make_item) -> bool:
+def retained_not_awaited(rig, make_item) -> bool:
     """An unacknowledged retained message comes again with its SUB after a crash."""
     rig.attach()
     rig.tick(lambda core: core.submit(b"", "t", Kind.SUB))
@@ -164,16 +164,16 @@ def end_not_saved(rig, make_item) -> bool:
 SCENARIOS = (
     number_late,
     welcome_late,
-    c_late,
+    cursor_late,
     own_not_dropped,
     prev_ignored,
     msg_before_welcome,
-    hand_kept,
+    buffer_kept,
     delivered_forgotten,
     late_ack_lost,
     epoch_late,
     seen_not_saved,
-    value_unheld,
+    retained_not_awaited,
     end_not_saved,
     live_last,
     live_age,

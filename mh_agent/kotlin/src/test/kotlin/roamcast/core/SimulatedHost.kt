@@ -55,7 +55,7 @@ private class SimulatedHost(name: String, start: JSONObject) {
         "runTimers" -> if (context.now >= core.nextDeadline) core.runTimers() else Unit
         "resume" -> core.resume()
         "suspend" -> core.suspend()
-        "hurry" -> core.reconnectIfDead()
+        "reconnectIfDead" -> core.reconnectIfDead()
         "networkChanged" -> core.networkChanged()
         "move" -> core.move(call.getString(1))
         "leave" -> core.leave()
