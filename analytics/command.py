@@ -77,7 +77,7 @@ class Audit:
         self._output = output
         self._request = request
         folder = LogFolder(engine, request.logs)
-        trusted, doubts = keys.load(folder, request.keys)
+        trusted, key_findings = keys.load(folder, request.keys)
         self._topics = trusted.topics if trusted else {}
         self._has_published = False
         self._source = Source(
@@ -85,7 +85,7 @@ class Audit:
             segments=folder,
             group=request.group,
             keys=trusted,
-            doubts=doubts,
+            key_findings=key_findings,
             state_before=lambda day: carried.load_before(output, day),
             progress=progress,
         )

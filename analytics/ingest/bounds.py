@@ -71,7 +71,7 @@ def without_invalid_rows(segment: Segment) -> Segment:
         good = _valid_rows(event, columns)
         if not good.all():
             what = what or f"row {_row(columns, int(np.flatnonzero(~good)[0]))} has an impossible value: {event}"
-            columns = chosen(columns, good)
+            columns = select_rows(columns, good)
         kept[event] = columns
     if not what:
         return segment
@@ -116,7 +116,7 @@ def _valid_lists(name: str, values: Any, lengths: Any) -> Flags:
     return good
 
 
-def chosen(columns: Mapping[str, Any], keep: Flags) -> dict[str, Any]:
+def select_rows(columns: Mapping[str, Any], keep: Flags) -> dict[str, Any]:
     """Return the rows of `columns` for which `keep` is true."""
     result: dict[str, Any] = {}
     for name, values in columns.items():

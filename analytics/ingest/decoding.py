@@ -15,7 +15,7 @@ import numpy as np
 import pyarrow as pa
 
 from roamcast.analytics.engines.interface import EngineError
-from roamcast.analytics.ingest.bounds import chosen, without_invalid_rows
+from roamcast.analytics.ingest.bounds import select_rows, without_invalid_rows
 from roamcast.analytics.ingest.day_ends import Journal, journal_of
 from roamcast.analytics.ingest.reading import BYTES_MAX, HEADER_BYTES, Keys, decode, header_in
 from roamcast.analytics.model.evidence import DAMAGED, FOREIGN, OPEN, Columns, Segment, SegmentFile, rows
@@ -159,7 +159,9 @@ class Decoder:
             return segment
         if segment.is_station:
             early |= _as_prefix(segment, early, is_shortest=0 < header.get("seq", 0) == self._day_end(header))
-        return replace(segment, events={event: chosen(segment.events[event], flags) for event, flags in early.items()})
+        return replace(
+            segment, events={event: select_rows(segment.events[event], flags) for event, flags in early.items()}
+        )
 
 
 def _as_prefix(segment: Segment, early: Mapping[str, Any], *, is_shortest: bool) -> dict[str, Any]:
@@ -249,7 +251,7 @@ def _restatement_bounds(segment: Segment) -> Iterator[dict[str, Any]]:
     """Yield `SegmentFile.restatement_bounds`. If there are too many, only the last ones are used."""
     for event in {RESTATING, RESTATED} & segment.events.keys():
         columns = segment.events[event]
-        last = chosen(columns, np.arange(rows(columns)) >= rows(columns) - RESTATEMENT_BOUNDS_MAX)
+        last = select_rows(columns, np.arange(rows(columns)) >= rows(columns) - RESTATEMENT_BOUNDS_MAX)
         names = {"row": "off", "wall": "wall", **LAYOUTS[event]}
         for batch in event_batches(0, replace(segment, events={event: last}), 0):
             for row in batch.to_pylist():

@@ -62,7 +62,7 @@ class Source:
     """None if the logs have only one."""
     keys: Keys | None = None
     """None: signatures are not checked."""
-    doubts: Sequence[Mapping[str, Any]] = ()
+    key_findings: Sequence[Mapping[str, Any]] = ()
     """The findings about the keys."""
     state_before: Callable[[str], CarriedState] = lambda day: CarriedState()
     """Returns the latest state before a day."""
@@ -102,7 +102,7 @@ def audit_whole(source: Source, options: Options | None = None) -> Night:
     """
     workspace = Workspace(source.engine, source.progress)
     loaded = load(workspace, source.segments, Decoder(_Selection(source.group), source.keys))
-    report = run_all_checks(workspace, loaded, replace(options or Options(), sizes=source.sizes), source.doubts)
+    report = run_all_checks(workspace, loaded, replace(options or Options(), sizes=source.sizes), source.key_findings)
     return Night(_with_listed_names(report, source), CarriedState(WHOLE))
 
 
@@ -165,7 +165,7 @@ def _check_day(source: Source, day: str, carried: CarriedState, margin: int, gra
         discards=carried.discards,
         sizes=source.sizes,
     )
-    return run_all_checks(workspace, loaded, options, source.doubts)
+    return run_all_checks(workspace, loaded, options, source.key_findings)
 
 
 def _with_listed_names(report: Report, source: Source) -> Report:

@@ -95,7 +95,7 @@ def summary(
         "day": about.day,
         "verdict": report.verdict,
         "sentence": "",
-        "evidence": basis(report),
+        "evidence": describe_evidence(report),
         "coverage": coverage(report, names, latency["deliveries"], is_waiting=night.state.provisional),
         "provisional": night.state.provisional,
         "published": True,
@@ -296,7 +296,7 @@ def _why(content: Mapping[str, Any]) -> str:
 # ---- the evidence ----
 
 
-def basis(report: Report) -> dict[str, Any]:
+def describe_evidence(report: Report) -> dict[str, Any]:
     """Return the entry `evidence` of report.json: what the verdict rests on, and the faults that this cannot show."""
     hosts = report.hosts.num_rows
     journals = len({report.roster.names[row["client"]] for row in report.workspace.fetch("journaled_clients")})

@@ -1,4 +1,4 @@
--- The events of the day whose cause no log shows (see `basis` in summary.py).
+-- The events of the day whose cause no log shows (see `describe_evidence` in summary.py).
 
 -- query restarted_clients if any('client_starts', 'turn > 1 OR has_rejoined') or any('lost_events')
 -- One row for each incarnation that replaced an earlier one during the day. A journal shows that before the new one has

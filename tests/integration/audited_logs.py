@@ -15,7 +15,7 @@ from tests.unit.analytics.auditing import audit, engine
 def audited(folder: Path) -> Report:
     """Audit all uploaded logs, using the keys that were uploaded with them."""
     known, found = keys.load(LogFolder(engine(), str(folder)))
-    return audit(folder, keys=known, doubts=found)
+    return audit(folder, keys=known, key_findings=found)
 
 
 def assert_audit_is_clean(group, folder):

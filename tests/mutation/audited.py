@@ -19,7 +19,7 @@ import pytest
 
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import VIOLATED
-from roamcast.analytics.report.basis import basis
+from roamcast.analytics.report.summary import describe_evidence
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Event
@@ -170,9 +170,9 @@ def judge(found: Harm) -> Judgement:
         if report.verdict == VIOLATED:
             rows = report.findings.to_pylist()
             return Judgement(outcome, sorted({row["kind"] for row in rows if row["severity"] == "violation"}))
-        if outcome == BY_LOGS and "Only a journal shows" not in basis(report)["sentence"]:
+        if outcome == BY_LOGS and "Only a journal shows" not in describe_evidence(report)["sentence"]:
             break
-    return Judgement(STATED if _is_stated(found, basis(report)) else MISSED, [report.verdict])
+    return Judgement(STATED if _is_stated(found, describe_evidence(report)) else MISSED, [report.verdict])
 
 
 def _is_stated(found: Harm, evidence: Mapping[str, Any]) -> bool:

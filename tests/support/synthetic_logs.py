@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from roamcast.analytics.ingest.bounds import chosen
+from roamcast.analytics.ingest.bounds import select_rows
 from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.model.evidence import Columns, Segment
 from roamcast.analytics.model.tables import Ints
@@ -130,16 +130,18 @@ class Group:
 
     def _restatement(self, station: int, events: dict[str, Columns], time: int) -> dict[str, Columns]:
         """Return what a station restates at a time, given its other events."""
-        order, acks = (chosen(events[name], events[name]["wall"] < BEGIN + time) for name in ("order", "ack"))
+        order, acks = (select_rows(events[name], events[name]["wall"] < BEGIN + time) for name in ("order", "ack"))
         host = np.arange(self.shape.hosts)
         leg = np.searchsorted(self._leg_ends, time, side="right")
         legs = np.where(self._is_awake[:, leg], leg, 0)
         home = self._route[host, legs]
-        acks = chosen(acks, acks["e"] == legs[acks["incarnation"] - 1] + 1)
+        acks = select_rows(acks, acks["e"] == legs[acks["incarnation"] - 1] + 1)
         cursor = np.full_like(host, -1)
         np.maximum.at(cursor, acks["incarnation"] - 1, acks["c"])
-        sessions = chosen(events["session"], events["session"]["e"] == legs[events["session"]["incarnation"] - 1] + 1)
-        subs = chosen(order, order["kind"] == Kind.SUB)
+        sessions = select_rows(
+            events["session"], events["session"]["e"] == legs[events["session"]["incarnation"] - 1] + 1
+        )
+        subs = select_rows(order, order["kind"] == Kind.SUB)
         number = np.bincount(order["incarnation"] - 1, minlength=len(host))
         delivered = np.bincount(order["slot"], minlength=self.shape.stations + 1)
         ends = {"delivered": delivered, "delivered_len": len(delivered)}
@@ -289,7 +291,9 @@ def _hours(events: dict[str, Columns], days: int) -> Iterator[tuple[int, int, li
     """Yield the begin, the end and the events of each hour."""
 
     def between(source: dict[str, Columns], begin: int, end: int) -> dict[str, Columns]:
-        return {name: chosen(each, (each["wall"] >= begin) & (each["wall"] < end)) for name, each in source.items()}
+        return {
+            name: select_rows(each, (each["wall"] >= begin) & (each["wall"] < end)) for name, each in source.items()
+        }
 
     for midnight in range(BEGIN, BEGIN + days * DAY, DAY):
         day = between(events, midnight, midnight + DAY)

@@ -302,9 +302,10 @@ def check_on(engine: Engine, seed: int, logs: Path) -> Outcome:
     correct = generate(seed)
     history = with_fault(correct) or correct
     upload(history, logs)
-    trusted, doubts = keys.load(LogFolder(engine, str(logs)), None)
+    trusted, key_findings = keys.load(LogFolder(engine, str(logs)), None)
     checker = Checker(
-        history, lambda _, **more: source(logs, engine=engine, keys=trusted, doubts=doubts, sizes=Sizes(), **more)
+        history,
+        lambda _, **more: source(logs, engine=engine, keys=trusted, key_findings=key_findings, sizes=Sizes(), **more),
     )
     local = Checker(history)
     pairs = zip([*checker.nights, checker.whole], [*local.nights, local.whole], strict=True)

@@ -9,7 +9,7 @@ from pathlib import Path
 from roamcast.analytics.engines.local import LocalEngine
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from tests.soak.weeks.history import FILE, History
-from tests.soak.weeks.nights import judge
+from tests.soak.weeks.nights import check_nights
 from tests.soak.weeks.plan import Plan
 from tests.soak.weeks.run import run
 
@@ -25,7 +25,7 @@ def main() -> int:
     history = History.load(home) if (home / FILE).exists() else run(Plan.of(arguments.seed), home)
     print(history.plan, flush=True)
     with SparkEngine.started(str(home / "spark"), events=0) if arguments.spark else LocalEngine() as engine:
-        failures = judge(history, home, engine)
+        failures = check_nights(history, home, engine)
     print(*(f"FAILED: {text}\n" for text in failures), sep="", end="")
     return int(bool(failures))
 

@@ -194,7 +194,7 @@ def _some(what: str, cases: Iterable[object]) -> Iterator[str]:
         yield f"{what}: {len(found)}, such as {found[0]}"
 
 
-def judge(history: History, folder: Path, engine: Engine, show: Callable[[str], None] = print) -> list[str]:
+def check_nights(history: History, folder: Path, engine: Engine, show: Callable[[str], None] = print) -> list[str]:
     """Return what is wrong with the audit from the first day, and with the one that starts late."""
     failures = []
     for first in (0, history.plan.late_start):

@@ -52,4 +52,4 @@ def load(logs: Path, pinned: Path | None = None) -> tuple[keys.Keys, list[dict[s
 
 def audited(logs: Path, pinned: Path | None = None) -> Night:
     known, found = load(logs, pinned)
-    return run_whole(logs, keys=known, doubts=found)
+    return run_whole(logs, keys=known, key_findings=found)

@@ -13,7 +13,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.histograms import NEGATIVE
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN
-from roamcast.analytics.report.summary import basis
+from roamcast.analytics.report.summary import describe_evidence
 from roamcast.middleware.model.payloads import join
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.transport.wire.host_fast import encode_item
@@ -119,11 +119,11 @@ def test_a_base_beyond_the_token_is_a_violation(logs_token: bool, journals: tupl
     assert [(row["host"], row["n"]) for row in of_severity(report, "violation") if row["kind"] == "missing"] == [
         ("cid", 5)
     ]
-    assert basis(report)["sessions_unverified"] == 0
+    assert describe_evidence(report)["sessions_unverified"] == 0
 
 
 def test_the_verdict_says_that_the_token_was_not_logged() -> None:
-    evidence = basis(audit(skipped_at_an_attach(logs_token=False).segments(journals=(A,))))
+    evidence = describe_evidence(audit(skipped_at_an_attach(logs_token=False).segments(journals=(A,))))
     assert (evidence["hosts"], evidence["journals"], evidence["sessions_unverified"]) == (3, 1, 1)
     assert "1 of 3 hosts has a journal" in evidence["sentence"] and "resume token" in evidence["sentence"]
 

@@ -10,7 +10,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import GRACE, LogContext, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
 from roamcast.analytics.nightly.carried import CarriedState
-from roamcast.analytics.report.summary import basis
+from roamcast.analytics.report.summary import describe_evidence
 from roamcast.middleware.model.delivery_log import EXPIRED, ORDER
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
@@ -111,15 +111,15 @@ def test_a_loss_does_not_explain_gaps_for_ever(pause: int, kind: str) -> None:
     world.attach(C, 1, gap=True)
     report = audit(world.segments(), Options(before=LogContext(ended=frozenset({3}))))
     assert report.findings.column("kind").to_pylist() == [kind]
-    evidence = basis(report)
+    evidence = describe_evidence(report)
     assert (evidence["stations_lost"], evidence["gaps_after_loss"]) == ([3], int(kind == "discontinuity"))
     assert "1 station was lost; no log shows whether" in evidence["sentence"]
 
 
 def test_the_verdict_says_that_it_cannot_check_a_lost_state() -> None:
-    evidence = basis(audit_gap_after_a_join(join_arrives_first=False))
+    evidence = describe_evidence(audit_gap_after_a_join(join_arrives_first=False))
     assert evidence["state_lost"] == ["cid"] and "began anew with StateLost (cid)" in evidence["sentence"]
-    assert basis(audit(story().segments()))["state_lost"] == []
+    assert describe_evidence(audit(story().segments()))["state_lost"] == []
 
 
 def test_a_new_device_may_inherit_acknowledgements_from_a_missing_log() -> None:
@@ -214,4 +214,4 @@ def test_a_first_device_that_joins_during_an_outage_has_lost_no_state():
         logged.values[3] for station in scenario.stations.values() for _, logged in station.log if logged.event == ORDER
     }
     assert Kind.JOIN in kinds
-    assert basis(result)["state_lost"] == []
+    assert describe_evidence(result)["state_lost"] == []

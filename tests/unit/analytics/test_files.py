@@ -14,10 +14,7 @@ from tests.tiers import sample_size
 from tests.unit.analytics.audit_world import NAMES, A, story
 from tests.unit.analytics.auditing import audit, deliveries, run_night
 from tests.unit.analytics.reports import DAY
-from tests.unit.analytics.segment_files import (
-    encode,  # noqa: F401
-    write,
-)
+from tests.unit.analytics.segment_files import write
 from tests.unit.analytics.states import load_before, path_of, provisional_days, save
 
 

@@ -55,7 +55,7 @@ def test_correct_uploads_are_clean(logs: Path) -> None:
     assert audited(logs).report.verdict == "clean" and not kinds(audited(logs))
     known, found = load(logs)
     assert pickle.loads(pickle.dumps(known)) == known
-    assert run_night(logs, DAY, CarriedState(), keys=known, doubts=found).report.verdict == "clean"
+    assert run_night(logs, DAY, CarriedState(), keys=known, key_findings=found).report.verdict == "clean"
 
 
 @pytest.mark.parametrize("way", ["dot", "parent", "link to the group", "renamed group", "linked station", "cycle"])

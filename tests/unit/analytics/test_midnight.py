@@ -7,7 +7,7 @@ import pytest
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.figures import Figures
-from roamcast.analytics.report.summary import basis
+from roamcast.analytics.report.summary import describe_evidence
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, resume, story
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.midnight import DAYS, MIDNIGHT, both_nights, kinds_by_night, nights_with_clocks, redated
@@ -73,7 +73,7 @@ def test_a_journal_stays_whole_if_its_clock_steps_to_another_day_and_returns(beg
     midnight = world.now - 20 * STEP
     both = nights_with_clocks(world, midnight, {C: lambda time: step * (begin <= time < begin + 6 * STEP)})
     assert kinds_by_night(both) == [[], []]
-    assert [basis(night.report)["journals"] for night in both] == [1, 1]
+    assert [describe_evidence(night.report)["journals"] for night in both] == [1, 1]
 
 
 @pytest.mark.parametrize("delay", [1, DAY + 1])

@@ -19,7 +19,7 @@ from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text, read_keys
 from roamcast.transport.segment.reader import read_header
 from tests.unit.analytics.audit_world import story
-from tests.unit.analytics.test_files import encode, write
+from tests.unit.analytics.segment_files import encode, write
 
 Run = Callable[..., tuple[int, Any, str]]
 
