@@ -241,7 +241,7 @@ MODES = {
         "memory and start-up CPU of a station with 20,000 absent, revoked or erased hosts", _sleeping, LONG_LIMIT_S
     ),
     "--erasure": Mode(
-        "bytes written, stalls and remaining fragments when a store is scrubbed after an erasure", _erasure
+        "bytes written, stalls and remaining fragments of a store's secure deletion after an erasure", _erasure
     ),
     "--relay": Mode("memory and CPU of `mss-station relay` with 5,000 attached hosts", _relay),
     "--deployment": Mode(

@@ -18,7 +18,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from docs.tables import table
 from roamcast.mss_station.backend.api import app
-from roamcast.mss_station.backend.api.shapes import Body
+from roamcast.mss_station.backend.api.models import Body
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.config.settings import SETTINGS, Kind
 from roamcast.mss_station.monitoring import exporter

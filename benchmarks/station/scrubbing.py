@@ -19,7 +19,7 @@ from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.model.writes import DropRows, PutItems, PutRow
 from roamcast.mss_station.store import StationIdentity, Store
-from roamcast.mss_station.store.scrubbing import REBUILD_BYTES_MAX
+from roamcast.mss_station.store.secure_deletion import REBUILD_BYTES_MAX
 
 SECONDS, QUICK_SECONDS = 60, 10
 COLLECTION_S = 5
@@ -76,7 +76,7 @@ def _load(store: Store, seconds: int, size: int, erasure_s: int) -> tuple[int, f
     last, longest_s = 0, 0.0
     for second in range(seconds):
         if erasure_s and second % erasure_s == 0:
-            store.scrub_soon(second * SECOND)
+            store.start_secure_deletion(second * SECOND)
         for _ in range(TICKS_PER_S):
             rows = [_row(last + 1 + index, size) for index in range(MESSAGES_PER_TICK[size])]
             store.commit([PutRow(row, row.n) for row in rows])

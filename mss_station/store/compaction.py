@@ -1,4 +1,4 @@
-"""Rebuilding the database of a stopped station, whatever its size. scrubbing.py explains the need."""
+"""Rebuilding the database of a stopped station, whatever its size. secure_deletion.py explains the need."""
 
 from __future__ import annotations
 

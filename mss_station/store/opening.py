@@ -71,7 +71,7 @@ def connect_for_writing(path: Path, durability: Durability) -> sqlite3.Connectio
         if connection.execute("PRAGMA journal_mode = WAL").fetchone()[0] != "wal":
             raise StoreUnwritable(f"{path}: a write-ahead log is not possible here; use a local file system")
         connection.execute("PRAGMA fullfsync = ON")
-        connection.execute("PRAGMA secure_delete = FAST")  # see scrubbing.py
+        connection.execute("PRAGMA secure_delete = FAST")  # see secure_deletion.py
         connection.execute("PRAGMA wal_autocheckpoint = 1000")
         connection.execute(f"PRAGMA journal_size_limit = {WAL_KEPT_BYTES}")
         migrate(connection)

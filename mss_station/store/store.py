@@ -51,7 +51,7 @@ from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.replicated import load_expired
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
-from roamcast.mss_station.store.scrubbing import SecureDeletion
+from roamcast.mss_station.store.secure_deletion import SecureDeletion
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.tail import PutTail, load_tail

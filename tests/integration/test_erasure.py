@@ -9,7 +9,7 @@ import pytest
 from examples.support.commands import station_command
 from roamcast.mh_agent import Agent, Message, Presence
 from roamcast.mss_station import HostRevoked
-from roamcast.mss_station.store.scrubbing import REBUILD_BYTES_MAX
+from roamcast.mss_station.store.secure_deletion import REBUILD_BYTES_MAX
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.audited_logs import assert_audit_is_clean
 from tests.integration.outcomes import assert_refused, bodies, stored

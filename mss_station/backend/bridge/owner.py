@@ -11,15 +11,15 @@ from typing import Final
 from roamcast.mh_agent import AgentClosed, AgentEnded, AgentSettings, Discontinuity, StateError, StateLost, Status
 from roamcast.mh_agent.transactional import TransactionalAgent
 from roamcast.mss_station.backend.bridge import inbox
-from roamcast.mss_station.backend.bridge.affiliation import UNKNOWN_SESSION
 from roamcast.mss_station.backend.bridge.capacity import Capacity
 from roamcast.mss_station.backend.bridge.database import Connection, Unusable
+from roamcast.mss_station.backend.bridge.group_check import UNKNOWN_SESSION
 from roamcast.mss_station.backend.bridge.outbox import Outbox
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
+from roamcast.mss_station.backend.bridge.step_down import OwnerSide
 from roamcast.mss_station.backend.bridge.subscriptions import Subscriptions
 from roamcast.mss_station.backend.bridge.usage import Usage
-from roamcast.mss_station.backend.bridge.yielding import OwnerSide
 from roamcast.mss_station.system.loop import Wakeup
 from roamcast.transport.plain_text import printable
 

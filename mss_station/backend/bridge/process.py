@@ -15,12 +15,12 @@ from typing import Final
 import psycopg
 
 from roamcast.mss_station.backend.bridge import holds, owner, ownership, pruning, schema
-from roamcast.mss_station.backend.bridge.affiliation import GroupCheck
 from roamcast.mss_station.backend.bridge.database import Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
+from roamcast.mss_station.backend.bridge.group_check import GroupCheck
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import SessionOver
-from roamcast.mss_station.backend.bridge.yielding import StandbySide
+from roamcast.mss_station.backend.bridge.step_down import StandbySide
 from roamcast.mss_station.monitoring.server import HttpServer
 from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.transport.version import package_version
@@ -90,10 +90,10 @@ def _in_thread(work: Callable[[Options, Progress], None], options: Options, prog
 
 
 def _work(options: Options, progress: Progress) -> None:
-    affiliation = GroupCheck(options)
+    group_check = GroupCheck(options)
     while not progress.stop.is_set():
         try:
-            _run_session(options, progress, affiliation)
+            _run_session(options, progress, group_check)
         except (psycopg.Error, SessionOver) as error:
             problem = f"no database: {options.database.explain(error)}"
             if problem != progress.problem:
@@ -104,11 +104,11 @@ def _work(options: Options, progress: Progress) -> None:
             progress.stop.wait(RECONNECT_S)
 
 
-def _run_session(options: Options, progress: Progress, affiliation: GroupCheck) -> None:
+def _run_session(options: Options, progress: Progress, group_check: GroupCheck) -> None:
     database = options.database
     with closing(database.connect("bridge")) as connection:
         ownership.prepare(connection, options.session_pooler)
-        affiliation.check(connection)
+        group_check.check(connection)
         for pause_s in schema.migrate(connection, database, options.credential):
             progress.problem, progress.alive_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
             if progress.stop.wait(pause_s):
@@ -123,7 +123,7 @@ def _run_session(options: Options, progress: Progress, affiliation: GroupCheck) 
             if progress.stop.wait(STANDBY_POLL_S):
                 return
         standby.withdraw()
-        affiliation.check(connection)  # the schema may have changed during the wait
+        group_check.check(connection)  # the schema may have changed during the wait
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1
         _log.info("active: this bridge owns the schema %s", database.schema)

@@ -19,7 +19,7 @@ from tests.compat.deployment import Deployment, request, wait
 from tests.compat.interpreters import python
 from tests.compat.releases import RELEASES, SINCE_0_3, SINCE_0_4, V0_3, Release
 from tests.integration.bridge.conftest import Backend, texts
-from tests.integration.bridge.test_recovery import NOTICES
+from tests.integration.bridge.recovery import NOTICES
 
 ECHO_WORKER = """
 import signal, sys

@@ -9,7 +9,8 @@ from pathlib import Path
 from examples.support.commands import station_command
 from roamcast.analytics import cli
 from roamcast.mss_station.testing import LocalGroup
-from tests.integration.test_lifetimes import BRIEF_S, LONG_S, outlive, stored, texts
+from tests.integration.lifetimes import BRIEF_S, LONG_S, outlive
+from tests.integration.outcomes import stored, texts
 
 
 def test_messages_that_expire_at_a_station_and_in_an_agent_are_no_deliveries(tmp_path: Path) -> None:

@@ -15,8 +15,7 @@ from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, request, wait
 from tests.compat.releases import SINCE_0_3
 from tests.integration.bridge.conftest import Backend
-from tests.integration.bridge.test_affiliation import REMEDIES, change_every_key, restore_station, use
-from tests.integration.bridge.test_recovery import exchange
+from tests.integration.bridge.recovery import REMEDIES, change_every_key, exchange, restore_station, use
 
 pytestmark = [only(*SINCE_0_3), pytest.mark.long]
 

@@ -11,12 +11,12 @@ from roamcast.middleware.model.rows import SpoolItem
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.model.writes import DropRows, DropSpoolItems, PutItems, PutRow
 from roamcast.mss_station.errors import StoreBusy, StoreFull
-from roamcast.mss_station.store import Store, compaction, opening, scrubbing, space
+from roamcast.mss_station.store import Store, compaction, opening, secure_deletion, space
 from tests.support.remains import marked, marks_in
 from tests.unit.mss_station.store.conftest import content
 from tests.unit.mss_station.store.filling import MIB, housekeep
 
-SOON = scrubbing.FIRST_PAUSE + 2 * SECOND
+SOON = secure_deletion.FIRST_PAUSE + 2 * SECOND
 ADA, BOB = -1, -2
 BOTH = {"ada", "bob"}
 
@@ -36,7 +36,7 @@ def store(directory, identity, make_row):
 
 @pytest.fixture
 def large(monkeypatch):
-    monkeypatch.setattr(scrubbing, "REBUILD_BYTES_MAX", 0)
+    monkeypatch.setattr(secure_deletion, "REBUILD_BYTES_MAX", 0)
 
 
 def delete(store, audience=ADA):
@@ -61,7 +61,7 @@ def test_a_small_store_is_rebuilt_but_only_after_an_erasure(store, directory):
 @pytest.mark.parametrize("cause", ["large store", "nearly full disk"])
 def test_a_pass_takes_short_steps(store, directory, cause, monkeypatch):
     if cause == "large store":
-        monkeypatch.setattr(scrubbing, "REBUILD_BYTES_MAX", 0)
+        monkeypatch.setattr(secure_deletion, "REBUILD_BYTES_MAX", 0)
     else:
         monkeypatch.setattr(space, "free_bytes", lambda _: 3 * MIB)
     delete(store)
@@ -83,7 +83,7 @@ def test_a_deletion_long_after_the_erasure_is_removed_too(store, directory, make
         "spool_item": (DropSpoolItems(((1, 1),)), "retained"),
     }[table]
     store.commit([write])
-    housekeep(store, DAY + SOON, scrubbing.LONGEST_PAUSE)
+    housekeep(store, DAY + SOON, secure_deletion.LONGEST_PAUSE)
     assert marks_in(directory) == {*BOTH, "logged", "retained"} - {label}
 
 

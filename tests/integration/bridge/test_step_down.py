@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from roamcast.mss_station.backend.bridge import yielding
+from roamcast.mss_station.backend.bridge import step_down
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.bridge.conftest import Backend
 from tests.integration.bridge.recovery import NOTICES, exchange
@@ -18,8 +18,8 @@ def test_the_schema_goes_to_the_one_standby_that_reaches_a_station(backend):
     exchange(backend, phone, "before")
     backend.group.cut(backend.name)
     backend.cleanup.callback(backend.group.restore)
-    backend.rows(1, "SELECT 1 FROM pg_locks WHERE classid = %s::oid", yielding.OWNER_CUT_OFF)
-    time.sleep(yielding.PROBE_S)  # a chance for a false offer
+    backend.rows(1, "SELECT 1 FROM pg_locks WHERE classid = %s::oid", step_down.OWNER_CUT_OFF)
+    time.sleep(step_down.PROBE_S)  # a chance for a false offer
     (direct := backend.home / "direct.toml").touch(0o600)
     direct.write_text(backend.credential.read_text().partition("[routes]")[0])
     third = backend.bridge(credential=direct)
@@ -41,5 +41,5 @@ def test_a_bridge_stays_while_a_station_answers_but_cannot_admit_it(database, tm
             first, second = backend.bridge(), backend.bridge(role="standby")
             group.station("s1").kill()
             until(lambda: not first.metrics()["attached"], "the session ends")
-            time.sleep(yielding.DETACHED_S + 3 * yielding.PROBE_S)
+            time.sleep(step_down.DETACHED_S + 3 * step_down.PROBE_S)
             assert (first.metrics()["attached"], second.metrics()["takeovers_total"]) == (0, 0)
