@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from courier_app.actions import Actions
-from courier_app.jobs import DISPATCHER, NEXT_STATES, Job, JobBook
+from courier_app.jobs import DISPATCHER, NEXT_STATES, Job, JobStore
 from courier_app.positions import Position
 
 from roamcast.mh_agent import AsyncAgent, Event, Live, Message, Presence, StateLost, Subscription
@@ -79,13 +79,13 @@ def new_code(name: str) -> str:
 class Dispatcher:
     """The dispatcher as one process with its own files, from `open_dispatcher`."""
 
-    def __init__(self, admin: Admin, agent: AsyncAgent, book: JobBook) -> None:
+    def __init__(self, admin: Admin, agent: AsyncAgent, store: JobStore) -> None:
         self.couriers: dict[str, Courier] = defaultdict(Courier)
         self.to_wake: set[str] = set()
-        self.offers = Actions(book, self._send_offer)
+        self.offers = Actions(store, self._send_offer)
         self._admin = admin
         self._agent = agent
-        self._book = book
+        self._store = store
         self._codes: dict[str, tuple[str, float]] = {}
 
     async def invite(self, name: str) -> str:
@@ -118,17 +118,17 @@ class Dispatcher:
         ttl = max(expiry - time.time(), 1e-6)  # a restart does not prolong the offer
         receipt = await self._agent.send(courier, text, headers={"type": "job"}, ttl=ttl, idempotency_key=key)
         assert receipt.key is not None  # only live messages have none
-        self._book.add(receipt.key, courier, text)
-        self._book.expire_at(receipt.key, expiry)
+        self._store.add(receipt.key, courier, text)
+        self._store.expire_at(receipt.key, expiry)
 
     async def jobs(self) -> list[tuple[Job, str]]:
         """Return each job with the state of its receipt, or "" once it is answered."""
-        expired = self._book.expired(time.time())  # a stored message's receipt does not report that
+        expired = self._store.expired(time.time())  # a stored message's receipt does not report that
 
         async def state(job: Job) -> str:
             return "expired" if job.key in expired else (await self._agent.receipt(job.key)).state
 
-        return [(job, "" if job.reply else await state(job)) for job in self._book.all()]
+        return [(job, "" if job.reply else await state(job)) for job in self._store.all()]
 
     async def follow(self) -> None:
         """Receive until the agent is closed."""
@@ -155,7 +155,7 @@ class Dispatcher:
         match event:
             case Message(in_reply_to=key, headers={"state": state}) if key and state in NEXT_STATES:
                 async with self.offers.sending:  # a fast reply must wait until its job is saved
-                    self._book.answer(key, event.sender, state, event.body.decode(errors="replace"), event.key)
+                    self._store.answer(key, event.sender, state, event.body.decode(errors="replace"), event.key)
             case Live() if event.topic == f"pos.{event.sender}":
                 self.couriers[event.sender].position = Position.decode(event.body)
             case Presence() if event.host != DISPATCHER:
@@ -181,10 +181,10 @@ def prepare_group(admin: Admin, folder: Path) -> Path:
 async def open_dispatcher(admin: Admin, folder: Path) -> AsyncIterator[Dispatcher]:
     """Prepare the group, and run a dispatcher with its files in `folder` while the block lasts."""
     credential = prepare_group(admin, folder)
-    with closing(JobBook(folder / "jobs.db")) as book:
+    with closing(JobStore(folder / "jobs.db")) as store:
         # A backend has no battery to save, and a short ping lets it notice a silent station while it is idle.
         async with AsyncAgent(credential, acknowledge="manual", ping_idle=5) as agent, asyncio.TaskGroup() as group:
-            dispatcher = Dispatcher(admin, agent, book)
+            dispatcher = Dispatcher(admin, agent, store)
             dispatcher.couriers.update({host.name: Courier() for host in admin.hosts.list() if host.name != DISPATCHER})
             await dispatcher.offers.start()
             tasks = [group.create_task(dispatcher.follow()), group.create_task(dispatcher.watch_sleepers())]

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 from courier_app.enrolment import EnrolmentFailed, enrol
-from courier_app.jobs import JobBook
+from courier_app.jobs import JobStore
 from courier_app.phone import open_phone
 from courier_app.positions import Position
 from packaging.requirements import Requirement
@@ -72,7 +72,7 @@ def test_a_reply_without_a_network_survives_a_restart_of_both_ends(group, tmp_pa
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("step", [(JobBook, "add"), (AsyncAgent, "ack")], ids=["before saving", "after saving"])
+@pytest.mark.parametrize("step", [(JobStore, "add"), (AsyncAgent, "ack")], ids=["before saving", "after saving"])
 def test_a_job_appears_once_after_a_failure(group, tmp_path, monkeypatch, step):
     def fail(*_):
         raise sqlite3.OperationalError("disk full")

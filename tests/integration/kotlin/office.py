@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 import pytest
 from anyio.from_thread import start_blocking_portal
-from courier_app.jobs import JobBook
+from courier_app.jobs import JobStore
 
 from examples.courier.dispatcher import open_dispatcher
 from examples.courier.server import web_app, web_server
@@ -29,18 +29,18 @@ class Office:
         opening = open_dispatcher(group.admin, group.directory / "courier")
         self.dispatcher = stack.enter_context(portal.wrap_async_context_manager(opening))
         self.replies = defaultdict(list)
-        enrol, answer = self.dispatcher.enrol, JobBook.answer
+        enrol, answer = self.dispatcher.enrol, JobStore.answer
 
         async def enrol_with_routes(code, public_key):
             return group.route(await enrol(code, public_key))
 
-        def record(book, key, courier, state, *rest):
-            answer(book, key, courier, state, *rest)
-            self.replies[courier] += [f"{job.text} {state}" for job in book.all() if job.key == key]
+        def record(store, key, courier, state, *rest):
+            answer(store, key, courier, state, *rest)
+            self.replies[courier] += [f"{job.text} {state}" for job in store.all() if job.key == key]
 
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         patch.setattr(self.dispatcher, "enrol", enrol_with_routes)
-        patch.setattr(JobBook, "answer", record)
+        patch.setattr(JobStore, "answer", record)
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         self.url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         server = web_server(web_app(self.dispatcher))

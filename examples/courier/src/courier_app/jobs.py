@@ -30,7 +30,7 @@ class Job:
     """The key of the newest reply."""
 
 
-class JobBook:
+class JobStore:
     """Jobs in SQLite. A change is durable when its call returns."""
 
     def __init__(self, file: Path) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from courier_app.actions import Actions
-from courier_app.jobs import DISPATCHER, Job, JobBook
+from courier_app.jobs import DISPATCHER, Job, JobStore
 from courier_app.positions import Position, SimulatedRide
 from roamcast.mh_agent import AsyncAgent, Discontinuity, Message, MessageKey, StateLost
 
@@ -21,22 +21,22 @@ FLUSH_S: Final = 2.0
 class Phone:
     """An enrolled phone, from `open_phone`."""
 
-    def __init__(self, agent: AsyncAgent, book: JobBook, changed: asyncio.Event) -> None:
+    def __init__(self, agent: AsyncAgent, store: JobStore, changed: asyncio.Event) -> None:
         self.agent = agent
         self.changed = changed
         """Set when there may be something new to show."""
         self.locate: Callable[[], Awaitable[Position | None]] = SimulatedRide().locate
         self.position: Position | None = None
         self.may_miss_jobs = False
-        self.answers = Actions(book, self._send_answer)
-        self._book = book
+        self.answers = Actions(store, self._send_answer)
+        self._store = store
         self._active = asyncio.Event()
         self._active.set()
         self._switching = asyncio.Lock()
 
     async def jobs(self) -> list[tuple[Job, str]]:
         """Return each job with the state of its reply's receipt, or "". Receipts survive a restart."""
-        return [(job, (await self.agent.receipt(job.reply)).state if job.reply else "") for job in self._book.all()]
+        return [(job, (await self.agent.receipt(job.reply)).state if job.reply else "") for job in self._store.all()]
 
     async def answer(self, job: Job, state: str, note: str = "") -> None:
         """Reply to a job. This needs no network: the agent sends the reply later, in another run if necessary."""
@@ -44,7 +44,7 @@ class Phone:
 
     async def _send_answer(self, key: str, job: MessageKey, state: str, note: str) -> None:
         receipt = await self.agent.reply(job, note, headers={"state": state}, idempotency_key=key)
-        self._book.answer(job, self.agent.name, state, note, receipt.key)
+        self._store.answer(job, self.agent.name, state, note, receipt.key)
         self.changed.set()
 
     async def set_active(self, active: bool) -> None:
@@ -64,7 +64,7 @@ class Phone:
         async for event in self.agent:
             match event:
                 case Message(mail=True, headers={"type": "job"}) if event.sender == DISPATCHER:
-                    self._book.add(event.key, self.agent.name, event.body.decode(errors="replace"))
+                    self._store.add(event.key, self.agent.name, event.body.decode(errors="replace"))
                 case Discontinuity() | StateLost():
                     self.may_miss_jobs = True
             await self.agent.ack(event)  # only now, because the job is saved
@@ -90,12 +90,12 @@ async def open_phone(credential: Path, secret_key: str) -> AsyncIterator[Phone]:
     async def on_status(_status: object) -> None:
         changed.set()
 
-    with closing(JobBook(credential.with_name("jobs.db"))) as book:
+    with closing(JobStore(credential.with_name("jobs.db"))) as store:
         async with (
             AsyncAgent(credential, secret_key=secret_key, acknowledge="manual", on_status=on_status) as agent,
             asyncio.TaskGroup() as group,
         ):
-            phone = Phone(agent, book, changed)
+            phone = Phone(agent, store, changed)
             await phone.answers.start()
             tasks = [group.create_task(phone.take_jobs()), group.create_task(phone.report_positions())]
             yield phone
