@@ -122,7 +122,7 @@ COMMANDS = {
     "docs": Command(
         "regenerate the reference pages and build the manual into site/",
         ["python -m docs.generate_reference", "mkdocs build --strict"],
-        ["station", "docs"],
+        ["station", "backend", "docs"],
     ),
     "bench": Command(
         "run the benchmarks",

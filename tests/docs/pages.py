@@ -1,10 +1,11 @@
 """Run the code blocks of a Markdown page in order, as a reader who copies them would.
 
 Every `sh` and `python` block runs in one temporary directory and must succeed. Ports 7000 to 7999 are replaced by free
-ones. Background processes of a block live until the end of the page. A page shows its own set-up, apart from
-PostgreSQL. HTML comments control the run:
+ones. Background processes of a block live until the end of the page. A page shows its set-up or links to it.
+HTML comments control the run:
 
     <!-- test: database -->       start PostgreSQL; set ROAMCAST_DATABASE, and put psql on the path
+    <!-- test: setup PAGE -->     run the first block of PAGE, a path below docs/, to which this page links
 
 and, on the lines directly before a block:
 
@@ -37,6 +38,7 @@ from roamcast.mss_station.testing import LocalGroup, LocalStation
 from tests.support.databases import new_server
 from tests.support.tools import find_tool
 
+DOCS = Path(__file__).resolve().parents[2] / "docs"
 TIMEOUT_S = 120
 RETRY_S = 30
 PROGRAMS = ("curl", "openssl")
@@ -69,6 +71,8 @@ def steps(markdown: str) -> list[Step]:
         name, argument = element["directive"], textwrap.dedent(element["argument"] or "").strip()
         if name == "database":
             found.append(Step(name, ""))
+        elif name == "setup":
+            found.append(steps((DOCS / argument).read_text())[0])
         elif name == "skip" and not argument:
             raise ValueError("`test: skip` needs a reason")
         elif name in _BLOCK_DIRECTIVES:
