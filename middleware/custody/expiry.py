@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from roamcast.middleware.custody.laps import RoundRobinScan
+from roamcast.middleware.custody.round_robin import RoundRobinScan
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER

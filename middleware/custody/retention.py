@@ -22,9 +22,9 @@ from functools import partial
 
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.floors import FloorCache
-from roamcast.middleware.custody.laps import RoundRobinScan
-from roamcast.middleware.custody.needs import RetentionLimits
 from roamcast.middleware.custody.progress import ProgressPublisher
+from roamcast.middleware.custody.retention_limits import RetentionLimits
+from roamcast.middleware.custody.round_robin import RoundRobinScan
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of

@@ -289,7 +289,7 @@ MUTANTS = (
         "backlog_at_home_only",
         "Only the station of a host's last session keeps its backlog.",
         Edit(
-            "middleware/custody/needs.py",
+            "middleware/custody/retention_limits.py",
             "RetentionLimits._active_state",
             "state.has_expired",
             "state.has_expired or state.home != self._station.own",
@@ -298,12 +298,17 @@ MUTANTS = (
     Mutant(
         "expired_still_kept",
         "Messages are still kept for a host that has expired.",
-        Edit("middleware/custody/needs.py", "RetentionLimits._active_state", "state.has_expired", "False"),
+        Edit("middleware/custody/retention_limits.py", "RetentionLimits._active_state", "state.has_expired", "False"),
     ),
     Mutant(
         "aliases_not_checked",
         "A resent broadcast is kept until all floors cover it under the same id.",
-        Edit("middleware/custody/needs.py", "RetentionLimits.check_aliases", "self._released.add(row.id)", "pass"),
+        Edit(
+            "middleware/custody/retention_limits.py",
+            "RetentionLimits.check_aliases",
+            "self._released.add(row.id)",
+            "pass",
+        ),
     ),
     Mutant(
         "outbox_subs_ended_silently",

@@ -49,7 +49,7 @@ MUTANTS = (
     Mutant(
         "no_acked",
         "Entries are deleted although hosts have not acknowledged them.",
-        Edit("middleware/custody/needs.py", "RetentionLimits._active_state", "", "return None"),
+        Edit("middleware/custody/retention_limits.py", "RetentionLimits._active_state", "", "return None"),
     ),
     Mutant(
         "claim_c_old",
@@ -139,7 +139,9 @@ MUTANTS = (
     Mutant(
         "wildcard_not_kept",
         "Messages on the members of a family are not kept for the subscribers of its wildcard.",
-        Edit("middleware/custody/needs.py", "RetentionLimits._inherited_limit", "", "return self._any_topic"),
+        Edit(
+            "middleware/custody/retention_limits.py", "RetentionLimits._inherited_limit", "", "return self._any_topic"
+        ),
     ),
     Mutant(
         "pages_from_start",
@@ -346,7 +348,7 @@ MUTANTS = (
         "no_guard",
         "Nothing is kept for the hosts of a lost station.",
         Edit(
-            "middleware/custody/needs.py",
+            "middleware/custody/retention_limits.py",
             "RetentionLimits._active_state",
             "state.has_expired",
             "state.has_expired or state.home in self._station.view.lost",

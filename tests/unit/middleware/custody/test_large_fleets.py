@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody import floors, laps, needs
+from roamcast.middleware.custody import floors
+from roamcast.middleware.custody import retention_limits as needs
+from roamcast.middleware.custody import round_robin as laps
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.campaign import TABLE
 from tests.unit.calls import counting_calls

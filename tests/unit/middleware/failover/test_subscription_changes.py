@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody.needs import RetentionLimits
+from roamcast.middleware.custody.retention_limits import RetentionLimits
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.state.host_rules import after_change
 from tests.unit.calls import counting_calls
