@@ -36,11 +36,14 @@ PYTHON_MIN = (3, 11)
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {
     "--bridge": ["postgres"],
+    "--bridge-writers": ["postgres"],
+    "--deployment": ["postgres", "nats-server"],
     "--kotlin": ["mosquitto"],
     "--links": ["mosquitto"],
     "--web": ["postgres"],
     "--failover": ["nats-server"],
     "--peers": ["mosquitto", "nats-server"],
+    "--releases": ["nats-server"],
 }
 """The programs and Debian packages that a benchmark compares with, by option."""
 TEST_PROGRAMS = ("mosquitto", "nginx", "pgbouncer", "postgres", "promtool", "systemd-analyze")
@@ -128,7 +131,13 @@ COMMANDS = {
         "run the benchmarks",
         ["python -m benchmarks"],
         ["station", "bench"],
-        {"--audit": ["audit"], "--bridge": ["backend"], "--web": ["backend", "test"]},
+        {
+            "--audit": ["audit"],
+            "--bridge": ["backend"],
+            "--bridge-writers": ["backend"],
+            "--deployment": ["backend"],
+            "--web": ["backend", "test"],
+        },
     ),
     "simulate": Command("run the protocol simulator or one of its studies", ["roamcast-simulate"]),
     "soak": Command(
@@ -263,7 +272,7 @@ def install_system_packages() -> None:
 def brokers_for(options: Sequence[str]) -> list[str]:
     """Return the brokers that a benchmark needs, except one whose path is given in an option of the same name."""
     needed = [broker for option, brokers in BROKERS.items() if has_option(options, option) for broker in brokers]
-    return [broker for broker in needed if not has_option(options, f"--{broker}")]
+    return [broker for broker in dict.fromkeys(needed) if not has_option(options, f"--{broker}")]
 
 
 def prepare(name: str, options: list[str]) -> None:

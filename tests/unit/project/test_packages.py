@@ -119,6 +119,10 @@ def test_commands_install_only_what_they_need(name, options, extras):
     [
         (["--quick"], []),
         (["--failover"], ["nats-server"]),
+        (["--releases"], ["nats-server"]),
+        (["--bridge"], ["postgres"]),
+        (["--bridge-writers"], ["postgres"]),
+        (["--deployment"], ["postgres", "nats-server"]),
         (["--peers"], ["mosquitto", "nats-server"]),
         (["--peers", "--nats-server=mine"], ["mosquitto"]),
     ],
