@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 0.05
 START_S: Final = 60.0
-INBOX_LIMITS: Final = ("--inbox-max=100000", "--inbox-bytes-max=1GiB")
+INBOX_LIMITS: Final = ("--inbox-max=1000000", "--inbox-bytes-max=1GiB")
 """The limits that the manual advises for open sign-up."""
 
 
