@@ -193,9 +193,9 @@ class Agent:
             deadline: Seconds, up to 86,400. Makes this a live message, which is sent now or dropped. It is delivered
                 within this time of reaching the station (and within the group's `live-delta`), or never.
             headers: Up to 64 names with their values, all of them text, 8 KiB together. They count towards the limit of
-                `body`. Agents of release 0.1.0 receive only the body, and stations of that release refuse the message.
+                `body`.
             ttl: Seconds from this call, after which the durable message is no longer given to an application. If it
-                has not been sent by then, its receipt becomes `expired`. Agents before 0.3.0 still receive it.
+                has not been sent by then, its receipt becomes `expired`.
             idempotency_key: Text of 1 to 1,024 bytes, which is saved together with the durable message. A later call
                 with this key queues nothing, even with another body or in another run. It returns this message's
                 receipt, marked `repeated`. `AgentSettings.idempotency_keys` limits how many keys are remembered.

@@ -11,7 +11,7 @@ class AgentClosed(Error):
 class StateWriteError(StateError, AgentClosed):
     """A call failed because the state could not be written. The agent stays open, and the call can be repeated.
 
-    It is also an `AgentClosed`, which programs written for release 0.1.0 catch in this situation.
+    It is also an `AgentClosed`, so a handler for that error catches it too.
     """
 
 

@@ -93,7 +93,7 @@ class Message(_WithBody):
         in_reply_to: The `key` of the message that this one answers, if it was sent with `Agent.reply`; otherwise None.
         redelivered: Whether the application may have been given this event before, without acknowledging it.
         time: When a station accepted the message, by that station's clock, in seconds like `time.time()`. None if the
-            station was older than release 0.3.0.
+            station is too old to report it.
         expires_at: When the message's `ttl` ends, by the same clock; None if it has none.
     """
 

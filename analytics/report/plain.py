@@ -33,7 +33,7 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     parts.append(f"Coverage: {summary['coverage']['sentence']}")
     parts.append(f"Evidence: {summary['evidence']['sentence']}")
     if summary["provisional"]:
-        parts.append("Provisional: the day is judged again when the missing logs have come.")
+        parts.append("Provisional: the day will be audited again when the missing logs have come.")
     if not summary["published"]:
         parts.append(UNPUBLISHED)
     parts += _findings(summary)
@@ -124,7 +124,7 @@ def _live(rows: Sequence[Mapping[str, Any]]) -> list[str]:
     """Return the statistics of live messages, if there were any."""
     if not rows:
         return []
-    head = ("live at station", "taken", "handed down", "deliveries", "over", "missed, by cause")
+    head = ("live at station", "accepted", "delivered", "deliveries", "over", "missed, by cause")
     cells = [
         (
             f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(), f"{row['taken']:,}", f"{row['handed']:,}",

@@ -11,7 +11,8 @@ A *collection* runs every `collect_interval` (5 s) or `collect_rows` (10,000) en
 
 A collection is a generator that yields the cost of each step. A tick runs steps until it has used `TICK_BUDGET`, so no
 tick grows with the number of hosts or the size of the backlog. Nor does a whole collection visit every host: step 2
-reads the hosts that have changed (`custody.floors`), and steps 4 and 5 also a share of the others (`custody.laps`).
+reads the hosts that have changed (`custody.floors`), and steps 4 and 5 also a share of the others
+(`custody.round_robin`).
 """
 
 from __future__ import annotations

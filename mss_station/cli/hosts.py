@@ -17,7 +17,7 @@ from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.admin.hosts import Enrolment, Removal
-from roamcast.mss_station.cli.arguments import KEY_OPTION, Commands, add_command, add_group
+from roamcast.mss_station.cli.arguments import KEY_OPTION, RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, counted, format_table
 from roamcast.mss_station.config.topic_schema import some_names, split_names
@@ -69,9 +69,10 @@ def add_parsers(commands: Commands) -> None:
         "waiting",
         list_waiting,
         "List the absent hosts of the group for which messages wait.",
-        "The station must be running. A host that was last at this station is listed once it has been away for 2 "
-        "seconds, and any other once a message has been unacknowledged for 15 seconds.",
+        "A host that was last at this station is listed once it has been away for 2 seconds, and any other once a "
+        "message has been unacknowledged for 15 seconds.",
         example="/var/lib/s1",
+        directory=RUNNING_STATION,
     )
 
     parser = add_command(

@@ -33,7 +33,7 @@ from roamcast.mss_station.setup.directory_state import ABSENT
 from roamcast.mss_station.setup.join import NewStation
 from roamcast.mss_station.setup.join_files import id_stem
 from roamcast.mss_station.setup.peer_apis import PeerApis, peer_url
-from roamcast.mss_station.setup.startup import Startup, Template
+from roamcast.mss_station.setup.startup import Startup, StationPlan
 from roamcast.mss_station.system.files import STATION_FILE, check_station, read_log_format
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import read_switch
@@ -55,7 +55,7 @@ def add_parsers(commands: Commands) -> None:
         "up",
         up,
         "Create a group, join it or resume, and then run the station.",
-        "All stations can start from one template, in any order. Each needs `mss-station api` on the same directory. A "
+        "All stations can start with the same options, in any order. Each needs `mss-station api` on the same directory. A "
         "station that exists runs at once. An empty directory joins the peers' group. A group is created only when "
         "every peer reports an empty directory. Until then the command waits, and logs the reason.\n\n"
         "Every option can be an environment variable, such as `ROAMCAST_BIND_HOSTS` for --bind-hosts; the option wins. "
@@ -103,7 +103,7 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
 def up(options: argparse.Namespace) -> int:
     """Make a station of the directory, and run it."""
     _read_environment(options)
-    template = _template(options)
+    plan = _plan(options)
     directory: Path = options.dir
     has_format = options.log_format is None and (directory / STATION_FILE).exists()
     start_logging(options.log_level or "info", read_log_format(directory) if has_format else options.log_format)
@@ -111,8 +111,8 @@ def up(options: argparse.Namespace) -> int:
         signal.signal(number, lambda *_: sys.exit(ExitCode.OK))
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     with closing(_Progress(options.http)) as progress:
-        Startup(directory, template, partial(PeerApis, options.token_file, options.ca_file), progress.report).run()
-    comparison = threading.Thread(target=_compare_settings, args=(directory, template), daemon=True)
+        Startup(directory, plan, partial(PeerApis, options.token_file, options.ca_file), progress.report).run()
+    comparison = threading.Thread(target=_compare_settings, args=(directory, plan), daemon=True)
     return run.run(options, lambda _: comparison.start())
 
 
@@ -136,7 +136,7 @@ def _read_environment(options: argparse.Namespace) -> None:
         raise UsageError(f"`up` needs {wanted}")
 
 
-def _template(options: argparse.Namespace) -> Template:
+def _plan(options: argparse.Namespace) -> StationPlan:
     id = options.id or socket.gethostname().partition(".")[0]
     for name in ADDRESSES:
         if (address := getattr(options, name)) is not None:
@@ -148,7 +148,7 @@ def _template(options: argparse.Namespace) -> Template:
     peers = sorted({peer_url(url) for url in options.peers.replace(",", " ").split() or [""]})
     defaults = {"failover": "on"} if len(peers) >= 3 else {}
     settings, profile = defaults | _settings(options), PROFILES.get(options.profile)
-    return Template(station, options.group, tuple(peers), settings, not options.join_only, profile)
+    return StationPlan(station, options.group, tuple(peers), settings, not options.join_only, profile)
 
 
 def _settings(options: argparse.Namespace) -> dict[str, str]:
@@ -162,20 +162,20 @@ def _settings(options: argparse.Namespace) -> dict[str, str]:
     return settings
 
 
-def _compare_settings(directory: Path, template: Template) -> None:
-    """Warn of each setting in which the group differs from the template, once the station has the configuration.
+def _compare_settings(directory: Path, plan: StationPlan) -> None:
+    """Warn of each setting in which the group differs from the options, once the station has the configuration.
 
     Nothing is applied, because a restart would then undo an operator's later changes.
     """
     while not _has_configuration(directory):
         time.sleep(POLL_S)
-    profile = template.profile
-    for each in differences(directory, {**(profile.settings if profile else {}), **template.settings}):
+    profile = plan.profile
+    for each in differences(directory, {**(profile.settings if profile else {}), **plan.settings}):
         command = ["set", str(directory), schema.setting_key(each.name), each.wanted]
         if profile is not None and profile.settings.get(each.name) == each.wanted:  # it also keeps subscriptions
             command = ["apply", str(directory), profile.name]
         remedy = f"it applies only to a new group, so use: mss-station config {shlex.join(command)}"
-        text = f"{each.name} is {each.present}, but the template has {each.wanted}; {remedy}"
+        text = f"{each.name} is {each.present}, but the options of `up` have {each.wanted}; {remedy}"
         _log.warning("setting_differs: %s", printable(text))
 
 

@@ -194,7 +194,7 @@ OPTIONAL_LIMITS: Final = (
 """The settings that 0, or the word off, turns off."""
 
 PUBLISH_PEERS: Final = 8
-"""The default of `publish-peers`, chosen by measurement; see docs/reference/station-link.md."""
+"""The default of `publish-peers`, chosen by measurement; see docs/performance.md."""
 
 SETTINGS: Final = {
     setting.name: setting

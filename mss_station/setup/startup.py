@@ -65,7 +65,7 @@ _log = logging.getLogger("roamcast.station")
 
 
 @dataclass(frozen=True, slots=True)
-class Template:
+class StationPlan:
     """The operator's description of a station and its group."""
 
     station: NewStation
@@ -88,20 +88,20 @@ class Startup:
     """
 
     def __init__(
-        self, directory: Path, template: Template, connect: Callable[[], PeerApis], report: Callable[[str], None]
+        self, directory: Path, plan: StationPlan, connect: Callable[[], PeerApis], report: Callable[[str], None]
     ) -> None:
         self._directory = directory
-        self._template = template
+        self._plan = plan
         self._connect = connect
         self._report = report
-        self._own = DirectoryState("empty", template.station.id, template.group, template.peers, secrets.token_hex(8))
+        self._own = DirectoryState("empty", plan.station.id, plan.group, plan.peers, secrets.token_hex(8))
         self._announced: DirectoryState | None = None
 
     def run(self) -> None:
-        """Return when the directory holds the template's station, however long that takes.
+        """Return when the directory holds the planned station, however long that takes.
 
         Raises:
-            UsageError, KeyFileError: The template or a file is invalid, or the directory holds another station.
+            UsageError, KeyFileError: The plan or a file is invalid, or the directory holds another station.
             StoreError: The directory is damaged or cannot be written.
         """
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -120,7 +120,7 @@ class Startup:
         for name in (WAITING_FILE, INVITATION_FILE):
             (self._directory / name).unlink(missing_ok=True)
         shutil.rmtree(self._directory / DRAFT_FOLDER, ignore_errors=True)
-        self._apply_template()
+        self._apply_plan()
 
     def _step(self) -> str | None:
         """Return None once the directory is a member's, or else what to wait for."""
@@ -192,35 +192,35 @@ class Startup:
 
     def _decide(self, apis: PeerApis) -> Decision:
         answers: dict[str, DirectoryState | str] = {}
-        for url in self._template.peers:
+        for url in self._plan.peers:
             try:
                 answers[url] = apis.state(url)
             except NoAnswer as error:
                 answers[url] = str(error)
         generation = join_files.begun_generation(self._directory)
-        return decide(self._own, generation, answers, may_found=self._template.may_found)
+        return decide(self._own, generation, answers, may_found=self._plan.may_found)
 
     def _found(self) -> None:
-        template = self._template
+        plan = self._plan
         self._forget_join(keep_keys=False)
         with DirectoryLock(self._directory):
             if not (self._directory / STATION_FILE).exists():
                 found(
                     self._directory,
-                    template.station,
-                    template.group,
-                    template.settings,
+                    plan.station,
+                    plan.group,
+                    plan.settings,
                     Clock().wall(),
-                    template.profile,
+                    plan.profile,
                 )
-                _log.info("founded: every peer is empty, so %s founds group %s", self._own.id, template.group)
+                _log.info("founded: every peer is empty, so %s founds group %s", self._own.id, plan.group)
 
     def _join(self, apis: PeerApis, decision: JoinAs) -> None:
         directory, wall = self._directory, Clock().wall()
         if decision.needs_new_keys:
             self._forget_join(keep_keys=False)
         token = self._invitation(apis, decision)
-        station, fill = replace(self._template.station, id=decision.id), partial(init.fill, directory, wall=wall)
+        station, fill = replace(self._plan.station, id=decision.id), partial(init.fill, directory, wall=wall)
         self._announce(replace(self._own, state="joining"))
         try:
             info = join(
@@ -268,18 +268,18 @@ class Startup:
 
     def _read_own_station(self) -> StationConfig:
         """Return the content of station.toml. Raises UsageError if it is another station's."""
-        config, station = read_station(self._directory), self._template.station
+        config, station = read_station(self._directory), self._plan.station
         info = config.info
-        if (join_files.id_stem(info.id), info.group) != (station.id, self._template.group):
+        if (join_files.id_stem(info.id), info.group) != (station.id, self._plan.group):
             raise UsageError(
                 f"{self._directory} holds station {info.id} of group {info.group}, not {station.id} of group "
-                f"{self._template.group}; mount the right volume, or correct --id and --group"
+                f"{self._plan.group}; mount the right volume, or correct --id and --group"
             )
         return config
 
-    def _apply_template(self) -> None:
+    def _apply_plan(self) -> None:
         """Write changed addresses into station.toml."""
-        config, station = self._read_own_station(), self._template.station
+        config, station = self._read_own_station(), self._plan.station
         info = config.info
         present = {"hosts": info.hosts, "stations": info.stations}
         present |= {"bind-hosts": config.bind_hosts, "bind-stations": config.bind_stations}

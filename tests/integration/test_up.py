@@ -140,7 +140,7 @@ def test_a_group_forms_in_any_order_and_outlives_its_first_volume(site, tmp_path
     with Agent(tmp_path / "bob.toml") as bob:
         until(lambda: getattr(bob.receive(1), "text", "") == "before", "the earlier message")
 
-    # The replacement resumes under the template's id, at a changed address.
+    # The replacement resumes under the configured id, at a changed address.
     assert site.stations["s1"].stop() == 0
     address = f"tcp://127.0.0.1:{free_port()}"
     site.up("s1", HOSTS=address, SETTINGS="away-max=1d").wait_for("setting_differs: away-max is 14d")
@@ -148,19 +148,19 @@ def test_a_group_forms_in_any_order_and_outlives_its_first_volume(site, tmp_path
 
 
 def test_a_group_is_founded_with_a_profile_and_later_differences_are_reported(site):
-    template = {"peers": ["s1", "s2"], "PROFILE": "open-signup"}
+    options = {"peers": ["s1", "s2"], "PROFILE": "open-signup"}
     for id in ("s1", "s2"):
-        site.up(id, **template, SETTINGS="sender-rate=5")
+        site.up(id, **options, SETTINGS="sender-rate=5")
     site.await_group("s1", "s2")
     settings = Admin(site.home / "s2").settings
     assert [settings.get(name).text for name in ("topic-default", "sender-rate")] == ["@backend", "5"]
 
     assert site.stations["s1"].stop() == 0
-    site.up("s1", **template, SETTINGS="away-max=720h presence=on").wait_for("settings/presence on")
+    site.up("s1", **options, SETTINGS="away-max=720h presence=on").wait_for("settings/presence on")
     reported = [line.partition("setting_differs: ")[2] for line in site.stations["s1"].output().splitlines()]
     assert [line.partition(";")[0] for line in reported if line] == [
-        "sender-rate is 5, but the template has 20",
-        "presence is off, but the template has on",
+        "sender-rate is 5, but the options of `up` have 20",
+        "presence is off, but the options of `up` have on",
     ]
     assert "setting_differs" not in site.stations["s2"].output(), "a new station first awaits the configuration"
 

@@ -109,7 +109,7 @@ def _gain_table() -> list[str]:
     return [
         *lines,
         f"Clusters: {heads}.",
-        "Clusters pay off above 1. `mss-station plan` uses R and F as measured on real stations.",
+        "Clusters pay off above 1. `mss-station plan` uses estimates of R and F for real stations.",
     ]
 
 

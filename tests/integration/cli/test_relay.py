@@ -278,7 +278,7 @@ def test_a_browser_with_many_cookies_is_forwarded(make_rig):
 @pytest.mark.full("tls")
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
 def test_the_default_limits_fit_the_memory_of_the_manifests(make_rig, tmp_path, tls):
-    """With `-s`, this prints the figures of docs/reference/web-link.md."""
+    """With `-s`, this prints the figures of docs/performance.md."""
     raise_file_limit()
     write_certificates(tmp_path)
     rig = make_rig(*("--certificate", tmp_path / "broker.crt", "--key", tmp_path / "broker.key") * tls)

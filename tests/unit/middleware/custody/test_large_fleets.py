@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.custody import floors
-from roamcast.middleware.custody import retention_limits as needs
-from roamcast.middleware.custody import round_robin as laps
+from roamcast.middleware.custody import floors, retention_limits, round_robin
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.campaign import TABLE
 from tests.unit.calls import counting_calls
@@ -16,8 +14,8 @@ from tests.unit.middleware.conftest import Net
 @pytest.fixture(autouse=True)
 def small_shares(monkeypatch):
     """Let a few hosts count as a large fleet."""
-    monkeypatch.setattr(laps, "KEYS_PER_COLLECTION", 2)
-    monkeypatch.setattr(needs, "CACHED_FROM", 0)
+    monkeypatch.setattr(round_robin, "KEYS_PER_COLLECTION", 2)
+    monkeypatch.setattr(retention_limits, "CACHED_FROM", 0)
 
 
 def fleet(size: int, **settings: int):
