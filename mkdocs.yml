@@ -5,6 +5,15 @@ strict: true
 exclude_docs: |
   *.py
   __pycache__/
+# These released pages only say where their text has moved.
+not_in_nav: |
+  applications/exactly-once-web.md
+  internals/link-benchmark.md
+  internals/store.md
+  operations/addresses.md
+  reference/lifetimes.md
+  reference/station-directory.md
+  reference/status.md
 
 validation:
   omitted_files: warn
@@ -51,8 +60,8 @@ nav:
       - applications/topics.md
       - applications/live.md
       - applications/rooms.md
+      - applications/sign-in.md
       - applications/web.md
-      - applications/exactly-once-web.md
       - applications/react-native.md
       - applications/android.md
       - applications/mobile.md
@@ -66,7 +75,6 @@ nav:
       - operations/deployment.md
       - operations/containers.md
       - operations/checklist.md
-      - operations/addresses.md
       - operations/proxies.md
       - operations/configuration.md
       - operations/stations.md
@@ -98,9 +106,9 @@ nav:
           - reference/testing-api.md
           - reference/station-api.md
       - Behaviour:
+          - reference/exceptions.md
           - reference/messages.md
           - reference/acknowledgement.md
-          - reference/lifetimes.md
           - reference/agent-state.md
           - reference/connections.md
           - reference/webhook.md
@@ -111,8 +119,6 @@ nav:
           - reference/settings.md
           - reference/configuration.md
           - station.toml: reference/station-toml.md
-          - reference/station-directory.md
-          - reference/status.md
           - reference/audit.md
       - Protocols and formats:
           - reference/writing-an-agent.md
@@ -124,7 +130,6 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/station-runtime.md
-      - internals/store.md
       - Protocols:
           - internals/fifo-broadcast.md
           - internals/causal-broadcast.md
@@ -144,5 +149,4 @@ nav:
       - internals/testing.md
       - internals/simulator.md
       - internals/benchmarks.md
-      - internals/link-benchmark.md
       - internals/bibliography.md

@@ -1,4 +1,4 @@
-"""``dev.py bench --links``: run Roamcast and MQTT through each link profile. See docs/internals/link-benchmark.md."""
+"""``dev.py bench --links``: run Roamcast and MQTT through each link profile. See docs/internals/benchmarks.md."""
 
 from __future__ import annotations
 

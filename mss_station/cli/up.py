@@ -55,9 +55,9 @@ def add_parsers(commands: Commands) -> None:
         "up",
         up,
         "Create a group, join it or resume, and then run the station.",
-        "All stations can start with the same options, in any order. Each needs `mss-station api` on the same directory. A "
-        "station that exists runs at once. An empty directory joins the peers' group. A group is created only when "
-        "every peer reports an empty directory. Until then the command waits, and logs the reason.\n\n"
+        "All stations can start with the same options, in any order. Each needs `mss-station api` on the same "
+        "directory. A station that exists runs at once. An empty directory joins the peers' group. A group is created "
+        "only when every peer reports an empty directory. Until then the command waits, and logs the reason.\n\n"
         "Every option can be an environment variable, such as `ROAMCAST_BIND_HOSTS` for --bind-hosts; the option wins. "
         "In an address, {id} stands for the station's id. Exit codes and signals are those of `run`.",
         example="/data --group fleet --hosts {id}:7001 --stations {id}:7002 --token-file /run/secrets/tokens "
