@@ -137,14 +137,13 @@ class Live:
         self._perform(self.core.pause(self.station.wall))
         self._overtake(self.core.newest)
 
-    def refusal_reason(self) -> str | None:
-        """Return the reason why live messages are refused at present, or None. For the status."""
-        wall = self.station.wall
-        if not wall:
+    def refusal_reason(self, wall: int = 0) -> str | None:
+        """Return why live messages are refused at the UTC time `wall`, or in the last tick if that is later."""
+        if not self.station.wall:
             return None  # no tick yet
         if (refusal := self.skew.refusal()) is not None:
             return refusal[1]
-        left = self.core.quiet_until - self.core.read(wall)
+        left = self.core.quiet_until - max(wall, self.core.read(self.station.wall))
         if left < 0:
             return None
         return f"paused for another {left // MS + 1} ms after a start, a failover or a change of live-delta"

@@ -40,8 +40,12 @@ class CoreStatus:
         """Return the counters of each station's stream."""
         return [_stream(self.station, origin) for origin in self.station.fifo.origins]
 
-    def totals(self) -> dict[str, Any]:
-        """Return the state of streams, garbage collection and live messages. The cost is independent of the hosts."""
+    def totals(self, wall: int = 0) -> dict[str, Any]:
+        """Return the state of streams, garbage collection and live messages. The cost is independent of the hosts.
+
+        Args:
+            wall: The present UTC time in microseconds. The last tick of an idle station may be long ago.
+        """
         station, failover = self.station, self.failover
         table, fifo = station.table, station.fifo
         return {
@@ -65,7 +69,7 @@ class CoreStatus:
             "bodies_awaited": len(self.bodies),
             "collection_held_by": self.retention.slowest_station() if table.rows_total or station.queues.entries else 0,
             "live": dict(sorted(self.live.counts.items())),
-            "live_refused": self.live.refusal_reason(),
+            "live_refused": self.live.refusal_reason(wall),
             "peers": [{"slot": slot, "live": fifo.is_live(slot, station.now)} for slot in fifo.peers],
         }
 

@@ -147,7 +147,7 @@ class Sampler:
         """Return a snapshot. This neither opens a tick nor queries the database."""
         engine, handshakes = self._engine, self._listeners.handshakes
         core = engine.core.inspect()
-        totals, mail = core.totals(), self._mail.status()
+        totals, mail = core.totals(engine.clock.wall()), self._mail.status()
         counters = Counter(self._metrics.counters)
         counters.update({f"live_{outcome}": count for outcome, count in totals["live"].items()})
         return Snapshot(

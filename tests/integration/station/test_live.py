@@ -233,3 +233,15 @@ def test_a_pause_between_reading_the_two_clocks_is_not_mistaken_for_a_step(make_
 
     running.call(pause_once)
     assert "notice.live-begins-anew" not in running.status()["counters"]
+
+
+def test_an_idle_lone_station_reports_the_end_of_the_pause_after_its_start(make_group, until) -> None:
+    """Such a station rarely has a tick, so the time of its last tick stays within the pause."""
+    group = make_group(1)
+    station = group.start(group.names[0])
+    engine = station.station._engine
+    until(lambda: station.call(lambda _: engine.core.inspect().station.wall))
+    pause_end = station.call(lambda _: engine.core.inspect().live.core.quiet_until)
+    until(lambda: engine.clock.wall() > pause_end)
+    status = station.status()
+    assert (status["live_refused"], status["health"]["problems"]) == (None, [])
