@@ -150,7 +150,7 @@ class _Chart:
         self._figure = Figure(figsize=(WIDTH / 72, height / 72), frameon=False)  # SVG has 72 units per inch
         box = (left / WIDTH, bottom / height, (WIDTH - left - right) / WIDTH, (height - bottom - top) / height)
         self.axes = self._figure.add_axes(box, frameon=False)
-        self._restatement_bounds: dict[str, tuple[str, str]] = {}
+        self._marks: dict[str, tuple[str, str]] = {}
 
     def bar(self, x: float, y: float, width: float, height: float, tooltip: str, css_class: str = "bar") -> None:
         """Add a rectangle in data coordinates."""
@@ -160,9 +160,9 @@ class _Chart:
 
     def mark(self, artist: Artist, css_class: str, tooltip: str = "") -> None:
         """Attach a CSS class and a tooltip to `artist`."""
-        group_id = f"mark{len(self._restatement_bounds)}"
+        group_id = f"mark{len(self._marks)}"
         artist.set_gid(group_id)
-        self._restatement_bounds[group_id] = (css_class, tooltip)
+        self._marks[group_id] = (css_class, tooltip)
 
     def svg(self) -> str:
         """Return the figure as an `<svg>` element for an HTML page."""
@@ -175,7 +175,7 @@ class _Chart:
         drawn = ElementTree.fromstring(document.getvalue())
         root = ElementTree.Element("svg", viewBox=drawn.attrib["viewBox"], role="img", xmlns=SVG_NAMESPACE)
         for group in drawn.iterfind(".//{*}g"):
-            css_class, tooltip = self._restatement_bounds.get(group.get("id", ""), ("", ""))
+            css_class, tooltip = self._marks.get(group.get("id", ""), ("", ""))
             for element in [*group.iterfind("{*}path[@d]"), *group.iterfind("{*}text")]:
                 copy = _without_style(element)
                 if css_class:

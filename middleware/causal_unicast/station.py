@@ -249,9 +249,10 @@ class MailStation:
             return
         self._write(DropOutgoing(sender, tuple(mail.number for mail in mails)))
         for mail in mails:
-            # Suppose that stations superseded at the send. A sends x to L and then writes to Q. Q sends z to L, which
-            # supersedes x, writes to B, and is lost with z. B's next mail to L has an s-record of neither x nor z. It
-            # overtakes x, and because its vector covers x, L drops x as a duplicate.
+            # Suppose that stations dropped superseded s-records when sending, not on acknowledgement. A sends x to L
+            # and then writes to Q. Q sends z to L and drops the s-record of x. Q then writes to B, and is lost with z.
+            # B's next mail to L has an s-record of neither x nor z. It overtakes x, and because its vector covers x, L
+            # drops x as a duplicate.
             self._supersede(mail)
             self._windows[sender].acknowledged(mail, self._now)
         self._emit_persist()

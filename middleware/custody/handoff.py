@@ -3,10 +3,11 @@
 This module is the former station's side of the protocol, and `custody.admission` is the new station's. The text below
 follows one handoff through both, for a host H that moves from station A to station B.
 
-**The problem.** Every station stores every message, so no backlog has to move with H. But B must learn where H has
-stopped. H knows that only as a *position*, an index in A's log. The position means nothing to B, because each station
-puts concurrent messages into its log in an order of its own. So A translates the position into a *vector*, which
-counts the messages by the station at which they originated and has the same meaning everywhere.
+**The problem.** Every station stores every log entry, and can fetch a body that it lacks, so no backlog has to move
+with H. But B must learn where H has stopped. H knows that only as a *position*, an index in A's log. The position means
+nothing to B, because each station puts concurrent messages into its log in an order of its own. So A translates the
+position into a *vector*, which counts the messages by the station at which they originated and has the same meaning
+everywhere.
 
     position    1    2    3
     A's log     a1   b1   a2      a1 and a2 originated at A, and b1 at B
@@ -39,6 +40,10 @@ Suppose that all three messages are for H, which has acknowledged position 1. A 
 5. H's first frame shows that WELCOME has arrived (`Sessions.confirm`). `ProgressPublisher.run_timers` publishes the
    new session in a PROGRESS entry, which reaches all stations through the log like any message.
 6. When A delivers that entry, `ControlEntries._apply_to_records` deletes the old record.
+
+**H's own messages.** H numbers them, and keeps each in its outbox until a station has confirmed it with a UACK frame.
+After WELCOME, it sends its outbox again. Whatever A has accepted is part of `past`, so B knows H's last accepted
+number, and `Uplink._data` accepts only the next one.
 
 Frames reach these methods through `receive_host` and `receive_peer` of `station.core.StationCore`. No method sends or
 writes anything itself. It appends effects to a list, and the driver commits each write before it sends a later frame.

@@ -93,7 +93,7 @@ class Freshness:
     def on_equal_digest(self, session: PeerSession) -> None:
         """Record that the peer's digest matches, and become fresh if the peer is fresh."""
         session.equal = True
-        # Only an equal digest ends staleness. Suppose that a node became fresh after a version list that shows the
+        # Only an equal digest makes a node fresh. Suppose that a node became fresh after a version list that shows the
         # tombstone of k, and that the peer purges this tombstone before the request for it arrives. The node would keep
         # its old entry of k, and spread it as an update.
         if (self.stale or self.is_recovering) and not session.reports_stale:

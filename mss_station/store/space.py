@@ -80,8 +80,8 @@ class Space:
             available = free + (RESERVE_BYTES if self._reserve.is_held() else 0)
         except OSError:
             return  # the transaction reports the fault, if it is affected
-        # Free pages count here too. Otherwise new messages would take the pages that archiving has just freed, until
-        # archiving itself had no room to continue.
+        # The page limit below does not restrict the reuse of free pages. Without this check, new messages would take
+        # the pages that archiving has just freed, until archiving itself had no room to continue.
         if has_messages and available + self.unused_bytes() < FREE_AFTER_MESSAGES:
             raise StoreFull(f"{self._path}: no space left for new messages; free space on its volume")
         room = min(free, available - (FREE_AFTER_MESSAGES if has_messages else FREE_AFTER_ANY_WRITE))
