@@ -179,4 +179,4 @@ def test_segments_that_are_not_uploaded_stay_until_the_disk_is_full(
 
 
 def test_a_password_in_a_url_is_not_shown() -> None:
-    assert uploading.shown("cannot reach s3://me:secret@host/x: no") == "cannot reach s3://host/x: no"
+    assert uploading.redact_urls("cannot reach s3://me:secret@host/x: no") == "cannot reach s3://host/x: no"
