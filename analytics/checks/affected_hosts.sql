@@ -45,5 +45,8 @@ WHERE if(s.previous_epoch = 0, l.turn > 1 OR l.join_rank <> 0, p.epoch IS NULL
 -- view clients_moved_at_midnight if until and any('sessions_with_unknown_past', 'is_late')
 -- One row for each client that changed station or incarnation around midnight, and whose earlier history may be
 -- incomplete. Each station ends the day by its own clock, so the client's last events at the old station may be in
--- tomorrow's log. The next night reads those.
-SELECT DISTINCT client FROM {{ ref('sessions_with_unknown_past') }} WHERE is_late
+-- tomorrow's log. The next night reads those. `epoch` is that of the first session after such a move.
+SELECT o.client, min(s.epoch) AS epoch
+FROM {{ ref('sessions_with_unknown_past') }} o JOIN {{ ref('logged_sessions') }} s ON s.session = o.session
+WHERE o.is_late
+GROUP BY o.client

@@ -79,7 +79,8 @@ WHERE turn = 2
 -- notified the client of a gap, or 0 for all its other sessions. The other columns are entry numbers of that origin
 -- too. `passed` is the highest entry that the client is past, by a base or by an acknowledged delivery. `claimed` is
 -- the same without the journal's evidence. `unverified` is the highest entry that is covered by the base of a session
--- whose predecessor is in no log.
+-- whose predecessor is in no log. If the client moved around midnight, `before_move` is the highest entry that it had
+-- passed in an earlier session, by the stations' logs and also by its journal if it has one.
 --
 -- `kept` is the highest entry that the client had passed before the notice, so the notice excuses only the entries in
 -- (`kept`, `notice_base`]. For example, if bob's session 2 skips m and he expires a week later, m is still lost.
@@ -119,10 +120,18 @@ sources AS (
     {% endif %}),
 by_session AS (
     SELECT client, slot, epoch, max(passed) AS passed, max(claimed) AS claimed, max(notice_base) AS notice_base,
-        max(unverified) AS unverified
-    FROM sources GROUP BY client, slot, epoch)
+        max(unverified) AS unverified,
+    {% if any('clients_moved_at_midnight') %}
+        if(epoch < max(moved_in), least(max(passed), max(claimed)), 0) AS before_move
+    FROM sources
+    LEFT JOIN (SELECT client, epoch AS moved_in FROM {{ ref('clients_moved_at_midnight') }}) z USING (client)
+    {% else %}
+        0 AS before_move
+    FROM sources
+    {% endif %}
+    GROUP BY client, slot, epoch)
 SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(unverified) AS unverified, notice_base,
-    min(kept) AS kept
+    min(kept) AS kept, max(before_move) AS before_move
 FROM (
     SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept FROM by_session
     WINDOW earlier AS (PARTITION BY client, slot ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
@@ -141,8 +150,10 @@ WHERE l.client <> l.ancestor AND d.acked
 -- kind, as with a refusal. A vector covers a resent message if it covers any of its entries.
 --
 -- `outcome` is one of:
--- - 'pending': the client can still receive it. That includes a message that it seems to have passed if it moved around
---   midnight.
+-- - 'pending': the client can still receive it. That includes a message that it seems to have passed in a move around
+--   midnight, because the delivery may be in tomorrow's log. The move does not excuse what the client had passed
+--   before, such as a message that bob's session skipped at noon, unless it was in a spool and could still be
+--   delivered.
 -- - 'inactive': the client is not past it, but has left, has expired or was replaced.
 -- - 'notified': the client was notified of a gap that covers it.
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
@@ -169,7 +180,7 @@ covered AS (
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
         bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }})
             AND x.n <= p.notice_base) AS is_notified,
-        bool_or(x.n <= p.unverified) AS is_unverified
+        bool_or(x.n <= p.unverified) AS is_unverified, bool_or(x.n <= p.before_move) AS is_passed_before_move
     FROM unacknowledged u
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
@@ -189,13 +200,19 @@ SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
             THEN if(c.is_active, 'pending', 'inactive')
         WHEN c.is_notified THEN 'notified'
-        {% if any('clients_moved_at_midnight') %}WHEN z.client IS NOT NULL THEN 'pending'{% endif %}
+        {% if any('clients_moved_at_midnight') %}
+        WHEN z.client IS NOT NULL AND (NOT c.is_passed_before_move {{ 'OR y.client IS NOT NULL' if any('spools') }})
+            THEN 'pending'
+        {% endif %}
         WHEN c.is_unverified THEN 'unverified'
         ELSE 'missing'
     END AS outcome
 FROM covered c
 {% if any('clients_moved_at_midnight') %}
 LEFT JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = c.client
+{% if any('spools') %}
+LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('spools') }}) y ON y.client = c.client AND y.message = c.message
+{% endif %}
 {% endif %}
 {% if any('spools') %}
 -- What waits in the spool of the client's current session is pending, although the base covers it.

@@ -28,6 +28,7 @@ FOUND_FAULTS = {
     1173: "a station that has ordered no unsettled entry of an origin",
     1175: "a repeat of the last message before midnight",
     1238: "a session that runs while another station expires its host",
+    244338002: "a loss at noon, and a failover just before midnight",
 }
 """Seeds in which the audit was wrong once."""
 

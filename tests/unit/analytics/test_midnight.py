@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.summary import describe_evidence
@@ -42,6 +42,33 @@ def test_a_host_may_leave_a_station_whose_day_has_ended(lead: int) -> None:
 def test_the_next_night_finds_a_loss_at_midnight() -> None:
     world, midnight = failed_over(skips=True)
     assert kinds_by_night(nights_with_clocks(world, midnight, {1: lambda _: 8 * STEP})) == [[], ["missing"]]
+
+
+def test_a_move_at_midnight_does_not_put_off_an_earlier_loss() -> None:
+    world = story()
+    world.send(B)
+    world.replicate()
+    world.base[C] = list(world.vector[1])
+    world.attach(C, 1)
+    world.now += HOUR
+    resume(world, C, 2, world.vector[2], world.vector[2], alone=True)
+    assert kinds_by_night(nights_with_clocks(world, world.now + STEP, {})) == [["missing"], []]
+
+
+def test_a_spool_may_be_delivered_after_the_day_of_its_station_has_ended() -> None:
+    world = story()
+    spooled = world.send(B)
+    world.replicate()
+    world.base[C] = list(world.vector[1])
+    for _ in range(2):
+        world.now += HOUR
+        world.attach(C, 1)
+        world.change(1, "session", {"host": C, "e": world.e[C]}, at=-2, spool=list(spooled))
+        world.change(1, "ack", {"host": C, "e": world.e[C]}, c=-2)
+        world.acked[C] = -2
+    world.ack(C)
+    resume(world, C, 2, world.vector[2], world.vector[2], alone=True)
+    assert kinds_by_night(nights_with_clocks(world, world.now + STEP, {1: lambda _: 25 * STEP})) == [[], []]
 
 
 @pytest.mark.parametrize("lead", [-12 * STEP, 12 * STEP])
