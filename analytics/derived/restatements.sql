@@ -79,6 +79,11 @@ FROM {{ ref('restated_hosts') }}
 {% if repairs_only_state %}SEMI JOIN {{ ref('missing_from_state') }} USING (host){% endif %}
 WHERE is_repair
 
+-- query repaired_incarnations
+-- One row for each incarnation of which a repair knows no session. Its BIND or JOIN entry may be in the gap, and no
+-- adopted event names it, so the roster takes it from here.
+SELECT DISTINCT host, incarnation FROM {{ ref('repaired_hosts') }} WHERE incarnation <> 0 AND epoch = 0
+
 -- table unlogged_sessions
 -- One row for each session that a repair shows and whose start is in no log.
 --

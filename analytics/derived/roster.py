@@ -50,6 +50,8 @@ class Roster:
     """The clients whose journals lack segments, or have damaged or duplicate ones."""
     restatements: list[Restatement]
     """The complete ones, in the order of each log."""
+    adopted: set[Client]
+    """The clients that the carried state or a restatement vouches for, although no event may name them."""
 
     @property
     def cuts(self) -> dict[int, int]:
@@ -72,15 +74,16 @@ def build_roster(
     slots = sorted({*backlog.slots, *(slot for row in workspace.fetch("logged_slots") for slot in row.values())})
     host_names = {row["host"]: row["name"] for row in workspace.fetch("logged_names")}
     journals = [file for file in loaded.segments if not file.is_station]
-    clients = _clients(workspace, host_names, journals)
+    restated = workspace.fetch("forgotten_incarnations") + (workspace.fetch("repaired_incarnations") if repairs else [])
+    adopted = {*options.sessionless, *map(_client_of, restated)}
+    clients = _clients(workspace, host_names, journals, adopted)
     names = [host_names.get(host, f"#{host}") for host, _ in clients]
 
     numbers = {(name, client[1]): number for number, (name, client) in enumerate(zip(names, clients, strict=True))}
     owners = {file.file: numbers[_author(file)] for file in journals if _author(file) in numbers}
     restatements = list(complete_restatements(loaded.segments))
-    roster = Roster(
-        slots, clients, names, workspace.fetch("logged_station_ends"), _broken(journals, owners), restatements
-    )
+    station_ends = workspace.fetch("logged_station_ends")
+    roster = Roster(slots, clients, names, station_ends, _broken(journals, owners), restatements, adopted)
 
     # A vector needs at least one column, and no station has slot 0.
     workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))
@@ -106,8 +109,14 @@ def _author(journal: SegmentFile) -> tuple[str, int]:
     return str(journal.header.get("id")), int(journal.header.get("incarnation") or 0)
 
 
-def _clients(workspace: Workspace, names: Mapping[int, str], journals: Sequence[SegmentFile]) -> list[Client]:
-    clients = {(row["host"], row["incarnation"] % _WORD) for row in workspace.fetch("logged_clients")}
+def _client_of(row: Row) -> Client:
+    return row["host"], row["incarnation"] % _WORD
+
+
+def _clients(
+    workspace: Workspace, names: Mapping[int, str], journals: Sequence[SegmentFile], adopted: set[Client]
+) -> list[Client]:
+    clients = adopted | set(map(_client_of, workspace.fetch("logged_clients")))
     # The name of a forgotten host can be used again, so a journal belongs to the host that has its incarnation.
     logged = {(names.get(host), incarnation) for host, incarnation in clients}
     authors = {_author(journal) for journal in journals if journal.readable} - logged

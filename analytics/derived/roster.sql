@@ -21,6 +21,13 @@ UNION SELECT host, incarnation FROM {{ ref(event ~ '_events') }}
 {% if any('carried_entries') %}UNION SELECT host, incarnation
 FROM {{ ref('carried_entries') }} WHERE host <> 0{% endif %}
 
+-- query forgotten_incarnations if ignored_later_subs and any('restated_host_events')
+-- One row for each incarnation that a station restates for a host which has had no session. The states of version 0.4.0
+-- and earlier lack such an incarnation once its BIND entry is settled, so the first night after them adopts it.
+SELECT DISTINCT host, incarnation
+FROM {{ ref('restated_host_events') }} ANTI JOIN {{ ref('session_events') }} USING (host)
+WHERE incarnation <> 0 AND epoch = 0
+
 -- query logged_names if any('host_events')
 -- One row for each host that has a logged name, with the last such name. A name in a log takes precedence over a
 -- carried one.

@@ -85,6 +85,8 @@ class Options:
     """(host, incarnation) -> its last settled message."""
     acknowledged: Mapping[tuple[int, int], Mapping[int, LastAck]] = field(default_factory=dict)
     """(host, incarnation) -> slot -> the last settled entry that it has acknowledged."""
+    sessionless: frozenset[tuple[int, int]] = frozenset()
+    """The (host, incarnation) of each device that has taken its host's name, but has had no session."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await."""
     doubts: Sequence[Doubt] = ()

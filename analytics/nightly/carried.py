@@ -80,6 +80,8 @@ class CarriedState:
     """The settled entries that hosts still await, if there are any."""
     acknowledged: dict[tuple[int, int], dict[int, LastAck]] = field(default_factory=dict)
     """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
+    sessionless: frozenset[tuple[int, int]] = frozenset()
+    """The (host, incarnation) of each device that has taken its host's name, but has had no session."""
     counted: CountedPositions = field(default_factory=CountedPositions)
     """How far the night has counted. Unlike the cutoff, this advances also on a provisional day."""
     discards: Discards = field(default_factory=Discards)
@@ -109,8 +111,8 @@ class CarriedState:
         tables = {}
         if self.events:
             tables[EVENTS_FILE] = state_tables.pack_events(self.events)
-        if self.numbers or self.acknowledged:
-            tables[HOSTS_FILE] = state_tables.pack_hosts(self.numbers, self.acknowledged)
+        if self.numbers or self.acknowledged or self.sessionless:
+            tables[HOSTS_FILE] = state_tables.pack_hosts(self.numbers, self.acknowledged, self.sessionless)
         if self.doubts:
             tables[DOUBTS_FILE] = state_tables.pack_doubts(self.doubts)
         if self.counted.sessions:
@@ -173,11 +175,12 @@ class CarriedState:
 
 
 def _host_fields(plain: dict[str, Any], tables: dict[str, PackedTable]) -> dict[str, Any]:
-    numbers, acknowledged = state_tables.unpack_hosts(tables.get(HOSTS_FILE))
+    numbers, acknowledged, sessionless = state_tables.unpack_hosts(tables.get(HOSTS_FILE))
     return {
         "counted": CountedPositions.parsed(plain["counted"], tables.get(COUNTED_FILE)),
         "numbers": numbers,
         "acknowledged": acknowledged,
+        "sessionless": sessionless,
         "events": state_tables.unpack_events(tables.get(EVENTS_FILE)),
         "doubts": state_tables.unpack_doubts(tables.get(DOUBTS_FILE)),
     }

@@ -156,6 +156,7 @@ def _check_day(source: Source, day: str, carried: CarriedState, margin: int, gra
         floor=carried.floor,
         stamps=carried.stamps,
         numbers=carried.numbers,
+        sessionless=carried.sessionless,
         acknowledged=carried.acknowledged,
         backlog=carried.backlog,
         doubts=carried.doubts,

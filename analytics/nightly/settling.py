@@ -73,6 +73,7 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
         doubts=tuple(doubt.final(report.options.until) for doubt in _doubts(report, day)),
         backlog=_backlog(report),
         acknowledged=_acknowledged(report, carried),
+        sessionless=frozenset(_sessionless(report)),
     )
 
 
@@ -116,6 +117,13 @@ def _acknowledged(report: Report, carried: CarriedState) -> dict[Client, dict[in
         of = last_acks.setdefault(report.roster.clients[row["client"]], {})
         of[row["slot"]] = max(of.get(row["slot"], (0, 0)), (row["n"], row["epoch"]))
     return last_acks
+
+
+def _sessionless(report: Report) -> Iterator[Client]:
+    for row in report.workspace.fetch("sessionless_clients"):
+        client = report.roster.clients[row["client"]]
+        if row["has_joined"] or client in report.roster.adopted:
+            yield client
 
 
 def _station_files(report: Report) -> Iterator[SegmentFile]:

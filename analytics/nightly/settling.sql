@@ -180,6 +180,15 @@ WHERE is_needed OR session >= first_suspect
 SELECT DISTINCT client, epoch
 FROM {{ ref('logged_sessions') }} ANTI JOIN {{ ref('kept_sessions') }} USING (client, epoch)
 
+-- query sessionless_clients
+-- One row for each incarnation without a session, which `has_joined` if it has a BIND or JOIN entry. The stations
+-- restate such an incarnation, so it must stay known after that entry is settled. For example, bob's first phone gets
+-- its BIND on Monday, loses the connection before its session begins, and stays away for a week.
+SELECT c.client, j.client IS NOT NULL AS has_joined
+FROM {{ ref('clients') }} c ANTI JOIN {{ ref('kept_sessions') }} s ON s.client = c.client
+LEFT JOIN {{ ref('joins') }} j ON j.client = c.client
+WHERE c.incarnation <> 0
+
 -- query carried_session
 -- One row for each session that is carried, as a `session` event. If its predecessor is dropped, the reference to that
 -- is cleared, so that the next night does not take the predecessor for missing evidence.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import fields
 from typing import Any
 
@@ -27,7 +27,13 @@ _FIELD_TYPES = {"int": pa.int64(), "str": pa.string(), "bool": pa.bool_()}
 _LAST_ACK = pa.struct([(name, pa.int64()) for name in ("slot", "n", "epoch")])
 _SEND = pa.struct([(name, pa.int64()) for name in ("number", "wall")])
 _HOSTS = pa.schema(
-    [("host", pa.int64()), ("incarnation", pa.uint64()), ("sent", _SEND), ("acknowledged", pa.list_(_LAST_ACK))]
+    [
+        ("host", pa.int64()),
+        ("incarnation", pa.uint64()),
+        ("sent", _SEND),
+        ("acknowledged", pa.list_(_LAST_ACK)),
+        ("is_sessionless", pa.bool_()),
+    ]
 )
 _DOUBTS = pa.schema(
     (field.name, pa.uint64() if field.name == "incarnation" else _FIELD_TYPES[str(field.type)])
@@ -61,7 +67,11 @@ def unpack_events(table: PackedTable | None) -> Events:
     return events
 
 
-def pack_hosts(numbers: Mapping[Client, LastSend], acknowledged: Mapping[Client, Mapping[int, LastAck]]) -> PackedTable:
+def pack_hosts(
+    numbers: Mapping[Client, LastSend],
+    acknowledged: Mapping[Client, Mapping[int, LastAck]],
+    sessionless: Collection[Client],
+) -> PackedTable:
     """Return one row per client, with the last settled number that it sent and the entries that it acknowledged."""
     rows = (
         {
@@ -69,22 +79,27 @@ def pack_hosts(numbers: Mapping[Client, LastSend], acknowledged: Mapping[Client,
             "incarnation": client[1],
             "sent": numbers.get(client),
             "acknowledged": [(slot, *ack) for slot, ack in sorted(acknowledged.get(client, {}).items())],
+            "is_sessionless": client in sessionless,
         }
-        for client in sorted({*numbers, *acknowledged})
+        for client in sorted({*numbers, *acknowledged, *sessionless})
     )
     return _packed(rows, _HOSTS)
 
 
-def unpack_hosts(table: PackedTable | None) -> tuple[dict[Client, LastSend], dict[Client, dict[int, LastAck]]]:
-    """Reverse `pack_hosts`."""
-    numbers, acknowledged = {}, {}
+def unpack_hosts(
+    table: PackedTable | None,
+) -> tuple[dict[Client, LastSend], dict[Client, dict[int, LastAck]], frozenset[Client]]:
+    """Reverse `pack_hosts`. The tables of version 0.4.0 lack the column `is_sessionless`."""
+    numbers, acknowledged, sessionless = {}, {}, set()
     for row in _rows(table):
         client = row["host"], row["incarnation"]
         if row["sent"] is not None:
             numbers[client] = row["sent"]["number"], row["sent"]["wall"]
         if row["acknowledged"]:
             acknowledged[client] = {ack["slot"]: (ack["n"], ack["epoch"]) for ack in row["acknowledged"]}
-    return numbers, acknowledged
+        if row.get("is_sessionless"):
+            sessionless.add(client)
+    return numbers, acknowledged, frozenset(sessionless)
 
 
 def pack_doubts(doubts: Sequence[Doubt]) -> PackedTable:
