@@ -73,6 +73,8 @@ class Settling(Phase):
 
     settled: Mapping[int, int]
     """The first unsettled entry of each origin."""
+    settled_before: int
+    """The cutoff, in microseconds."""
     session_retention: int
     """The time for which a session is carried although no pending message needs it."""
 

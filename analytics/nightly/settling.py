@@ -50,7 +50,7 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
     workspace, clients = report.workspace, report.roster.clients
     cutoff = _cutoff(report)
     floor = carried.floor | {row["slot"]: row["n"] for row in workspace.fetch("first_unsettled", cutoff=cutoff)}
-    workspace.enter(Settling(settled=floor, session_retention=GIVE_UP_DAYS * DAY))
+    workspace.enter(Settling(settled=floor, settled_before=cutoff, session_retention=GIVE_UP_DAYS * DAY))
 
     numbers = dict(carried.numbers)
     for row in workspace.fetch("settled_numbers"):

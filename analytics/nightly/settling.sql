@@ -68,7 +68,17 @@ FROM {{ ref('claims') }} {% if any('aliases') %}ANTI JOIN {{ ref('aliases') }} U
 WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
 GROUP BY client, {{ slot_of('id') }}
 
--- table next_backlog if any('undelivered', "outcome = 'pending'") or (gap_ends and any('deciding_sessions'))
+-- table expiring_clients if any('undelivered', "outcome = 'inactive'")
+-- One row for each host's newest incarnation whose expiry is not settled. A station logs an expiry when it decides it,
+-- but keeps the backlog until the entry that publishes it is ordered. For example, bob expires just before midnight and
+-- returns just after it, without a gap. He must then receive his backlog, so the next night needs it.
+SELECT i.client
+FROM {{ ref('incarnations') }} i JOIN {{ ref('members') }} m ON m.host = i.host
+WHERE i.turn = i.turns
+GROUP BY i.client
+HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NOT bool_or(m.what = {{ LEFT }})
+
+-- table next_backlog if any('undelivered', "outcome = 'pending'") or any('expiring_clients') or (gap_ends and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has so far.
@@ -77,6 +87,11 @@ GROUP BY client, {{ slot_of('id') }}
 -- UNSUB precedes m at his station and follows it at another. If he moves there first, he must receive m.
 WITH awaited AS (
     SELECT client, message FROM {{ ref('undelivered') }} WHERE outcome = 'pending'
+    {% if any('expiring_clients') %}
+    UNION
+    SELECT client, message FROM {{ ref('undelivered') }} SEMI JOIN {{ ref('expiring_clients') }} USING (client)
+    WHERE outcome = 'inactive'
+    {% endif %}
     {% if any('changes') %}
     UNION
     SELECT u.client, m.message

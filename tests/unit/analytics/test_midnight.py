@@ -8,7 +8,8 @@ from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report.figures import Figures
 from roamcast.analytics.report.summary import describe_evidence
-from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, resume, story
+from roamcast.middleware.model.delivery_log import EXPIRED
+from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, World, of_severity, resume, story
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.midnight import DAYS, MIDNIGHT, both_nights, kinds_by_night, nights_with_clocks, redated
 
@@ -69,6 +70,26 @@ def test_a_spool_may_be_delivered_after_the_day_of_its_station_has_ended() -> No
     world.ack(C)
     resume(world, C, 2, world.vector[2], world.vector[2], alone=True)
     assert kinds_by_night(nights_with_clocks(world, world.now + STEP, {1: lambda _: 25 * STEP})) == [[], []]
+
+
+@pytest.mark.parametrize(
+    ("host", "kinds"), [("skips", ["below_window", "missing"]), ("receives", ["below_window"]), ("is notified", [])]
+)
+def test_a_backlog_is_checked_if_its_host_expires_just_before_midnight(host: str, kinds: list[str]) -> None:
+    world = story()
+    world.send(B)
+    world.replicate()
+    world.now += HOUR
+    world.log(1, "member", C, INCARNATION[C], EXPIRED, list(world.vector[1]))
+    midnight = world.now + STEP
+    if host != "receives":
+        world.base[C] = list(world.vector[1])
+    world.attach(C, 1, gap=host == "is notified")
+    world.ack(C)
+    both = nights_with_clocks(world, midnight, {})
+    assert kinds_by_night(both) == [[], kinds]
+    discards = [[row for row in of_severity(night.report, "info") if row["kind"] == "discarded"] for night in both]
+    assert [[row["count"] for row in rows] for rows in discards] == [[1], []]
 
 
 @pytest.mark.parametrize("lead", [-12 * STEP, 12 * STEP])
