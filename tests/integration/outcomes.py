@@ -21,6 +21,17 @@ def stored(*receipts):
     assert {receipt.wait(TIMEOUT_S) for receipt in receipts} == {"stored"}
 
 
+def wait_replicated(stations):
+    """Wait until each station has delivered what the others have. A drain covers only what its own station has."""
+
+    def delivered(station):
+        return {stream["origin"]: stream["delivered"] for stream in station.status()["streams"]}
+
+    wanted = [each for station in stations for each in delivered(station).items()]
+    for station in stations:
+        until(lambda s=station: all(delivered(s).get(origin, 0) >= n for origin, n in wanted), f"{station.id} has all")
+
+
 def bodies(agent):
     return [event.body for event in agent.drain(timeout=TIMEOUT_S) if isinstance(event, Message)]
 

@@ -16,7 +16,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station import HostRevoked, NotNow, UsageError
 from roamcast.mss_station.admin import client
 from tests.integration.audited_logs import assert_audit_is_clean
-from tests.integration.outcomes import assert_refused, bodies, stored
+from tests.integration.outcomes import assert_refused, bodies, stored, wait_replicated
 from tests.soak import churn
 from tests.support.forking import run_forked
 from tests.support.passing_days import AgeingGroup, query, wait_deleted, wait_without_trace
@@ -75,11 +75,13 @@ def test_a_forgotten_host_leaves_no_trace_no_rights_and_no_number_to_the_next_ow
         assert s2.admin.hosts.enrol("ada", public_key=old.public_key).host.number == old.number + 1
         group.sync()
         stored(office.send("ada", "new"))
+        wait_replicated(group.stations)
         ada = group.agent("ada")  # the old device, with its old state
         assert bodies(ada) == [b"new"]
         ada.resume()
         assert {ada.subscribe("secret").wait(TIMEOUT_S), ada.broadcast("all").wait(TIMEOUT_S)} == {"refused"}
         stored(ada.send("sleeper", "after the enrolment"))
+        wait_replicated(group.stations)
         assert bodies(group.agent("sleeper")) == [b"before the revocation", b"after the enrolment"]
         assert [(one.name, one.hosts) for one in s3.admin.groups.list()] == [("phones", ("sleeper",))]
         assert "recent" in names_at(s3) and s3.status()["configuration"]["faults"] == []
@@ -117,6 +119,7 @@ def test_forgetting_waits_for_a_station_that_is_down_and_for_a_subscriber(tmp_pa
         wait_without_trace(group.stations, ["watched", "ada"])
         with Agent(s3.admin.hosts.enrol("ada").credential, state=None) as ada:
             stored(ada.send("office", "back"))
+        wait_replicated(group.stations)
         assert bodies(office) == [b"back"]
 
 
@@ -136,6 +139,7 @@ def test_every_night_is_clean_while_hosts_are_forgotten_and_their_names_reused(t
             if day == 30:
                 wait_deleted(group.stations, ["ada"])
             elif day == 40:
+                wait_replicated(group.stations)
                 with group.agent("sleeper") as sleeper:
                     assert bodies(sleeper) == [b"first", *[b"daily"] * day]
             elif day == 62:
@@ -143,6 +147,7 @@ def test_every_night_is_clean_while_hosts_are_forgotten_and_their_names_reused(t
                 group.admin.hosts.enrol("ada", public_key=key)
                 group.sync()
                 stored(office.send("ada", "again"))
+                wait_replicated(group.stations)
                 assert bodies(group.agent("ada")) == [b"again"]
             for station in group.stations if day % 22 == 0 else ():
                 station_command("logs", "upload", station.directory, tmp_path / "logs")
