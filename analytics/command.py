@@ -41,7 +41,7 @@ FAILURES = (EngineError, PublishError, ValueError, OSError, MemoryError)
 
 @dataclass(frozen=True, kw_only=True)
 class Request:
-    """What to audit. The fields are the options of `roamcast-audit`."""
+    """The input of one audit. The fields are the options of `roamcast-audit`."""
 
     logs: str
     day: str

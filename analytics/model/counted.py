@@ -1,4 +1,4 @@
-"""How far the nights so far have come in the logs. The next night counts and publishes what lies beyond."""
+"""The log positions that earlier nights have reached. The next night counts and publishes what lies beyond."""
 
 from __future__ import annotations
 

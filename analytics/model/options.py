@@ -32,7 +32,7 @@ ContinuedSegment = tuple[int, int, int, str]
 
 @dataclass(frozen=True, slots=True)
 class LogContext:
-    """What is known about the logs from earlier nights and from the headers of later segments."""
+    """The facts about the logs that come from earlier nights and from the headers of later segments."""
 
     heads: Mapping[tuple[int, int], Head] = field(default_factory=dict)
     """(slot, generation) -> the last segment that earlier nights have verified."""

@@ -83,7 +83,7 @@ class CarriedState:
     sessionless: frozenset[tuple[int, int]] = frozenset()
     """The (host, incarnation) of each device that has taken its host's name, but has had no session."""
     counted: CountedPositions = field(default_factory=CountedPositions)
-    """How far the night has counted. Unlike the cutoff, this advances also on a provisional day."""
+    """The positions up to which the night has counted. Unlike the cutoff, they also advance on a provisional day."""
     discards: Discards = field(default_factory=Discards)
     """The discarded messages that have been counted, also on a provisional day."""
 

@@ -1,1 +1,1 @@
-"""What the examples, tests and benchmarks share: additions to `LocalGroup`, shaped links and a private PostgreSQL."""
+"""Shared code of the examples, tests and benchmarks: additions to `LocalGroup`, shaped links and PostgreSQL."""

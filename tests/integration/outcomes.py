@@ -1,4 +1,4 @@
-"""What an application sees through its agent: receipts, messages and a refused key."""
+"""Waits and assertions on an agent's receipts, its messages and a refused key."""
 
 from __future__ import annotations
 
