@@ -56,14 +56,17 @@ differences AS (
         OR (x.epoch > s.epoch AND s.session = s.newest)
     {% if any('pending') %}
     UNION ALL
-    SELECT h.station, min(h.wall), h.client, min(p.message), min(p.hlc),
+    -- Until a host's first session, its messages are pending for incarnation 0, even if a device has taken its name.
+    SELECT h.station, min(h.wall), p.client, min(p.message), min(p.hlc),
         'has % past a message that it has not acknowledged'
     FROM hosts h
-    JOIN {{ ref('pending') }} p ON p.client = h.client
+    JOIN {{ ref('clients') }} c
+        ON c.host = h.host AND (c.incarnation = h.incarnation OR (c.incarnation = 0 AND h.epoch = 0))
+    JOIN {{ ref('pending') }} p ON p.client = c.client
     ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host AND m.what = {{ EXPIRED }}
         AND {{ n_of('p.message') }} <= {{ item('m.base', slot_of('p.message')) }}
     WHERE h.wall >= {{ since }} AND {{ n_of('p.message') }} <= {{ item('h.passed', slot_of('p.message')) }}
-    GROUP BY h.station, h.client
+    GROUP BY h.station, p.client
     {% endif %}
     {% if any('changes') %}
     UNION ALL

@@ -24,7 +24,8 @@ stays AS (
     FROM {{ ref('client_starts') }} l LEFT JOIN visits v ON v.client = l.client
     WHERE NOT l.is_active
     GROUP BY l.client, l.host),
--- A station also logs an expiry for a device that a newer one has replaced. A revocation has no vector.
+-- A station also logs an expiry for a device that a newer one has replaced. A revocation has no vector. An expiry
+-- before the host's first session counts for its first client, even if it names a device that never had a session.
 endings AS (
     SELECT l.client, m.wall, m.station,
         CASE
@@ -34,9 +35,10 @@ endings AS (
         END AS cause
     FROM {{ ref('members') }} m
     JOIN {{ ref('client_starts') }} l ON l.host = m.host
+    JOIN {{ ref('incarnations') }} i ON i.client = l.client
     LEFT JOIN {{ ref('incarnations') }} successor ON successor.host = l.host AND successor.turn = l.turn + 1
-    WHERE m.wall > 0 AND (m.what = {{ LEFT }}
-        OR (m.what = {{ EXPIRED }} AND (m.client = l.client OR (m.incarnation = 0 AND l.turn = 1)))))
+    WHERE m.wall > 0 AND (m.what = {{ LEFT }} OR (m.what = {{ EXPIRED }} AND (m.client = l.client
+        OR (l.turn = 1 AND (m.incarnation = 0 OR i.is_placeholder OR m.wall < i.first_wall))))))
 SELECT client, host, began, last_session, notice, base, ended_at, station, cause
 FROM (
     SELECT s.*, e.wall AS ended_at, e.station, e.cause,

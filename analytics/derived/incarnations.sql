@@ -52,15 +52,20 @@ FROM ranked
 -- session of its line. The client need not receive the entries of origin # up to start#. It `is_active` unless it has
 -- left, has expired without returning, or was replaced. It `has_rejoined` if it has a JOIN entry and is not known to be
 -- the host's first incarnation.
+--
+-- If bob's first phone gets its BIND but never a session, his expiry names that phone. His messages wait for
+-- incarnation 0, so that incarnation ends with any expiry of its host.
 WITH enrolments AS (
     SELECT host, bool_or(what = {{ ENROLLED }}) AS is_enrolled, bool_or(what = {{ LEFT }}) AS has_left,
         max(if(what <> {{ ENROLLED }} AND incarnation = 0, wall, NULL)) AS ended_unbound,
+        max(if(what <> {{ ENROLLED }}, wall, NULL)) AS ended_any,
         {{ each('max(if(what = ' ~ ENROLLED ~ ', ' ~ item('base', '#') ~ ', NULL)) AS start#') }}
     FROM {{ ref('member_events') }} GROUP BY host),
 expiries AS (SELECT client, max(wall) AS ended FROM {{ ref('members') }} WHERE what <> {{ ENROLLED }} GROUP BY client),
 joined AS (
     SELECT i.*, s.base, {{ each('m.start#') }}, coalesce(m.is_enrolled, false) AND i.line = 1 AS is_enrolled,
-        coalesce(m.has_left, false) AS has_left, greatest(x.ended, if(i.turn = 1, m.ended_unbound, NULL)) AS ended,
+        coalesce(m.has_left, false) AS has_left,
+        if(i.is_placeholder, m.ended_any, greatest(x.ended, if(i.turn = 1, m.ended_unbound, NULL))) AS ended,
         coalesce(m.is_enrolled AND i.turn = 1 AND s.opening <> {{ JOINED_AT }}, false) AS is_first
     FROM {{ ref('incarnations') }} i
     JOIN {{ ref('incarnations') }} head ON head.host = i.host AND head.turn = i.line

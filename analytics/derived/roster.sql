@@ -22,10 +22,11 @@ UNION SELECT host, incarnation FROM {{ ref(event ~ '_events') }}
 FROM {{ ref('carried_entries') }} WHERE host <> 0{% endif %}
 
 -- query forgotten_incarnations if ignored_later_subs and any('restated_host_events')
--- One row for each incarnation that a station restates for a host which has had no session. The states of version 0.4.0
+-- One row for each incarnation that a station restates for a host without a carried session. The states of 0.4.0
 -- and earlier lack such an incarnation once its BIND entry is settled, so the first night after them adopts it.
 SELECT DISTINCT host, incarnation
-FROM {{ ref('restated_host_events') }} ANTI JOIN {{ ref('session_events') }} USING (host)
+FROM {{ ref('restated_host_events') }}
+ANTI JOIN (SELECT host FROM {{ ref('session_events') }} WHERE seg = 0) carried USING (host)
 WHERE incarnation <> 0 AND epoch = 0
 
 -- query logged_names if any('host_events')

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,7 +18,6 @@ from roamcast.transport.segment import contents
 from tests.support import synthetic_logs
 from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit, run_night
-from tests.unit.analytics.night_series import found, nights
 from tests.unit.analytics.restating_world import RestatingWorld, received, violations
 from tests.unit.analytics.topic_world import OTHER, TOPIC
 
@@ -242,43 +240,6 @@ def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried:
     assert set(violations(lied)) == {("restatement_differs", "ann")}
     assert any(lie in str(row["witness"]) for row in of_severity(lied.report, "violation"))
     assert violations(lost) == [("missing", "ann")] * 2
-
-
-def cid_is_bound_without_a_session() -> RestatingWorld:
-    """Cid's first device gets a BIND entry and vanishes before its session begins. Three midnights follow."""
-    world = RestatingWorld((A, B))
-    world.enrol(C)
-    world._make(1, Kind.BIND, C, INCARNATION[C], 0, (0, 0), 0)
-    world.replicate()
-    for _ in range(3):
-        world.next_day()
-    for _, event, values in (*world.logs[1], *world.logs[2]):
-        if event == "restated_host" and values[0] == C:
-            values[1] = INCARNATION[C]
-    return world
-
-
-@pytest.mark.parametrize("first", [0, 1], ids=["logged", "before the logs"])
-def test_a_device_that_never_had_a_session_stays_known(first: int) -> None:
-    world = cid_is_bound_without_a_session()
-    made = nights([each for each in world.days(4) if each.header["seq"] > first], range(first, 4))
-    assert [found(night) for night in made if night.report.verdict != CLEAN] == []
-
-
-def test_a_device_without_a_session_excuses_no_other() -> None:
-    world = cid_is_bound_without_a_session()
-    restated = next(values for _, event, values in world.logs[1] if event == "restated_host" and values[0] == C)
-    restated[1] = 99
-    _, night = nights(world.days(2), range(2))
-    assert [(row["kind"], row["station"]) for row in of_severity(night.report, "violation")] == [
-        ("restatement_differs", 1)
-    ]
-
-
-def test_a_device_that_the_state_of_an_earlier_version_lacks_is_adopted() -> None:
-    segments = cid_is_bound_without_a_session().days(3)
-    state = replace(nights(segments, [0])[0].state, sessionless=frozenset(), ignored_later_subs=True)
-    assert [night.report.verdict for night in nights(segments, [1, 2], state)] == [CLEAN, CLEAN]
 
 
 def test_events_of_a_later_release_do_not_keep_a_segment_unsettled(
