@@ -152,9 +152,9 @@ class Subscription(_Acknowledgeable):
             - `subscribed`: messages on the topic follow.
             - `unsubscribed`: `Agent.unsubscribe` has taken effect.
             - `refused`: the station refused the subscription; see `reason`.
-            - `ended`: the permission was revoked or the topic removed. All subscriptions end when this host's station
-              is lost, or the host was away for too long. Subscribe again if you still need them. Messages that had
-              not yet arrived are discarded, even if their sender has the receipt `stored`.
+            - `ended`: the permission was revoked or the topic removed. All subscriptions end if the host was away for
+              too long, and they may end if its station is lost. Subscribe again if you still need them. Messages that
+              had not yet arrived are discarded, even if their sender has the receipt `stored`.
 
         reason: The station's explanation of a refusal. For `ended`, a note that messages may have been discarded.
             Otherwise empty.

@@ -33,7 +33,7 @@ class NameTaken(SchemaError):
 
 
 class HostRevoked(NameTaken):
-    """The host of this name was revoked. It can neither be enrolled again nor get a new key."""
+    """The host of this name was revoked. It cannot get a new key, and its name stays taken (see `forget-after`)."""
 
 
 class InvalidHosts(UsageError):

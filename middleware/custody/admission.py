@@ -420,7 +420,8 @@ class Admission:
         if not attempt.is_failover and attempt.failover_at is not None and attempt.failover_at <= station.now:
             attempt.is_failover = True
             # Suppose that the former station has answered with a `past` that covers an entry which no peer has yet, and
-            # has then frozen. If that answer still counted, the host would wait for as long as the station is frozen.
+            # has then frozen. If that answer still counted, this attempt would time out, although the host's token
+            # suffices.
             attempt.state = None
             self._proceed(attempt)
         elif not attempt.is_answered and attempt.retry_at <= station.now:

@@ -270,8 +270,8 @@ class Handoff:
                 enrolment.note_attempt(request.epoch)
                 station.save(enrolment)
             # Suppose that a device joins at a station whose clock is ten minutes ahead, and that its replacement joins
-            # at another station two seconds later. By those stations' clocks, the replaced device would keep the name.
-            # Both get their orders here instead, from one clock.
+            # at a station which that JOIN has not reached. By those stations' clocks, the replaced device would keep
+            # the name. Both get their orders here instead, from one clock.
             return self._state(asker, request, None, self.sessions.next_join_order())
         if not station.may_write or (enrolment is not None and not self._migration.is_published(enrolment)):
             return None

@@ -3,7 +3,7 @@
 A *collection* runs every `collect_interval` (5 s) or `collect_rows` (10,000) entries, in this order:
 
 1. Publish the progress of this station's hosts, and renew its GC watermark.
-2. Compute which settled entries no host needs (`custody.needs`).
+2. Compute which settled entries no host needs (`custody.retention_limits`).
 3. Take the oldest entries out of the message table. One that is still needed moves to the backlog once it is
    `spool_grace` old; until then it stays, together with all later ones.
 4. Trim the backlog's queues.
@@ -183,8 +183,9 @@ class Retention:
     def _save_numbers(self, senders: dict[HostId, None]) -> Iterator[Write]:
         """Save the sequence numbers of entries that leave the table, so that a later duplicate is still recognized."""
         # Suppose that station A stores a host's message m and fails before any peer has it. The host resends m here,
-        # and the recipient acknowledges it, so its entry is deleted. Then this station restarts, and A returns with its
-        # own entry. Without the saved number, that entry would look new, and the recipient would get m twice.
+        # and the recipient acknowledges it. While A is down, the entry cannot settle, so it moves from the table to the
+        # backlog. Then this station restarts, and A returns with its own entry. Without the saved number, that entry
+        # would look new, and the recipient would get m twice.
         registry = self.station.registry
         for host, incarnation in senders:
             state = registry.states.get(host)

@@ -113,7 +113,8 @@ class Sessions:
         if not record.join:
             self._log_session(record, hello, opening.is_failover)
         # This write precedes WELCOME. Otherwise, after a crash, the host would name a session of which no station has a
-        # record. It would be answered with RESET, and its application would be told that its state is lost.
+        # record. Without a resume token, it would be answered with RESET, and its application would be told that its
+        # state is lost.
         station.save(record, *writes)
         features = session.features
         if features.options:

@@ -345,8 +345,8 @@ class Subscriptions:
         station = self.station
         ended = station.registry.state(record.host_id[0]).ended if station.is_current(record.host_id) else {}
         # Suppose that a host misses the report that its subscription was revoked, regains the permission, and
-        # subscribes again. If the report were repeated after that SUB, the application would take the new subscription
-        # for ended.
+        # subscribes again at another station. If the report were repeated after that SUB, the application would take
+        # the new subscription for ended.
         renewed = stream.subs_after(station, record, sent) if ended else {}
         ends = [end for topic, end in ended.items() if topic not in renewed]
         record.reported_subs = tuple((slot, n) for slot, n, _ in self.listed(ends))

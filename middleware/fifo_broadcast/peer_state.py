@@ -163,7 +163,8 @@ class PeerState:
         if not leader:
             return False
         # Suppose that this station hears the gateway, but the link between the gateway and `station` is broken. If it
-        # relied on the gateway nevertheless, `station` would get none of its entries for as long as that link is down.
+        # relied on the gateway nevertheless, `station` would get its entries only by NACK, after learning that they
+        # exist.
         since, deaf = self.deaf.get(station, (0, ()))
         is_unreachable = leader in deaf and now - since < self.settings.down_after
         return not is_unreachable and {station, self.own}.isdisjoint(self.down.get(leader, ()))

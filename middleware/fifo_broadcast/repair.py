@@ -165,7 +165,8 @@ class Repair:
         closed = origin in state.view_exchange.view.closed
         target = state.own if closed else state.leader(state.place.forwarders_of(origin), now) or origin
         # Suppose that station A sends an entry that reaches only C, and then fails. A's host moves here, and cannot be
-        # admitted without that entry. If only the origin were asked, the host would wait until A returns.
+        # admitted without that entry. If only the origin were asked, this station could not admit the host until A
+        # returns.
         if closed or request.tries >= 2:
             place = state.place
             claims = state.accepted.claims

@@ -347,8 +347,8 @@ class LanNode:
         """
         replica = self._replica
         freshness = self._freshness
-        # Suppose that a partition hides an update, and heals without a restart or a new link. Nothing then starts a
-        # comparison, so without this repetition the two sides would stay different.
+        # Suppose that a partition hides an update, and heals without a restart. Unless the driver calls `heard` or the
+        # peer sends a packet, only this repetition starts a comparison.
         self._sessions.repeat(everybody=freshness.reports_stale())
         if replica.removed:
             return

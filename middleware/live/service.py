@@ -120,9 +120,9 @@ class Live:
         step = abs(self._clock_offset - before)
         if step > station.settings.live_skew:
             station.notice("warning", "live-begins-anew", clock_set_by_ms=step // MS)
-            # Suppose that a host here answers the live message x with a durable one, and that the clock steps before
-            # the answer is retransmitted. Without the horizon, the answer would travel without its tag, and a station
-            # at which x is delayed would deliver x after it.
+            # Suppose that a host here answers the live message x with a durable one, and that the clock jumps a minute
+            # ahead before the answer is retransmitted. Without the horizon, the answer would travel without its tag,
+            # and a station at which x is delayed would deliver x after it.
             self._held.hold(self.core.bound(station.now + before))
             self._floors = FloorQueue(station)
             self._own = OwnQueue(station)

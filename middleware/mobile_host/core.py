@@ -497,9 +497,9 @@ class AgentCore:
                 self._receive_in_session(frame)
 
     def _receive_in_session(self, frame: SessionFrame) -> None:
-        # Suppose that a WELCOME is lost, and its session's first MSG arrives. That frame's positions would move the
-        # cursor of the previous session, and the next HELLO would report a position that the host has never reached
-        # there.
+        # Suppose that the previous session received nothing, that the next WELCOME is lost, and that its session's
+        # first MSG arrives. That frame's positions would move the cursor of the previous session, and the next HELLO
+        # would report a position that the host has never reached there.
         if self._attachment.phase is not _OPEN:
             return
         reason = self._session.receive(frame)

@@ -430,8 +430,8 @@ class Session:
 
     def _own_message_received(self, item: Item) -> None:
         """Handle the host's own message in its stream: it and all earlier ones are stored, even without a UACK."""
-        # If the UACK is lost, the application has received a message that is still in its outbox. The agent would send
-        # it again, or report it as `unknown` after a loss of state.
+        # If the UACK is lost, the application has received a message that is still in its outbox. Its receipt would
+        # stay pending until the next UACK or WELCOME, or become `unknown` after a loss of state.
         self._accepted(item.number, (item.slot, item.n))
         if item.kind in (Kind.REFUSED, Kind.NOSUB):
             self.outcomes.fail(_refusal(item.number, (item.slot, item.n), item.body.decode(errors="replace")))

@@ -89,8 +89,9 @@ class Delivery:
     def _is_hidden(self, row: Row) -> bool:
         """Return whether the entry is a duplicate that no host receives."""
         # Suppose that station A accepts a message and fails, and that B refuses the resent copy because a permission
-        # has changed. B may deliver A's entry first. If the refusal were then hidden like other duplicates, the
-        # sender's receipt would stay `stored`, although some recipients may never get the message.
+        # has changed. B may deliver A's entry first. If the refusal were then hidden like other duplicates, a sender
+        # that has missed the REJECTED frame would keep the receipt `stored`, although some recipients may never get the
+        # message.
         return self._is_duplicate(row) and row.kind not in STATION_KINDS and row.kind is not Kind.REFUSED
 
     def _message_placed(self, row: Row, place: PlaceRow) -> None:

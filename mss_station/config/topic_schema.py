@@ -9,9 +9,9 @@
 A group consists of the hosts in its list and those with a member entry. Member entries let a group grow beyond the size
 of one value, and concurrent additions at several stations do not overwrite each other.
 
-Topic names contain no '/', so the text after a second slash is a permission. Every host has a permission that has no
-list, unless the topic's `lists` names it. The entries of one change are replicated separately, so the list has then
-either not arrived yet or been deleted ahead of the topic, and no host has the permission.
+Topic names contain no '/', so the text after a second slash is a permission. A permission without a list follows the
+setting `topic-default`, unless the topic's `lists` names it. The entries of one change are replicated separately, so
+the list has then either not arrived yet or been deleted ahead of the topic, and no host has the permission.
 """
 
 from __future__ import annotations

@@ -192,8 +192,8 @@ class Batch:
         if self._items:
             self._write_items(connection)
         if self._trims:
-            # Trimming comes after the payloads are copied. One tick may archive an entry, spool its payload and trim
-            # the entry. With an earlier trim, the copy into `spool_item` could find no source.
+            # Trimming comes after the payloads are copied. One tick may spool an entry that is only in the backlog, and
+            # then trim it. With an earlier trim, the copy into `spool_item` could find no source.
             trim_queues(connection, self._trims)
         if self._forgotten:
             connection.executemany("DELETE FROM host WHERE number = ?", self._forgotten)
