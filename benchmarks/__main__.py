@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
-import platform
 import shutil
 import signal
 import sys
@@ -19,8 +17,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-
-import zmq
 
 from benchmarks.agent import startup
 from benchmarks.clusters import load as cluster_load
@@ -42,6 +38,7 @@ from benchmarks.peers.cases import CASES
 from benchmarks.releases import run as releases
 from benchmarks.releases import tables as release_tables
 from benchmarks.rig.child import ChildFailed, Json
+from benchmarks.rig.machine import cpu_ticks, load_line, machine, steal_line, steal_share
 from benchmarks.rig.plan import Plan, default_plan, quick_plan
 from benchmarks.station import log_cost, restart, scrubbing, sleeping
 from benchmarks.station import run as station
@@ -57,9 +54,6 @@ LONG_LIMIT_S = 1_800
 AUDIT_LIMIT_S = 4 * 60 * 60
 CHECK_FAILURES = lan.NotConverged, log_cost.LogGrowsWithHosts, topic_costs.HeadersDiffer
 """Errors that mean a failed check (exit code 1), as opposed to a run that could not finish (exit code 3)."""
-
-BUSY = 0.7
-"""Load average per core above which the output warns of noisy figures."""
 
 EPILOG = """\
 exit codes:
@@ -322,28 +316,6 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     return args
 
 
-def machine() -> Json:
-    """Describe the machine and the library versions."""
-    return {
-        "python": platform.python_version(),
-        "system": platform.platform(),
-        "cores": os.cpu_count(),
-        "pyzmq": zmq.pyzmq_version(),
-        "libzmq": zmq.zmq_version(),
-        "load": os.getloadavg(),
-    }
-
-
-def load_line(when: str) -> str:
-    """Format the load average, with a warning if the machine is busy."""
-    load = os.getloadavg()[0]
-    cores = os.cpu_count() or 1
-    line = f"load average {when}: {load:.2f} on {cores} cores"
-    if load > BUSY * cores:
-        line += ". WARNING: the machine is busy; figures are noisy, compare ratios only"
-    return line
-
-
 def selected_mode(args: argparse.Namespace) -> Mode:
     """Return the mode that the command line asks for. A flag without values is True, an empty list or 0."""
     given = (mode for flag, mode in MODES.items() if getattr(args, flag[2:].replace("-", "_")) is not None)
@@ -364,6 +336,7 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     signal.alarm(mode.limit_s)
     plan.progress(load_line("before"))
+    ticks_before = cpu_ticks()
     workdir = Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
     try:
         benchmark = mode.create(args)
@@ -376,11 +349,12 @@ def main(arguments: list[str]) -> int:
         raise
     signal.alarm(0)
     shutil.rmtree(workdir)
-    args.json.write_text(json.dumps(results, indent=1) + "\n")
     info = results["machine"]
+    info["steal"] = steal_share(ticks_before, cpu_ticks())
+    args.json.write_text(json.dumps(results, indent=1) + "\n")
     print(
         f"Python {info['python']}, pyzmq {info['pyzmq']}, libzmq {info['libzmq']}, {info['system']}\n"
-        f"{load_line('after')}\n\n{benchmark.report(results)}\nall figures: {args.json}"
+        f"{load_line('after')}\n{steal_line(info['steal'])}\n\n{benchmark.report(results)}\nall figures: {args.json}"
     )
     return 0 if benchmark.passed(results) else 1
 
