@@ -100,7 +100,7 @@ def audit(
 
 
 def compare(logs: Path, engine: str, day: str, rows: bool, previous: Path, rounds: int) -> Json:
-    """Audit a day with the current code and with release 0.4.0 in turn, and return the cheapest run of each.
+    """Audit a day with the current code and with release 0.4.0 in turn, and return each one's median run by CPU time.
 
     Every run starts from the same output directory, and leaves it as it was.
     """
@@ -108,7 +108,7 @@ def compare(logs: Path, engine: str, day: str, rows: bool, previous: Path, round
     for _, (name, code) in product(range(rounds), zip(runs, (ROOT, previous), strict=True)):
         with _restored(_output_of(logs, code)):
             runs[name].append(audit(logs, engine, day, rows, code=code))
-    return {name: min(costs, key=lambda cost: cost["cpu_s"]) for name, costs in runs.items()}
+    return {name: sorted(costs, key=lambda cost: cost["cpu_s"])[rounds // 2] for name, costs in runs.items()}
 
 
 @contextmanager

@@ -107,7 +107,7 @@ def report(results: Json) -> str:
         notes.append(f"Spark audited {rate:,.0f} order events per core-hour.")
         notes.append(f"No task ran for {none:.0%} of the time, one for {one:.0%}, and several for {several:.0%}.")
     else:
-        notes.append("On the local engine, the current code and release 0.4.0 take turns, and the cheapest run counts.")
+        notes.append("On the local engine, the current code and release 0.4.0 take turns, and the median run counts.")
         notes.append(f"A million rows of deliveries add {rows_cpu_s(results, LOCAL):.1f} s on the local engine.")
     checked = [
         [limit.name, f"{limit.value:.2f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]

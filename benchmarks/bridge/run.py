@@ -29,6 +29,8 @@ ADDED_MS_MAX = 10
 CLAIM_RATIO_MAX = 2
 TAKEOVER_S_MAX = {"SIGKILL": 2, "SIGSTOP": 12}
 SHORT = 1_000
+CLAIMS = 20
+"""The calls of `claim(10)` per case. Two cases must fit into the 500 rows that some mixes have from other senders."""
 IDLE_S = 0.03
 Connection = psycopg.Connection[Any]
 
@@ -109,7 +111,7 @@ def measure_messages(workdir: Path, plan: Plan, url: str, count: int, signals: l
         for direction, trial in (("inbox", _inbound_s), ("outbox", _outbound_s)):
             plan.progress(f"bridge: {direction}")
             durations = alternate(backends, plan.repeats, partial(trial, phone, count=count))
-            results["rate"][direction] = [count / min(seconds) for seconds in durations.values()]
+            results["rate"][direction] = [count / statistics.median(seconds) for seconds in durations.values()]
             times = alternate(backends, 20 * plan.repeats, partial(_idle_ms, trial, phone))
             results["idle_ms"][direction] = [statistics.median(each) for each in times.values()]
         for name in signals:
@@ -121,29 +123,42 @@ def measure_messages(workdir: Path, plan: Plan, url: str, count: int, signals: l
 
 
 def _claim_ms(db: Connection) -> float:
-    """Return the median time of `claim(10)` without its commit, which would hide any difference."""
-    times = []
-    for _ in range(10):
-        with db.transaction():
-            started = time.perf_counter()
-            if len(db.execute("SELECT * FROM roamcast.claim(10)").fetchall()) != 10:
-                raise ChildFailed("claim(10) returned too few rows")
-            times.append((time.perf_counter() - started) * 1e3)
-    return statistics.median(times)
+    """Return the time of `claim(10)` without its commit, which would hide any difference."""
+    with db.transaction():
+        started = time.perf_counter()
+        if len(db.execute("SELECT * FROM roamcast.claim(10)").fetchall()) != 10:
+            raise ChildFailed("claim(10) returned too few rows")
+        return (time.perf_counter() - started) * 1e3
 
 
-def measure_claims(url: str, rows: int, mix: str) -> Json:
-    """Time `claim` while the oldest row's sender is free, held by another transaction, and delayed."""
-    with psycopg.connect(url, autocommit=True) as db, psycopg.connect(url) as holder:
-        bridge_rows.create_schema(db)
-        bridge_rows.fill(db, rows, bridge_rows.SENDERS[mix])
-        db.execute("ANALYZE roamcast.inbox, roamcast.heads")
-        times = {"free": _claim_ms(db)}
-        [(id,)] = holder.execute("SELECT id FROM roamcast.claim(1)")
-        times["held"] = _claim_ms(db)
-        holder.execute("SELECT roamcast.fail(%s, 'no', 8, '1 hour')", [id])
-        holder.commit()
-        return times | {"delayed": _claim_ms(db)}
+def _open_inbox(stack: ExitStack, url: str, rows: int, mix: str) -> tuple[Connection, Connection]:
+    """Fill an inbox. Return the connection that is timed, and that of another worker."""
+    db = stack.enter_context(psycopg.connect(url, autocommit=True))
+    bridge_rows.create_schema(db)
+    bridge_rows.fill(db, rows, bridge_rows.SENDERS[mix])
+    db.execute("ANALYZE roamcast.inbox, roamcast.heads")
+    return db, stack.enter_context(psycopg.connect(url))
+
+
+def measure_claims(server: Postgres, rows: int, mix: str) -> Json:
+    """Time `claim` while the oldest row's sender is free, held by another transaction, and delayed.
+
+    Each case has the median of a short inbox and that of one with `rows`. The two inboxes take turns at every call.
+    """
+    with ExitStack() as stack:
+        inboxes = [_open_inbox(stack, server.create_database(), size, mix) for size in (SHORT, rows)]
+
+        def medians_ms() -> list[float]:
+            times = alternate((db for db, _ in inboxes), CLAIMS, _claim_ms)
+            return [statistics.median(each) for each in times.values()]
+
+        cases = {"free": medians_ms()}
+        held = {other: other.execute("SELECT id FROM roamcast.claim(1)").fetchone() for _, other in inboxes}
+        cases["held"] = medians_ms()
+        for other, row in held.items():
+            other.execute("SELECT roamcast.fail(%s, 'no', 8, '1 hour')", row)
+            other.commit()
+        return cases | {"delayed": medians_ms()}
 
 
 def measure(workdir: Path, plan: Plan, messages: int, rows: int, signals: list[str] | None = None) -> Json:
@@ -154,8 +169,7 @@ def measure(workdir: Path, plan: Plan, messages: int, rows: int, signals: list[s
         results |= {"rows": rows, "claim_ms": {}}
         for mix in bridge_rows.SENDERS:
             plan.progress(f"bridge: claim, {mix}")
-            short, long = (measure_claims(server.create_database(), size, mix) for size in (SHORT, rows))
-            results["claim_ms"] |= {f"{mix}, {case}": [short[case], long[case]] for case in short}
+            results["claim_ms"] |= {f"{mix}, {case}": ms for case, ms in measure_claims(server, rows, mix).items()}
     return results
 
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from statistics import median
 
 from benchmarks.rig.child import Json
 from benchmarks.rig.group import Placement, StationGroup, place_hosts
@@ -32,7 +33,7 @@ def absent_fleet(workdir: Path, plan: Plan) -> Json:
     plan.progress(f"backlog: enrolling {count:,} hosts")
     with _group(workdir / "absent", place_hosts(count, 3)) as group:
         _wait_all(group, lambda log: log["hosts"] > count and not log["entries"], "the enrolments to be collected")
-        empty_s = min(group.restart(0) for _ in range(plan.repeats))
+        empty_s = median(group.restart(0) for _ in range(plan.repeats))
         group.wait_linked()
         plan.progress(f"backlog: {count:,} broadcasts to {count:,} absent hosts")
         for station in group.stations:
@@ -40,7 +41,7 @@ def absent_fleet(workdir: Path, plan: Plan) -> Json:
         _fill(group, count)
         ticks = [station.ask("ticks") for station in group.stations]
         peaks = [station.ask("peak")["mib"] for station in group.stations]
-        full_s = min(group.restart(0) for _ in range(plan.repeats))
+        full_s = median(group.restart(0) for _ in range(plan.repeats))
         return {
             "hosts": count,
             "broadcasts": count,
@@ -62,7 +63,7 @@ def first_message(workdir: Path, plan: Plan, count: int) -> Json:
         for agent in agents:
             agent.suspend()
         _fill(group, count)
-        return {"messages": count, "first_ms": min(map(_wake, agents))}
+        return {"messages": count, "first_ms": median(map(_wake, agents))}
 
 
 def _wake(agent: Agent) -> float:

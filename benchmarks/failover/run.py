@@ -91,6 +91,6 @@ def _backlog(absent: Json, first: list[Json]) -> str:
         f"{absent['hosts']:,} absent hosts. Memory and ticks are the maximum of three stations; "
         f"{absent['ticks']:,} ticks were timed, from the first broadcast until all were on disk.",
         "restart: from starting the process to the end of its first tick. first: from Agent.resume to the first "
-        "message, with the backlog on disk. Best rounds.",
+        "message, with the backlog on disk. Medians of the rounds.",
     ]
     return table("Cost of a backlog", ["", ROAMCAST], rows, notes)

@@ -25,7 +25,7 @@ from pathlib import Path
 
 from benchmarks.live.load import PAUSE_S, causes, live_counts
 from benchmarks.rig.child import Child, Json
-from benchmarks.rig.figures import PATHS, SHARES, difference, lowest_percentiles, percentiles_ms
+from benchmarks.rig.figures import PATHS, SHARES, difference, medians, percentiles_ms
 from benchmarks.rig.group import Placement, StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.rounds import alternate
@@ -189,7 +189,7 @@ def measure(workdir: Path, plan: Plan) -> Json:
 
 
 def measure_floods(workdir: Path, stations: int, plan: Plan) -> Json:
-    """Measure all conditions alternately in a group of `stations`, and keep the best round of each."""
+    """Measure all conditions alternately in a group of `stations`, and combine the rounds of each."""
     with ExitStack() as stack:
         floods = Floods(stack, workdir, stations)
         floods.beside([], 0.5)
@@ -197,7 +197,8 @@ def measure_floods(workdir: Path, stations: int, plan: Plan) -> Json:
         for i in range(plan.repeats):
             plan.progress(f"flood: a group of {stations}, round {i + 1} of {plan.repeats}")
             rounds.append(floods.rounds(plan.latency_s))
-    return {"stations": stations, "conditions": {name: best([each[name] for each in rounds]) for name in rounds[0]}}
+    conditions = {name: combined([each[name] for each in rounds]) for name in rounds[0]}
+    return {"stations": stations, "conditions": conditions}
 
 
 def measure_reverse(workdir: Path, plan: Plan) -> list[Json]:
@@ -213,10 +214,11 @@ def measure_reverse(workdir: Path, plan: Plan) -> list[Json]:
     return [{"deadline_us": us, "broadcasts": busy, **worst(results)} for (us, busy), results in rounds.items()]
 
 
-def best(rounds: list[Json]) -> Json:
-    """Return the minimum of each percentile, and the losses of all rounds together."""
-    chosen = min(rounds, key=lambda entry: entry["one"]["p50"])
-    return {**chosen, **lowest_percentiles(rounds), "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
+def combined(rounds: list[Json]) -> Json:
+    """Return the median of each percentile, the counts of the middle round, and the losses of all rounds together."""
+    middle = sorted(rounds, key=lambda entry: entry["one"]["p50"])[len(rounds) // 2]
+    latencies = {path: medians([each[path] for each in rounds]) for path in PATHS if path in middle}
+    return {**middle, **latencies, "lost": sum(entry["lost"] for entry in rounds), "rounds": rounds}
 
 
 def ratios(result: Json, baseline: Json) -> list[float]:

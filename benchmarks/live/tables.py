@@ -64,7 +64,7 @@ def flood(results: Json) -> str:
     head = ["", *latencies, *latencies, "sent", "accepted", "delivered", "lost", f"{RATIO_MAX:g} x"]
     notes = [
         "Host-to-host milliseconds over one and two stations at 100 durable direct messages per second, durability "
-        "FULL, then the same relative to the unloaded row; best round.",
+        "FULL, then the same relative to the unloaded row; medians of the rounds.",
         f"flood: light hosts offer {results['asked']:,.0f} live messages per second to one other host. elsewhere: one "
         "host floods an unrelated group on this machine, which shows the cost of sharing its cores. own connection: "
         "the flooding host also sends the durable messages. pings: a faulty host sends pings without limit.",

@@ -14,7 +14,7 @@ class Plan:
     hosts: tuple[int, ...]
     """Host counts at which CPU and memory are measured."""
     repeats: int
-    """Number of rounds per configuration; the best round counts."""
+    """Number of rounds per configuration."""
     round_s: float
     latency_s: float
     moves: int

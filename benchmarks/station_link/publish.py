@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.rig.child import ChildFailed, Json
+from benchmarks.rig.figures import by_figure, medians
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.rounds import alternate
 from benchmarks.rig.tables import table
@@ -97,13 +98,12 @@ def _rounds(
         lambda transport: _round(sender, transport == PUBLISHED, data, len(peers), received, cpu),
     )
     best = {
-        transport: {
-            figure: min(one[figure] for one in found[transport]) for figure in ("thread_us", "process_us", "peer_us")
-        }
-        for transport in found
+        transport: {figure: min(values) for figure, values in by_figure(rounds).items()}
+        for transport, rounds in found.items()
     }
     return {
-        "best": {transport: {**best[transport], "poll_us": polls[transport]} for transport in best},
+        "medians": {transport: {**medians(found[transport]), "poll_us": polls[transport]} for transport in found},
+        "best": {transport: {**best[transport], "poll_us": polls[transport]} for transport in found},
         "rounds": found,
     }
 
@@ -188,8 +188,8 @@ def report(found: Json) -> str:
     rows = []
     for one in found["publish"]:
         for transport in (DEALERS, PUBLISHED):
-            best = one["best"][transport]
+            costs = one["medians"][transport]
             figures = "thread_us", "process_us", "peer_us", "poll_us"
-            rows.append([str(one["peers"]), transport, *(f"{best[figure]:.1f}" for figure in figures)])
+            rows.append([str(one["peers"]), transport, *(f"{costs[figure]:.1f}" for figure in figures)])
     head = ["peers", "transport", "thread", "process", "each peer", "one poll"]
     return table("CPU of one broadcast frame between stations, microseconds", head, rows)

@@ -11,9 +11,9 @@ const ROUNDS = 5;
 const ROUND_MS = 100;
 const KEYS = 10_000;
 
-/** Return the milliseconds of one call in the best round, which other processes have disturbed least. */
+/** Return the milliseconds of one call in the median round. */
 async function time(work: () => unknown): Promise<number> {
-  let best = Number.POSITIVE_INFINITY;
+  const rounds: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     const start = performance.now();
     let calls = 0;
@@ -21,9 +21,9 @@ async function time(work: () => unknown): Promise<number> {
       const result = work();
       if (result instanceof Promise) await result;
     }
-    best = Math.min(best, (performance.now() - start) / calls);
+    rounds.push((performance.now() - start) / calls);
   }
-  return best;
+  return rounds.sort((a, b) => a - b)[ROUNDS >> 1] as number;
 }
 
 export async function measure(crypto?: Primitives): Promise<Record<string, number>> {

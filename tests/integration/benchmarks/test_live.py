@@ -235,13 +235,18 @@ def test_a_lost_durable_or_late_live_message_fails_the_benchmark(lost: int, late
     results = {
         "asked": 100.0,
         "floods": [
-            {"stations": 2, "conditions": {name: live_flood.best([round_of(), round_of(lost)]) for name in names}}
+            {"stations": 2, "conditions": {name: live_flood.combined([round_of(), round_of(lost)]) for name in names}}
         ],
         "reverse": [back],
     }
     assert live_flood.passed(results) == (not lost and not late)
     assert "flood elsewhere" in live_tables.flood(results)
     assert "deadline 50 ms, 3 broadcasts/s" in live_tables.reverse(results["reverse"])
+
+
+def test_one_quick_round_does_not_hide_a_slow_flood() -> None:
+    rounds = [{**round_of(), "one": {"p50": p50, "p99": p99}} for p50, p99 in ((1.0, 40.0), (9.0, 2.0), (8.0, 30.0))]
+    assert live_flood.combined(rounds)["one"] == {"p50": 8.0, "p99": 30.0}
 
 
 @pytest.mark.parametrize(
