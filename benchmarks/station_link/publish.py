@@ -97,7 +97,7 @@ def _rounds(
         2 * plan.repeats,
         lambda transport: _round(sender, transport == PUBLISHED, data, len(peers), received, cpu),
     )
-    best = {
+    best = {  # no table shows these minima, but programs that read bench.json may
         transport: {figure: min(values) for figure, values in by_figure(rounds).items()}
         for transport, rounds in found.items()
     }
