@@ -190,8 +190,9 @@ class Agent:
             topic: The topic to publish on. None sends to every host, including this one.
             retain: Keep the message as the topic's retained message, which later subscribers receive. An empty body
                 clears it. Requires `topic`, and excludes `deadline`.
-            deadline: Seconds, up to 86,400. Makes this a live message, which is sent now or dropped. It is delivered
-                within this time of reaching the station (and within the group's `live-delta`), or never.
+            deadline: Seconds, up to 86,400. Makes this a live message, which is sent now or dropped. It is also
+                dropped if it is held up for longer than this on its way; the links' normal delay does not count. From
+                the station on, the group's `live-delta` caps the deadline.
             headers: Up to 64 names with their values, all of them text, 8 KiB together. They count towards the limit of
                 `body`.
             ttl: Seconds from this call, after which the durable message is no longer given to an application. If it

@@ -250,8 +250,8 @@ class Hosts:
     def rekey(self, name: str, *, out: PathLike | None = None, public_key: str | None = None) -> Enrolment:
         """Give a host a new key, for example because its device is lost.
 
-        Each station disconnects the old device when it receives the change, and never accepts its key again. The host
-        keeps its name, host groups, permissions, subscriptions and waiting messages.
+        Each station disconnects the old device when it receives the change, and refuses its key until the group
+        forgets the host. The host keeps its name, host groups, permissions, subscriptions and waiting messages.
 
         Args:
             name: The host's name.

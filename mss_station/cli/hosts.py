@@ -40,9 +40,9 @@ def add_parsers(commands: Commands) -> None:
         "rekey",
         rekey,
         "Give a host a new key and write its new credential file.",
-        "Use this if a device is lost. Each station disconnects the old device when it receives the change, and never "
-        "accepts the old key again. The host keeps its name, host groups, permissions, subscriptions and "
-        "waiting messages.",
+        "Use this if a device is lost. Each station disconnects the old device when it receives the change, and "
+        "refuses the old key until the group forgets the host. The host keeps its name, host groups, permissions, "
+        "subscriptions and waiting messages.",
         example="/var/lib/s1 ann --out ann-new.toml",
     )
     parser.add_argument("name", metavar="NAME", help="Name of the host.")
