@@ -49,10 +49,11 @@ from benchmarks.topics import tables as topic_tables
 from benchmarks.web_relay import run as web_relay
 from roamcast.mss_station.testing import GroupError
 
+# These limits only end a run that hangs. A run that exceeds one loses its results, so they allow for slow cores.
 LIMIT_S = 20 * 60
 LONG_LIMIT_S = 60 * 60
 AUDIT_LIMIT_S = 4 * 60 * 60
-"""The limits only end a run that hangs. A run that exceeds one loses its results, so they allow for slow cores."""
+
 CHECK_FAILURES = lan.NotConverged, log_cost.LogGrowsWithHosts, topic_costs.HeadersDiffer
 """Errors that mean a failed check (exit code 1), as opposed to a run that could not finish (exit code 3)."""
 
