@@ -325,7 +325,7 @@ def plan_tests(options: list[str]) -> TestPlan:
     parser = argparse.ArgumentParser(
         prog="python3 dev.py test",
         usage="%(prog)s [--full | --long | -e NAME] [PATH ...] [OPTIONS of tox] [-- OPTIONS of pytest]",
-        description="Run the quick tier of tests, which takes under 10 minutes on two cores.",
+        description="Run the quick tier of tests, which takes 5 to 10 minutes on two cores.",
         epilog="A PATH, such as tests/unit/analytics, limits the run to the tests there.",
         allow_abbrev=False,
     )

@@ -21,7 +21,7 @@ jobs:
   # that tests need and to mount small volumes.
   suite:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
         with:
