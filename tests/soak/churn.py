@@ -1,6 +1,7 @@
 """Rounds of sign-ups and erasures at three stations, a month apart: `python -m tests.soak.churn`.
 
 The exit code is 1 if a station's memory, store or start has grown by a fifth between the third round and the last.
+The machine's speed may change in between, so a start is measured against that of a station without hosts.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 from examples.support.cluster import Station
 from roamcast.mh_agent import Agent
@@ -21,7 +23,8 @@ from tests.support.waiting import TIMEOUT_S, until
 BASE_ROUND = 3
 ROUND_WITHOUT_S3 = 4
 SENDERS = 10
-STARTS = 5
+SETTINGS = {"failover": "on"}
+STARTS = 9
 GROWTH_MAX = 1.2
 HISTORY = "SELECT count(*) FROM lan_history WHERE key NOT GLOB 'logs/*' AND key NOT GLOB 'groups/*'"
 """The last round's memberships are deleted just before the clocks advance, so they may go now or a round later."""
@@ -29,9 +32,14 @@ HISTORY = "SELECT count(*) FROM lan_history WHERE key NOT GLOB 'logs/*' AND key 
 Figures = dict[str, float]
 
 
+class Start(NamedTuple):
+    elapsed_s: float
+    cpu_s: float
+
+
 def run(home: Path, hosts: int = 5_000, rounds: int = 10) -> tuple[Figures, Figures]:
     """Return the figures after `BASE_ROUND` and after the last round."""
-    with AgeingGroup(home, 3, {"failover": "on"}) as group:
+    with AgeingGroup(home, 3, SETTINGS) as group:
         office = group.agent("office", "s1")
         numbers, figures, names = set(), [], []
         for round in range(1, rounds + 1):
@@ -70,21 +78,23 @@ def _measure(group: AgeingGroup) -> Figures:
     """Restart only s2. s1 runs throughout, so its memory would show a leak."""
     s1, s2, _ = group.stations
     until(lambda: not query(s1, "SELECT id FROM message") + query(s2, "SELECT id FROM message"), "idle", PATIENCE_S)
-    starts = [_restart(group, s2) for _ in range(STARTS)]
+    with tempfile.TemporaryDirectory() as home, AgeingGroup(Path(home), 3, SETTINGS) as empty:
+        starts = [(_restart(group), _restart(empty)) for _ in range(STARTS)]
     return {
         "memory, MiB": resident_kib(s1.process.pid) / 2**10,
         "store, MiB": query(s1, "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")[0] / 2**20,
         "rows of the history": query(s1, HISTORY)[0],
-        "start, s": statistics.median(elapsed for elapsed, _ in starts),
-        "start, CPU s": statistics.median(cpu for _, cpu in starts),
+        "relative start time": statistics.median(aged.elapsed_s / new.elapsed_s for aged, new in starts),
+        "relative start CPU": statistics.median(aged.cpu_s / new.cpu_s for aged, new in starts),
     }
 
 
-def _restart(group: AgeingGroup, station: Station) -> tuple[float, float]:
+def _restart(group: AgeingGroup) -> Start:
+    station = group.station("s2")
     station.stop()
     began = time.monotonic()
     station.start()
-    costs = time.monotonic() - began, process_cpu_s(station.process.pid)
+    costs = Start(time.monotonic() - began, process_cpu_s(station.process.pid))
     group.sync()
     return costs
 
