@@ -6,6 +6,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
@@ -172,7 +173,7 @@ class SparkEngine:
         """See `Engine`."""
         with engine_errors("Spark failed"):
             # Spark 3 takes no Arrow table, and Spark Connect no empty one.
-            is_accepted = not self.session.version.startswith("3.") and (len(table) > 0 or self._context is not None)
+            is_accepted = not self._is_spark_3 and (len(table) > 0 or self._context is not None)
             if is_accepted and len(table) <= tuning.SMALL_ROWS:
                 self._register(name, self._session.createDataFrame(table.combine_chunks()), len(table))
                 if self._is_private:  # `createDataFrame` makes its session the active one, which must be the caller's
@@ -235,6 +236,8 @@ class SparkEngine:
         self._sizes.pop(name, None)
         with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
             self._session.catalog.dropTempView(name)
+            if self._is_spark_3:
+                self._session.catalog.dropTempView(f"{name}_frame")
         self._executors.remove(name)
         if self._staging is not None:
             self._staging.remove(name)
@@ -330,9 +333,19 @@ class SparkEngine:
         # Spark drops the parts of a plan that read a table which it knows to be empty.
         self._register(name, stored.frame if stored.rows else stored.frame.limit(0), stored.rows)
 
+    @cached_property
+    def _is_spark_3(self) -> bool:
+        return self.session.version.startswith("3.")
+
     def _register(self, name: str, frame: DataFrame, rows: int | None) -> None:
         self._frames[name] = frame
-        frame.createOrReplaceTempView(name)
+        if self._is_spark_3:
+            # The columns of a frame keep their identities, and Spark 3 fails to resolve some statements that read it
+            # twice. A view that is defined in SQL gives each reader new ones.
+            frame.createOrReplaceTempView(f"{name}_frame")
+            self._session.sql(f"CREATE OR REPLACE TEMPORARY VIEW {name} AS SELECT * FROM {name}_frame")
+        else:
+            frame.createOrReplaceTempView(name)
         if rows is not None:
             self._sizes[name] = rows
 
