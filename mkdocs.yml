@@ -5,15 +5,6 @@ strict: true
 exclude_docs: |
   *.py
   __pycache__/
-# These released pages only say where their text has moved.
-not_in_nav: |
-  applications/exactly-once-web.md
-  internals/link-benchmark.md
-  internals/store.md
-  operations/addresses.md
-  reference/lifetimes.md
-  reference/station-directory.md
-  reference/status.md
 
 validation:
   omitted_files: warn

@@ -146,7 +146,7 @@ def section(command: Command, first_uses: dict[str, str]) -> Iterator[str]:
 def other_spellings(command: Command) -> Iterator[tuple[str, str]]:
     """Yield a row for each other spelling of a command or of its options."""
     if command.replacement:
-        yield f'<a id="{anchor(command.name)}"></a>`{command.name}`', link(command.replacement)
+        yield f"`{command.name}`", link(command.replacement)
     for alias in command.aliases:
         yield f"`{command.name.rpartition(' ')[0]} {alias}`", link(command.name)
     for action in command.arguments:

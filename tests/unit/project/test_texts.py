@@ -8,9 +8,9 @@ from urllib.parse import unquote
 
 import pytest
 
-from tests.support.markdown import anchors
-
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
+CITED_PATH = re.compile(r"(?<![\w/.-])docs/[\w/.-]*\w(?:#[\w-]+)?")
+CODE_BLOCK = re.compile(r"(?ms)^ *```.*?^ *```")
 CODE = re.compile(r"```.*?```|`[^`\n]*`", re.DOTALL)
 MACHINE = re.compile(r"(?<![\w.])/(home|work|Users)/\w+|\.\./shared/")
 LINE_NUMBER = re.compile(r"\b\w+\.py:\d+|\bline \d+ of\b")
@@ -34,19 +34,30 @@ def documents(texts: dict[str, str]) -> dict[str, str]:
     return {name: CODE.sub("", text) for name, text in texts.items() if name.endswith(".md")}
 
 
-def test_links_resolve(root, texts, documents):
-    broken = []
-    for name, text in documents.items():
-        for target in LINK.findall(text):
-            if re.match(r"[a-z]+:", target):
-                continue
-            path, _, fragment = unquote(target).partition("#")
-            file = (root / name).parent / path if path else root / name
-            if not file.exists():
-                broken.append(f"{name}: {target}")
-            elif fragment and file.suffix == ".md" and fragment not in anchors(file.read_text("utf-8")):
-                broken.append(f"{name}: {target} (no such heading)")
-    assert not broken
+def anchors(page: str) -> set[str]:
+    """Return the anchors of a page's headings, as a repository's viewer gives them."""
+    headings = re.findall(r"(?m)^#+ (.*)$", CODE_BLOCK.sub("", page))
+    return {re.sub(r"[^\w\- ]", "", each.strip().lower()).replace(" ", "-") for each in headings}
+
+
+def resolves(target: str, page: Path) -> bool:
+    """Return whether a relative link on `page` leads to a file, and to a heading if it names one."""
+    path, _, fragment = unquote(target).partition("#")
+    file = page.parent / path if path else page
+    return file.exists() and (not fragment or file.suffix != ".md" or fragment in anchors(file.read_text("utf-8")))
+
+
+def test_links_resolve(root, documents):
+    links = [(name, target) for name, text in documents.items() for target in LINK.findall(text)]
+    relative = [(name, target) for name, target in links if not re.match(r"[a-z]+:", target)]
+    assert [(name, target) for name, target in relative if not resolves(target, root / name)] == []
+
+
+def test_pages_cited_in_comments_errors_and_alerts_exist(root, texts):
+    current = {name: text for name, text in texts.items() if not name.startswith("tests/compat/recorded/")}
+    cited = [(name, target) for name, text in current.items() for target in CITED_PATH.findall(text)]
+    assert "examples/deploy/alerts.yml" in dict(cited)
+    assert [(name, target) for name, target in cited if not resolves(target, root / "README.md")] == []
 
 
 def hits(texts: dict[str, str], pattern: re.Pattern[str]) -> list[str]:
