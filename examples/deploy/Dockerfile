@@ -1,5 +1,5 @@
 # One image for stations, APIs, relays and bridges. Build it in the repository's root:
-#   docker build -f examples/deploy/Dockerfile -t roamcast:0.5.0 .
+#   docker build -f examples/deploy/Dockerfile -t roamcast:0.6.0 .
 FROM python:3.13-slim AS build
 WORKDIR /source
 COPY LICENSE README.md constraints.txt pyproject.toml setup.cfg ./

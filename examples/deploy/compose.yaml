@@ -3,7 +3,7 @@
 name: roamcast
 
 x-image: &image
-  image: roamcast:0.5.0
+  image: roamcast:0.6.0
   pull_policy: never
   restart: unless-stopped
   init: true

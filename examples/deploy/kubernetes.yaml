@@ -43,7 +43,7 @@ spec:
               labelSelector: {matchLabels: {app: station}}
       containers:
         - name: station
-          image: roamcast:0.5.0
+          image: roamcast:0.6.0
           command: [mss-station, up, /data/station]
           env:
             - {name: ROAMCAST_GROUP, value: fleet}
@@ -71,7 +71,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: station-secrets, mountPath: /etc/roamcast, readOnly: true}
         - name: api
-          image: roamcast:0.5.0
+          image: roamcast:0.6.0
           command:
             - mss-station
             - api
@@ -142,7 +142,7 @@ spec:
           labelSelector: {matchLabels: {app: relay}}
       containers:
         - name: relay
-          image: roamcast:0.5.0
+          image: roamcast:0.6.0
           command:
             - mss-station
             - relay
@@ -189,7 +189,7 @@ spec:
           labelSelector: {matchLabels: {app: bridge}}
       containers:
         - name: bridge
-          image: roamcast:0.5.0
+          image: roamcast:0.6.0
           command:
             - python
             - /opt/start_bridge.py # adds --hold-api with the peers, which holds back a sender that floods the inbox

@@ -21,7 +21,7 @@ import yaml
 from tests.support.waiting import TIMEOUT_S
 
 DEPLOY = Path(__file__).resolve().parents[2] / "examples/deploy"
-IMAGE = "roamcast:0.5.0"
+IMAGE = "roamcast:0.6.0"
 RESOLVER = """\
 import json, os, socket
 
