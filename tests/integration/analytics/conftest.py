@@ -7,12 +7,15 @@ import os
 import uuid
 from collections.abc import Iterator
 from contextlib import closing
+from typing import TYPE_CHECKING
 
 import fsspec
 import pytest
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from tests.integration.analytics.s3_server import S3Server
+
+if TYPE_CHECKING:
+    from tests.integration.analytics.s3_server import S3Server
 
 
 def end_jvm(gateway) -> None:
@@ -32,6 +35,8 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SparkEngine]:
 
 @pytest.fixture(scope="module")
 def s3_server() -> Iterator[S3Server]:
+    from tests.integration.analytics.s3_server import S3Server  # the other tests run without moto
+
     with closing(S3Server()) as server:
         yield server
 
