@@ -47,7 +47,7 @@ def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch], *, as
             partition = folder
             if PARTITION in batch.schema.names:
                 partition = folder / f"{PARTITION}={batch.column(PARTITION)[0]}"
-                batch = batch.drop_columns(PARTITION)
+                batch = batch.select([name for name in batch.schema.names if name != PARTITION])
             waiting[partition].append(batch)
             rows[partition] += len(batch)
             total += len(batch)

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+import pyarrow as pa
 from tabulate import tabulate
 
 from roamcast.analytics.derived.phases import Timeline
@@ -158,7 +159,9 @@ class Timelines:
             ) from None
         names = [RENAMED.get(column, column) for column in first.schema_arrow.names]
         schema = first.schema_arrow.empty_table().rename_columns(names).schema
-        batches = (batch.rename_columns(names) for part in chain([first], parts) for batch in part.iter_batches())
+        batches = (
+            pa.record_batch(batch.columns, names) for part in chain([first], parts) for batch in part.iter_batches()
+        )
         self._workspace.create(
             f"stored_{name}",
             lambda stored: self._workspace.engine.generate(stored, 1, lambda _: batches, schema),

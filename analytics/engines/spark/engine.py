@@ -256,7 +256,7 @@ class SparkEngine:
 
             result = task(counted := map(count, batches))
             deque(counted, maxlen=0)  # Spark cannot reuse a worker that leaves rows unread
-            yield pa.record_batch({"result": pa.array([result], pa.string()), "rows": [sum(sizes)]})
+            yield pa.RecordBatch.from_pydict({"result": pa.array([result], pa.string()), "rows": [sum(sizes)]})
 
         with engine_errors("Spark failed"):
             frame = self._session.sql(sql)
@@ -385,4 +385,4 @@ def _serialize_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordB
         sink = pa.BufferOutputStream()
         with pa.ipc.new_stream(sink, batch.schema, options=pa.ipc.IpcWriteOptions(compression="zstd")) as writer:
             writer.write_batch(batch)
-        yield pa.record_batch({"batch": [sink.getvalue().to_pybytes()]})
+        yield pa.RecordBatch.from_pydict({"batch": [sink.getvalue().to_pybytes()]})

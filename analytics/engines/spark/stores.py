@@ -79,7 +79,7 @@ class ParquetStore:
             assert context is not None
             if not os.access(folder, os.W_OK):
                 raise _not_shared(folder)
-            yield pa.record_batch({"rows": [write_part(folder, context.partitionId(), task(batches))]})
+            yield pa.RecordBatch.from_pydict({"rows": [write_part(folder, context.partitionId(), task(batches))]})
 
         return self._read(name, schema, sum(row[0] for row in frame.mapInArrow(write, "rows long").collect()))
 

@@ -77,7 +77,7 @@ def test_an_absurd_range_has_few_buckets_and_matches_each_point_once() -> None:
 
 
 def test_groups_may_span_batches() -> None:
-    batches = [pa.record_batch({"key": keys}) for keys in ([1, 1, 2], [2], [2, 3, 4])]
+    batches = [pa.RecordBatch.from_pydict({"key": keys}) for keys in ([1, 1, 2], [2], [2, 3, 4])]
     sizes = apply_to_groups(batches, lambda group: pa.table({"size": [group.num_rows]}))
     assert [batch["size"][0].as_py() for batch in sizes] == [2, 3, 1, 1]
 
