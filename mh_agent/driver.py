@@ -47,6 +47,7 @@ from roamcast.middleware.mobile_host.state import Queued
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Reset, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.free_descriptors import OUT_OF_FILES, SHORTAGE
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
 from roamcast.transport.wire.cbor import encode
@@ -657,5 +658,7 @@ def _boot_of(state: Path | StateStore | None) -> str:
 
 
 def _write_problem(error: Exception) -> str:
+    if isinstance(error, OSError) and error.errno in OUT_OF_FILES:
+        return f"the agent's state cannot be written: {SHORTAGE}"
     remedy = "; free some space or repair the storage" if isinstance(error, OSError) else ""  # unknown for a database
     return f"the agent's state cannot be written: {error}{remedy}"

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
+from roamcast.transport.free_descriptors import explain
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY, LinkMonitor
 from roamcast.transport.sockets.resolver import Lookup
 
@@ -92,8 +93,8 @@ class Connection:
         self._tried += 1
         try:
             self._sockets.append(self._connect(address))
-        except zmq.ZMQError as error:
-            self._error = f"no connection: {error}"
+        except (OSError, zmq.ZMQError) as error:
+            self._error = f"no connection: {explain(error)}"
         else:
             self._next_address_at = time.monotonic() + NEXT_ADDRESS_S
 

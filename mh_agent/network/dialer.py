@@ -16,9 +16,10 @@ import zmq
 
 from roamcast.mh_agent.network.connection import HOST_KEY_REFUSED, Connection, Descriptors, Monitored
 from roamcast.mh_agent.network.route_options import RouteOptions
+from roamcast.transport.free_descriptors import explain, require_free
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.sockets.agent import connect_host
-from roamcast.transport.sockets.context import new_context
+from roamcast.transport.sockets.context import started_context
 from roamcast.transport.sockets.monitor import NO_HANDSHAKE, NOT_NOW
 from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.web_link import KERNEL_BUFFER_BYTES
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from roamcast.mh_agent.network.tunnel import Tunnel
 
 HEAD_START_S: Final = 1.0
+RELAY_DESCRIPTORS: Final = 10
+"""A connection through a relay takes up to nine. Without another, loading the root certificates would fail silently."""
 DIRECT: Final = "direct"
 """The name of direct TCP. Every other transport is named by its relay's URL."""
 REFUSALS: Final = (HOST_KEY_REFUSED, NOT_NOW)
@@ -187,7 +190,7 @@ class Dialer:
 
     def _start(self, station: str, endpoint: str, key: str, transport: str) -> Connection:
         def open_socket(address: str) -> Monitored:
-            self._context = self._context or new_context()
+            self._context = self._context or started_context()
             buffer_bytes = None if transport == DIRECT else KERNEL_BUFFER_BYTES
             return connect_host(self._context, address, self._keys, key, buffer_bytes)
 
@@ -201,13 +204,14 @@ class Dialer:
 
     def _open_tunnel(self, relay: str, station: str) -> Tunnel:
         try:
+            require_free(RELAY_DESCRIPTORS)
             from roamcast.mh_agent.network.tunnel import Tunnel
 
             tunnel = Tunnel(relay, station, self._route_options, self._wake)
         except ImportError as error:
             raise TransportUnavailable(f"a dependency is missing ({error}): pip install websockets") from error
         except (OSError, RuntimeError) as error:
-            raise TransportUnavailable(f"no connection: {error}") from error
+            raise TransportUnavailable(f"no connection: {explain(error)}") from error
         self._tunnels = [*(each for each in self._tunnels if each.thread.is_alive()), tunnel]
         return tunnel
 

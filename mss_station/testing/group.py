@@ -387,7 +387,7 @@ def wait_attached(agent: Agent, station: str | None = None) -> None:
 
 
 def _check_free_files() -> None:
-    """Raise GroupError if another agent could use up the descriptors, because libzmq would abort the process."""
+    """Raise GroupError if another agent could use up the descriptors, because it would then never attach."""
     if (limit := raise_file_limit()) < count_open_files() + AGENT_FILES:
         raise GroupError(
             f"this process may open only {limit} files, which is too few for another agent; close some agents, or "

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack, closing
 from typing import Final
 
 import zmq
 
+from roamcast.transport.free_descriptors import require_free
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, DOWN_FRAME_BYTES_MAX
 from roamcast.transport.sockets.context import HANDSHAKE_MS, set_client
@@ -30,11 +32,11 @@ def connect_host(
     `buffer_bytes` fixes the size of the kernel's buffers, which otherwise grow with the speed of the link.
 
     Raises:
-        zmq.ZMQError: the address or the key is invalid. Nothing is left open.
+        OSError, zmq.ZMQError: the address or the key is invalid, or the process is out of files. Nothing is left open.
     """
-    socket = context.socket(zmq.DEALER)
-    monitor = LinkMonitor(socket)
-    try:
+    with ExitStack() as on_error:
+        socket = on_error.enter_context(context.socket(zmq.DEALER))
+        monitor = on_error.enter_context(closing(LinkMonitor(socket)))
         set_client(socket, keys, station_key)
         socket.setsockopt(zmq.IPV6, is_ipv6(endpoint))
         socket.setsockopt(zmq.CONNECT_TIMEOUT, HANDSHAKE_MS)
@@ -44,9 +46,7 @@ def connect_host(
         if buffer_bytes is not None:
             socket.setsockopt(zmq.SNDBUF, buffer_bytes)
             socket.setsockopt(zmq.RCVBUF, buffer_bytes)
+        require_free(1)  # libzmq reports no event if it gets no descriptor for the connection
         socket.connect(endpoint)
-    except zmq.ZMQError:
-        monitor.close()
-        socket.close()
-        raise
+        on_error.pop_all()
     return socket, monitor

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 import zmq
+import zmq.backend
 
 from roamcast.transport.errors import LibraryTooOld
+from roamcast.transport.free_descriptors import call_with_free
 from roamcast.transport.identity.curve import CurveKeys
 
 LIBZMQ_MINIMUM: Final = (4, 3, 2)
@@ -16,6 +19,8 @@ HANDSHAKE_MS: Final = 30_000
 """The ZMTP greeting and CURVE take four round trips. This allows 3 s for each, and stalls in between."""
 CONNECT_MS: Final = 5_000
 KEEPALIVE: Final = ((zmq.TCP_KEEPALIVE, 1), (zmq.TCP_KEEPALIVE_IDLE, 240), (zmq.TCP_KEEPALIVE_INTVL, 20))
+START_DESCRIPTORS: Final = 16
+"""A context's threads take four descriptors on Linux, and six on macOS. The others are a margin for other threads."""
 
 
 def new_context(version: tuple[int, int, int] | None = None) -> zmq.Context[zmq.Socket[bytes]]:
@@ -25,6 +30,25 @@ def new_context(version: tuple[int, int, int] | None = None) -> zmq.Context[zmq.
         needed, linked = (".".join(map(str, numbers)) for numbers in (LIBZMQ_MINIMUM, found))
         raise LibraryTooOld(f"libzmq {linked} is linked; at least {needed} with CURVE is needed: upgrade pyzmq")
     return zmq.Context()
+
+
+def started_context() -> zmq.Context[zmq.Socket[bytes]]:
+    """Create a context whose threads are running, so that a shortage of descriptors can only fail a socket.
+
+    libzmq starts those threads with the first socket, and aborts the process if it gets no descriptors for them.
+
+    Raises:
+        OSError, zmq.ZMQError: The process has too few free descriptors. Nothing is left open.
+        LibraryTooOld: See `new_context`.
+    """
+    context = new_context()
+    try:
+        # `context.socket` would run Python code before it reaches this compiled class.
+        call_with_free(START_DESCRIPTORS, partial(zmq.backend.Socket, context, zmq.PAIR)).close()
+    except (OSError, zmq.ZMQError):
+        context.term()
+        raise
+    return context
 
 
 def set_client(socket: zmq.Socket[bytes], keys: CurveKeys, server_key: str) -> None:

@@ -41,7 +41,11 @@ class Monitor:
 
     def __init__(self, watched: zmq.Socket[bytes], events: int) -> None:
         self._watched = watched
-        self.socket: zmq.Socket[bytes] = watched.get_monitor_socket(events, f"inproc://monitor-{next(_SERIAL)}")
+        try:
+            self.socket: zmq.Socket[bytes] = watched.get_monitor_socket(events, f"inproc://monitor-{next(_SERIAL)}")
+        except zmq.ZMQError:
+            watched.disable_monitor()  # its sending end may exist, and would wait for a reader
+            raise
 
     def events(self) -> Iterator[tuple[int, int]]:
         """Yield (event, value) for each event since the last call."""

@@ -6,10 +6,13 @@ Sockets are therefore given numeric addresses only.
 
 from __future__ import annotations
 
+import encodings.idna  # noqa: F401  (a lookup would import it, and Python remembers if that fails for lack of files)
 import itertools
 import socket
 import threading
 from collections.abc import Callable
+
+from roamcast.transport.free_descriptors import explain, require_free
 
 
 class Lookup:
@@ -40,6 +43,7 @@ class Lookup:
 
     def _resolve(self) -> None:
         try:
+            require_free(1)  # otherwise the C library may report that the name is unknown
             found = socket.getaddrinfo(self.host, int(self._port), type=socket.SOCK_STREAM)
         except (OSError, ValueError, OverflowError) as error:
             self._fail(error)
@@ -56,7 +60,7 @@ class Lookup:
             self._on_done()
 
     def _fail(self, error: Exception) -> None:
-        self.error = f"name lookup failed for {self.host!r}: {error}"
+        self.error = f"name lookup failed for {self.host!r}: {explain(error)}"
 
     def _endpoint(self, address: str) -> str:
         return f"tcp://[{address}]:{self._port}" if ":" in address else f"tcp://{address}:{self._port}"
