@@ -27,6 +27,7 @@ from websockets.protocol import State
 from websockets.typing import Subprotocol
 
 from roamcast.mh_agent.network.proxy_choice import choose_proxy
+from roamcast.mh_agent.network.proxy_login import ProxyUrl
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.transport import web_link
 from roamcast.transport.forks import CloseOnFork
@@ -192,7 +193,9 @@ class Tunnel:
         return data
 
     async def _dial(self, opening: bytes) -> ClientConnection:
-        proxy, tls = choose_proxy(self._relay, self._route_options.proxy), self._route_options.tls
+        chosen = choose_proxy(self._relay, self._route_options.proxy)
+        proxy = None if chosen is None else ProxyUrl(chosen)
+        tls = self._route_options.tls
         self._is_at_proxy = proxy is not None
         if proxy is None or not proxy.lower().startswith("https:"):
             return await self._open(opening, proxy=proxy)
@@ -237,7 +240,7 @@ class Tunnel:
         if isinstance(error, InvalidStatus):
             return f"HTTP status {error.response.status_code} instead of a WebSocket; check the URL and the web server"
         if isinstance(error, ssl.SSLCertVerificationError):
-            remedy = "for a private authority, set SSL_CERT_FILE or pass ssl= to the agent"
+            remedy = "for a private authority, pass ssl= to the agent, or set SSL_CERT_FILE (not on Android)"
             if error.verify_code in NAME_MISMATCHES:
                 remedy = "use a name of the certificate in the URL"
             whose = "the HTTP proxy's" if self._is_at_proxy else "its"

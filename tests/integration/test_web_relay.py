@@ -200,6 +200,23 @@ def test_an_http_proxy_is_used_and_sees_only_ciphertext(group, stack, monkeypatc
     assert "CONNECT" not in caplog.text and "Authorization" not in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("written", "login"),
+    [
+        ("corp%5Cada%40hq:a%2Fb%3Fc%23d%3Ae%40%5B", "corp\\ada@hq:a/b?c#d:e@["),
+        ("ada:100%2541+", "ada:100%41+"),
+        ("zoë:s%C3%A9same%20é", "zoë:sésame é"),
+    ],
+    ids=["delimiters", "decoded once", "accents"],
+)
+def test_a_proxy_gets_the_decoded_login(group, stack, written, login):
+    proxy = stack.enter_context(closing(ConnectProxy(group.relay.endpoint, login)))
+    with group.agent(
+        "guest", via="relay", relays=[group.relay.url], proxy=f"http://{written}@{proxy.address}"
+    ) as agent:
+        echo(agent)
+
+
 def test_a_proxy_needs_no_scheme_beside_a_socks_proxy_and_sees_a_user_agent(group, stack, monkeypatch):
     proxy = stack.enter_context(closing(ConnectProxy(group.relay.endpoint)))
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:

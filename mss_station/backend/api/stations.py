@@ -50,7 +50,8 @@ def invite_station(admin: Station, lifetime: Lifetime | None = None) -> Invitati
     return issue_invitation(admin.path, (lifetime or Lifetime()).valid, "valid")
 
 
-@router.post("/sync", status_code=204)
+# Before 0.117, FastAPI takes the postponed annotation `None` for a response model, which status 204 must not have.
+@router.post("/sync", status_code=204, response_model=None)
 def await_stations(admin: Station, wait: Wait | None = None) -> None:
     """Wait until the other stations have every change that was made at this one."""
     wait = wait or Wait()
