@@ -7,6 +7,7 @@ COPY analytics analytics
 COPY mh_agent mh_agent
 COPY middleware middleware
 COPY mss_station mss_station
+COPY root_package root_package
 COPY transport transport
 RUN python -m venv /opt/roamcast \
     && /opt/roamcast/bin/pip install --no-cache-dir --constraint constraints.txt '.[backend]'

@@ -36,6 +36,12 @@ assert middleware.OWNER == transport.bus.OWNER == "the application"
 assert roamcast.middleware.rows.__name__ == "roamcast.middleware.model.rows"
 """
 
+FROM_ARCHIVES = """
+import certifi, roamcast.mh_agent
+from roamcast.mh_agent.network import tunnel
+print(roamcast.mh_agent.__file__, certifi.__file__, tunnel._default_tls().cert_store_stats()["x509_ca"], sep="\\n")
+"""
+
 
 def environment() -> dict[str, str]:
     """Return this process's environment without variables that expose the checkout or other packages."""
@@ -55,7 +61,7 @@ def wheel(tmp_path_factory) -> Path:
     if given:
         return given[0]
     copy = tmp_path_factory.mktemp("source")
-    wanted = [*FOLDERS, "setup.cfg", "pyproject.toml", "README.md", "LICENSE"]
+    wanted = [*FOLDERS, "root_package", "setup.cfg", "pyproject.toml", "README.md", "LICENSE"]
     check("cp", "-R", *(ROOT / name for name in wanted), copy, cwd=ROOT)
     out = tmp_path_factory.mktemp("wheel")
     check(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "-w", out, copy, cwd=out)
@@ -69,7 +75,7 @@ def contents(wheel) -> set[str]:
 
 def install(python: Path, requirement: str) -> Path:
     pip = [sys.executable, "-m", "pip", "--python", python]
-    check(*pip, "install", "--quiet", "--no-compile", requirement, cwd=python.parent)
+    check(*pip, "install", "--quiet", "--no-compile", "-c", ROOT / "constraints.txt", requirement, cwd=python.parent)
     return python
 
 
@@ -112,7 +118,7 @@ def our_files() -> set[str]:
 
 def test_holds_every_file_of_the_folders_and_no_other(contents):
     packed = {name for name in contents if not name.split("/")[0].endswith(".dist-info")}
-    assert packed == {f"roamcast/{name}" for name in our_files()}
+    assert packed == {f"roamcast/{name}" for name in (*our_files(), "__init__.py", "py.typed")}
 
 
 def test_holds_no_tests_and_no_keys(wheel, contents):
@@ -137,7 +143,7 @@ def base_requirements(metadata: str, **platform: str) -> list[Requirement]:
 
 def test_declares_its_licence_and_dependencies(metadata, contents):
     assert re.search(r"^License(-Expression)?: Apache-2\.0$", metadata, re.MULTILINE)
-    assert sorted(each.name for each in base_requirements(metadata)) == ["cbor2", "pyzmq", "websockets"]
+    assert sorted(each.name for each in base_requirements(metadata)) == ["cbor2", "certifi", "pyzmq", "websockets"]
     assert any(name.endswith("/LICENSE") for name in contents)
 
 
@@ -172,6 +178,24 @@ def test_base_install_resolves_for_android_from_wheels_alone(metadata, tmp_path)
 
 def test_agent_works_with_the_base_install(bare_python):
     check(bare_python, "-c", "from roamcast.mh_agent import Agent", cwd=bare_python.parent)
+
+
+def test_agent_imports_from_plain_zip_files_and_has_root_certificates(wheel, bare_python, tmp_path):
+    check(sys.executable, "-m", "pip", "download", "--quiet", "certifi", cwd=tmp_path)
+    [certifi] = tmp_path.glob("*.whl")
+    no_roots = [f"SSL_CERT_{kind}={tmp_path / 'missing'}" for kind in ("FILE", "DIR")]
+    output = check("env", f"PYTHONPATH={wheel}:{certifi}", *no_roots, bare_python, "-c", FROM_ARCHIVES, cwd=tmp_path)
+    agent_file, certifi_file, roots = output.splitlines()
+    assert Path(agent_file).is_relative_to(wheel)
+    assert Path(certifi_file).is_relative_to(certifi)
+    assert int(roots) > 50
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sdk", ["supabase==2.34.3", "ably==3.1.4"])
+def test_agent_and_workers_resolve_beside_an_sdk_that_needs_websockets_15(wheel, sdk, tmp_path):
+    options = ["--dry-run", "--ignore-installed", f"roamcast[backend] @ {wheel.as_uri()}", sdk]
+    assert " websockets-15." in check(sys.executable, "-m", "pip", "install", *options, cwd=tmp_path).splitlines()[-1]
 
 
 def test_embedding_application_keeps_its_own_folders(bare_python, tmp_path):

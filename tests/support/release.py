@@ -12,6 +12,7 @@ ROOT = Path(__file__).resolve().parents[2]
 RELEASE_0_2 = "fbb07204"
 RELEASE_0_3 = "b0b2b997"
 RELEASE_0_4 = "1df93c02"
+RELEASE_0_5 = "227368c3"
 
 
 def export(commit: str, target: Path) -> Path:
@@ -24,4 +25,13 @@ def export(commit: str, target: Path) -> Path:
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(archive)) as content:
         content.extractall(target)
-    return target
+    return prefer_to_installed(target)
+
+
+def prefer_to_installed(folder: Path) -> Path:
+    """Let the package `roamcast` in `folder` hide the installed one, and return the folder.
+
+    It has no `__init__.py` of its own, and a namespace package loses to a regular one anywhere on the path.
+    """
+    (folder / "roamcast" / "__init__.py").touch()
+    return folder

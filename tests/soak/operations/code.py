@@ -16,6 +16,7 @@ from roamcast.mss_station import cli
 from roamcast.mss_station.testing import GroupError
 from roamcast.mss_station.testing.fork_server import Forked, ForkServer
 from tests.compat.releases import RELEASES
+from tests.support.release import prefer_to_installed
 
 COMMAND_S = 180
 FOLDERS = ("mh_agent", "middleware", "mss_station", "transport")
@@ -44,7 +45,7 @@ class Code:
         (scratch / "roamcast").mkdir()
         for folder in FOLDERS:
             (scratch / "roamcast" / folder).symlink_to(Path(source, folder).absolute())
-        return cls(scratch)
+        return cls(prefer_to_installed(scratch))
 
     def launch(self, arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str]) -> Forked:
         """Start a command, as `LocalStation.launch` does."""
