@@ -1,4 +1,7 @@
 #!/usr/bin/env python3
+# /// script
+# requires-python = ">=3.11"
+# ///
 """Run the examples, tests, benchmarks and checks of this repository.
 
 `python3 dev.py COMMAND [OPTIONS]` creates the virtual environment `.venv` beside this file, installs only what the
@@ -11,12 +14,15 @@ from __future__ import annotations
 import argparse
 import configparser
 import hashlib
-import importlib.util
+import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
 import sys
+import tempfile
+import textwrap
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -33,6 +39,7 @@ KOTLIN = "mh_agent/kotlin"
 RESULTS = "build/results"
 """The folder in which pytest leaves its results as JUnit XML."""
 PYTHON_MIN = (3, 11)
+PROGRESS_INTERVAL_S = 10.0
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {
     "--bridge": ["postgres"],
@@ -102,6 +109,11 @@ COMMANDS = {
     "kotlin": Command(
         "build the Kotlin agent and install it into the local Maven repository; needs a JDK and Maven",
         [f"mvn --no-transfer-progress -f {KOTLIN} -Dmaven.test.skip install"],
+    ),
+    "setup": Command(
+        "install everything into .venv, for an editor and for running pytest directly",
+        ["pip check"],
+        ["dev"],
     ),
     "test": Command(
         "run the quick tier of tests; --full runs what CI runs, and --long everything",
@@ -194,47 +206,91 @@ def check_python() -> None:
         )
     if os.name != "posix":
         raise SetUpError("Linux, macOS or another POSIX system is needed. On Windows, use WSL.")
-    for name in ("venv", "ensurepip"):
-        if importlib.util.find_spec(name) is None:
-            raise SetUpError(f"This Python has no module {name!r}. On Debian and Ubuntu: apt install python3-venv")
 
 
-def run_quietly(argv: Sequence[str], hint: str) -> None:
-    """Run a set-up step. If it fails, raise SetUpError with the end of its output and `hint`."""
-    done = subprocess.run(argv, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
-    if done.returncode:
-        tail = "\n".join("    " + line for line in done.stdout.splitlines()[-15:])
-        raise SetUpError(f"{' '.join(argv)}\n{tail}\n{hint}")
+def run_step(argv: Sequence[str], hint: str) -> None:
+    """Run a set-up step, and report its latest line now and then. If it fails, raise SetUpError with `hint`."""
+    start = time.monotonic()
+    with tempfile.NamedTemporaryFile() as log:
+
+        def output() -> list[str]:
+            return Path(log.name).read_text(errors="replace").splitlines()
+
+        process = subprocess.Popen(argv, cwd=ROOT, stdout=log, stderr=subprocess.STDOUT)
+        try:
+            while process.returncode is None:
+                try:
+                    process.wait(PROGRESS_INTERVAL_S)
+                except subprocess.TimeoutExpired:
+                    latest = textwrap.shorten("".join(output()[-1:]), 100, placeholder=" ...")
+                    report(f"{time.monotonic() - start:4.0f} s  {latest}")
+        finally:
+            process.kill()
+            process.wait()
+        if process.returncode:
+            tail = "\n".join("    " + line for line in output()[-15:])
+            raise SetUpError(f"{shlex.join(argv)}\n{tail}\n{hint}")
 
 
-def venv_works() -> bool:
-    """Return whether the Python in `.venv` starts. It does not after its base installation was removed."""
+def pip_install(python: str, what: str, arguments: Sequence[str]) -> None:
+    """Run `pip install` in the environment of `python`, and report its progress."""
+    report(f"installing {what}")
+    start = time.monotonic()
+    run_step(
+        [python, "-m", "pip", "install", "--progress-bar=off", *arguments],
+        "The installation failed. It needs a package registry: PyPI, or a mirror in pip's configuration.",
+    )
+    report(f"ready after {time.monotonic() - start:.0f} s")
+
+
+def venv_runs(code: str) -> bool:
+    """Return whether the Python in `.venv` runs `code` without an error."""
     python = program("python")
-    return os.path.exists(python) and subprocess.run([python, "-c", ""], capture_output=True).returncode == 0
+    return os.path.exists(python) and subprocess.run([python, "-Ic", code], capture_output=True).returncode == 0
+
+
+def prepare_venv() -> None:
+    """Provide a `.venv` with pip. One that another tool has made is kept; uv leaves pip out."""
+    if not venv_runs(""):  # it is missing, or its base installation has been removed
+        check_python()
+        report("creating .venv")
+        run_step([sys.executable, "-m", "venv", "--clear", "--without-pip", str(VENV)], "Cannot create .venv.")
+    if not venv_runs(f"import sys; assert sys.version_info >= {PYTHON_MIN}"):
+        raise SetUpError(f"The Python in {VENV} is older than {PYTHON_MIN[0]}.{PYTHON_MIN[1]}. Delete that folder.")
+    if venv_runs("import pip.__main__"):
+        return
+    if venv_runs("import ensurepip"):
+        command = [program("python"), "-m", "ensurepip", "--default-pip"]
+    elif uv := os.environ.get("UV") or shutil.which("uv"):
+        command = [uv, "pip", "install", "--python", program("python"), "pip"]
+    else:
+        raise SetUpError("This Python has no module 'ensurepip'. On Debian and Ubuntu: apt install python3-venv")
+    run_step(command, "Cannot add pip to .venv.")
+
+
+def installed_packages() -> set[str]:
+    """Return the names of the packages in `.venv`."""
+    return {path.name.partition("-")[0] for path in VENV.glob("lib/*/site-packages/*.dist-info")}
 
 
 def install(extras: set[str]) -> None:
     """Install the project with `extras` into `.venv`, unless the stamp file shows that they are installed."""
+    prepare_venv()
     stamp = VENV / "roamcast-stamp"
-    if not venv_works():
-        check_python()
-        report("creating .venv")
-        run_quietly([sys.executable, "-m", "venv", "--clear", str(VENV)], "Cannot create the virtual environment.")
     digest = requirements_digest()
-    recorded = stamp.read_text().split() if stamp.exists() else []
-    is_current = recorded[:1] == [digest]
-    installed = set(recorded[1:]) if is_current else set()
+    try:
+        recorded = json.loads(stamp.read_text())
+        # `uv sync` removes packages, and leaves the stamp.
+        is_current = recorded["digest"] == digest and installed_packages().issuperset(recorded["packages"])
+    except (OSError, ValueError):
+        is_current = False
+    installed = set(recorded["extras"]) if is_current else set()
     if is_current and extras <= installed:
         return
     target = f".[{','.join(sorted(extras))}]" if extras else "."
-    report(f"installing {target} into .venv")
-    start = time.monotonic()
-    run_quietly(
-        [program("python"), "-m", "pip", "install", "--quiet", "-c", "constraints.txt", "-e", target],
-        "The installation failed. It needs a package registry: PyPI, or a mirror in pip's configuration.",
-    )
-    stamp.write_text("\n".join([digest, *sorted(installed | extras)]))
-    report(f"ready after {time.monotonic() - start:.0f} s")
+    pip_install(program("python"), f"{target} into .venv", ["-c", "constraints.txt", "-e", target])
+    state = {"digest": digest, "extras": sorted(installed | extras), "packages": sorted(installed_packages())}
+    stamp.write_text(json.dumps(state))
 
 
 def link_typing_root() -> None:
@@ -244,10 +300,11 @@ def link_typing_root() -> None:
     for line in config["options"]["package_dir"].strip().splitlines():
         name, folder = (part.strip() for part in line.split("="))
         link = TYPING_ROOT.joinpath(*name.split("."))
-        if not link.exists():
+        if name != "roamcast" and not link.exists():
             link.parent.mkdir(parents=True, exist_ok=True)
             link.unlink(missing_ok=True)
             link.symlink_to(os.path.relpath(ROOT / folder, link.parent))
+    (TYPING_ROOT / "roamcast/__init__.py").touch()  # otherwise the tools would prefer an installed wheel
 
 
 def install_system_packages() -> None:
@@ -325,8 +382,9 @@ def plan_tests(options: list[str]) -> TestPlan:
     parser = argparse.ArgumentParser(
         prog="python3 dev.py test",
         usage="%(prog)s [--full | --long | -e NAME] [PATH ...] [OPTIONS of tox] [-- OPTIONS of pytest]",
-        description="Run the quick tier of tests, which takes 5 to 10 minutes on two cores.",
-        epilog="A PATH, such as tests/unit/analytics, limits the run to the tests there.",
+        description="Run the quick tier of tests, which takes 3 to 6 minutes on two cores.",
+        epilog="A folder, such as tests/unit/analytics, limits the run to the tier's tests there. "
+        "Without --full, a named file runs whole. A named test always runs.",
         allow_abbrev=False,
     )
     choice = parser.add_mutually_exclusive_group()
@@ -343,6 +401,11 @@ def plan_tests(options: list[str]) -> TestPlan:
     for_pytest = [*paths, *options[end + 1 :]]
     tier = "long" if chosen.long else "full" if chosen.full else "quick"
     environments = ",".join(chosen.e or ["tiers" if for_pytest else TOX_ENVIRONMENTS[tier]])
+    if tier != "quick" and not for_pytest:
+        if sys.version_info[:2] == PYTHON_MIN:
+            environments += ",lowest"
+        else:
+            report("the lowest versions of the dependencies need Python 3.11, and are left out; see `-e lowest`")
     for_tox = ["-e", environments, *(each for each in others if each not in paths)]
     return TestPlan(tier, [*for_tox, "--", *for_pytest] if for_pytest else for_tox)
 

@@ -22,7 +22,7 @@ NEWER_RELEASE = "trixie"
 """The first Debian release that packages that version."""
 OLDER_RELEASES = ("bookworm", "oldstable")
 POSTGRES_PROGRAMS = ("postgres", "initdb", "psql", "pg_dump", "pg_basebackup")
-PACKAGE_OF = {"promtool": "prometheus", "systemd-analyze": "systemd"} | dict.fromkeys(POSTGRES_PROGRAMS, "postgresql")
+PACKAGE_OF = {"promtool": "prometheus", "systemd-analyze": "systemd", **dict.fromkeys(POSTGRES_PROGRAMS, "postgresql")}
 """The packages of the programs that are not named after theirs."""
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 

@@ -17,6 +17,7 @@ from tests.conformance.scripted.script import Script
 
 USUALLY_IN_CI = ("python", "node")
 """The others share most code with these, are examples or start slowly. The mark `in_ci` chooses others for a test."""
+IN_QUICK_TIER = ("python", "python-relay", "node")
 NEED_MAVEN = ("kotlin", "kotlin-relay")
 
 
@@ -45,7 +46,9 @@ def pytest_generate_tests(metafunc):
 def tier_marks(test, agent):
     chosen = marker.args if (marker := test.get_closest_marker("in_ci")) else USUALLY_IN_CI
     if test.get_closest_marker("quick"):
-        return [pytest.mark.full if agent in chosen else pytest.mark.long] if agent in NEED_MAVEN else []
+        if agent in NEED_MAVEN and agent not in chosen:
+            return [pytest.mark.long]
+        return [] if agent in IN_QUICK_TIER or agent not in OWN_AGENTS else [pytest.mark.full]
     return [] if agent in chosen or agent not in OWN_AGENTS else [pytest.mark.long]
 
 

@@ -25,10 +25,12 @@ def test_lint(step):
     check(*step.split(), PYTHONPATH=str(dev.TYPING_ROOT))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("step", dev.COMMANDS["types"].steps)
 def test_types(step):
     check(*step.split())
 
 
+@pytest.mark.full
 def test_the_site_builds(tmp_path):
     check("mkdocs", "build", "--strict", "--site-dir", tmp_path)

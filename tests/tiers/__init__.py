@@ -11,7 +11,7 @@ TIERS = ("quick", "full", "long")
 """Each test belongs to one tier. `dev.py test` runs a tier together with those before it."""
 
 selected: list[str] = list(TIERS)
-"""The tiers whose tests this process runs. pytest's option `--tier` narrows them."""
+"""The tiers whose tests this process runs. `selection.py` narrows them."""
 
 
 def sample_size(*, full: int, long: int, soak: int | None = None) -> int:

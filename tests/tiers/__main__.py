@@ -16,10 +16,12 @@ from pathlib import Path, PurePosixPath
 from pytest import ExitCode
 
 from dev import RESULTS, ROOT, run_forwarding_signals
-from tests.tiers import TIERS
+from tests.tiers import TIERS, dependencies
 
 PASSES = {"quick": [("quick",)], "full": [("quick",), ("full",)], "long": [TIERS]}
 """The tiers of each pass through the stages."""
+FURTHER_EXTRAS = ("bench", "courier", "docs", "test", "types")
+"""What tests beyond the quick tier need. CI installs these after that tier, and so shows that it runs without them."""
 WITH_PROCESSES = ("tests/docs", "tests/conformance", "tests/compat", "tests/integration")
 REPORTING = ("-q", "-rfE", "--instafail", "--durations=5")
 BUILD_KOTLIN = (sys.executable, "-m", "tests.support.kotlin")
@@ -72,12 +74,14 @@ def split_arguments(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
     return paths or ["tests"], options
 
 
-def commands(tiers: Sequence[str], paths: Sequence[str]) -> Iterator[tuple[str, list[str]]]:
+def commands(
+    tiers: Sequence[str], paths: Sequence[str], tier_options: Sequence[str]
+) -> Iterator[tuple[str, list[str]]]:
     """Yield the name and pytest's arguments of each stage that has something to run."""
     for stage in stages(tiers):
         if chosen := list(within(stage.folders, paths)):
             name = f"{tiers[-1]}-{stage.name}"
-            selection = [*(f"--tier={each}" for each in tiers), "-m", stage.marks]
+            selection = [*tier_options, "-m", stage.marks]
             spreading = [f"-n{stage.workers}", "--dist=loadfile", "--no-loadscope-reorder"]
             yield name, [*selection, *spreading, f"--junitxml={ROOT / RESULTS / name}.xml", *chosen]
 
@@ -85,9 +89,13 @@ def commands(tiers: Sequence[str], paths: Sequence[str]) -> Iterator[tuple[str, 
 def rounds(tier: str, paths: Sequence[str], *, in_turn: bool) -> Iterator[dict[str, list[str]]]:
     """Yield the commands that run at the same time, by name."""
     for tiers in PASSES[tier]:
+        # A named test runs in any pass that gets it, so only the last one does.
+        chosen = [path for path in paths if "::" not in path or tier in tiers]
+        tier_options = [] if tier == "quick" else [f"--tier={each}" for each in tiers]
+        together = dict(commands(tiers, chosen, tier_options))
         if in_turn:
-            yield from ({name: arguments} for name, arguments in commands(tiers, paths))
-        elif together := dict(commands(tiers, paths)):
+            yield from ({name: arguments} for name, arguments in together.items())
+        elif together:
             yield together
 
 
@@ -96,7 +104,13 @@ def main(tier: str, *arguments: str) -> int:
     harmless = {ExitCode.OK, ExitCode.NO_TESTS_COLLECTED} | (set() if "-x" in options else {ExitCode.TESTS_FAILED})
     codes: set[int] = set()
     builds = [BUILD_KOTLIN] if tier != "quick" and not arguments else []
+    may_name_tests = bool(options) or not all((ROOT / path).is_dir() for path in paths)
+    has_further_extras = False
     for together in rounds(tier, paths, in_turn=tier == "long" or bool(options)):
+        is_quick = all(name.startswith("quick") for name in together) and not may_name_tests
+        if not is_quick and not has_further_extras:
+            dependencies.install(FURTHER_EXTRAS)
+            has_further_extras = True
         print(f"\nRunning {', '.join(together)}", flush=True)
         programs = [[sys.executable, "-m", "pytest", *REPORTING, *each, *options] for each in together.values()]
         codes.update(run_forwarding_signals([*programs, *builds]))

@@ -1,4 +1,7 @@
-"""A pytest plugin that gives each test its tier, and runs only the tiers that `--tier` names.
+"""A pytest plugin that gives each test its tier, and chooses the tests of a run.
+
+Without `--tier`, a run has the quick tier and whatever the command line names: files, and the matches of `-k`, `-m`,
+`--last-failed` or `--agent`. With `--tier`, it has those tiers. A test that is named as `FILE::TEST` runs in any case.
 
 The mark nearest to a test decides: that of its case, its function, or its module. A function's mark with arguments,
 such as `quick("README.md")`, applies to the cases with those ids and takes precedence over the function's plain mark.
@@ -6,8 +9,10 @@ such as `quick("README.md")`, applies to the cases with those ids and takes prec
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -28,12 +33,52 @@ COSTLY_FOLDERS = (
 """Their tests start processes, audits or simulations, and are `full` unless marked. All other tests are `quick`."""
 
 
+@dataclass(frozen=True)
+class Choice:
+    tiers: Sequence[str]
+    named: Sequence[tuple[Path, str]]
+    """The tests that run whatever their tier, each as its file and its name. An empty name means the whole file."""
+
+    def includes(self, item: pytest.Item) -> bool:
+        name = item.nodeid.partition("::")[2]
+        wanted = [test for file, test in self.named if file == item.path]
+        is_named = any(test in ("", name) or name.startswith((f"{test}[", f"{test}::")) for test in wanted)
+        return is_named or tier_of(item) in self.tiers
+
+
+CHOICE = pytest.StashKey[Choice]()
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", action="append", choices=tiers.TIERS, help="run only this tier; repeatable")
+    text = "run only this tier; repeatable (default: quick, and the files and tests that are named)"
+    parser.addoption("--tier", action="append", choices=[*tiers.TIERS, "all"], help=text)
+
+
+def choose(config: pytest.Config) -> Choice:
+    arguments = (argument.partition("::") for argument in config.args)
+    paths = [(Path(os.path.abspath(config.invocation_params.dir / path)), test) for path, _, test in arguments]
+    if given := config.getoption("--tier"):
+        return Choice(tiers.TIERS if "all" in given else given, [(path, test) for path, test in paths if test])
+    # An expression such as "not spark" leaves tests out, and names none.
+    searches = any(text and not re.match(r"\W*not\b", text) for text in (config.option.keyword, config.option.markexpr))
+    repeats = config.getoption("lf", False) and config.cache.get("cache/lastfailed", {})
+    if searches or repeats or config.getoption("--agent", None):
+        return Choice(tiers.TIERS, [])
+    return Choice(["quick"], [(path, test) for path, test in paths if path.is_file()])
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    choice = session.config.stash[CHOICE] = choose(session.config)
+    # A named case may be one of the repetitions that only the long tier generates.
+    tiers.selected[:] = tiers.TIERS if choice.named and not session.config.getoption("--tier") else choice.tiers
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if tiers.selected == ["quick"] and not config.getoption("--tier") and config.get_verbosity() >= 0:
+        terminalreporter.write_line("Only the quick tier was selected. For more, name a file or add --tier all.")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    tiers.selected[:] = config.getoption("--tier") or tiers.TIERS
     for tier in tiers.TIERS:
         config.addinivalue_line("markers", f"{tier}(*ids): the test, or its cases with these ids, is in this tier")
 
@@ -51,11 +96,14 @@ def tier_of(item: pytest.Item) -> str:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Skip a file that can have no selected test. Every worker would otherwise import it, with all that it needs."""
-    if "long" in tiers.selected:  # a conftest.py may mark cases as long
+    choice = config.stash[CHOICE]
+    if "long" in choice.tiers:  # a conftest.py may mark cases as long
+        return None
+    if any(file == collection_path for file, _ in choice.named):
         return None
     if collection_path.match("test_*.py") and collection_path.is_relative_to(config.rootpath):
         marked = re.findall(r"\bmark\.(\w+)", collection_path.read_text("utf-8"))
-        if {default_tier(collection_path.relative_to(config.rootpath).as_posix()), *marked}.isdisjoint(tiers.selected):
+        if {default_tier(collection_path.relative_to(config.rootpath).as_posix()), *marked}.isdisjoint(choice.tiers):
             return True
     return None
 
@@ -74,6 +122,6 @@ def pytest_pycollect_makeitem(name: str) -> Generator[None, Any, Any]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    others = {item for item in items if tier_of(item) not in tiers.selected}
+    others = {item for item in items if not config.stash[CHOICE].includes(item)}
     config.hook.pytest_deselected(items=list(others))
     items[:] = [item for item in items if item not in others]

@@ -94,7 +94,7 @@ CHANGES: dict[str, Change] = {
 }  # fmt: skip
 
 
-@pytest.mark.quick
+@pytest.mark.quick("live_causal")
 @pytest.mark.parametrize("kind", CHANGES)
 def test_what_a_station_does_wrong(kind: str) -> None:
     world, x, y = live_story()

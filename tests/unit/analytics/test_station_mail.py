@@ -111,7 +111,7 @@ CASES: dict[str, tuple[World, set[str], str]] = {
 }
 
 
-@pytest.mark.quick
+@pytest.mark.quick("swapped")
 @pytest.mark.parametrize("name", CASES)
 def test_one_thing_wrong(name: str) -> None:
     world, kinds, witness = CASES[name]

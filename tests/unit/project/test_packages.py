@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import configparser
+import sys
+import tomllib
 from pathlib import Path, PurePosixPath
 
 import pytest
 
 import dev
+from tests.tiers import dependencies
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +23,33 @@ def setup_cfg(root: Path) -> configparser.ConfigParser:
 def test_packages_are_the_folders(setup_cfg, package_sources):
     listed = setup_cfg["options"]["packages"].split()
     folders = {"roamcast." + PurePosixPath(s.path).parent.as_posix().replace("/", ".") for s in package_sources}
-    assert sorted(listed) == sorted(folders)
+    assert sorted(listed) == ["roamcast", *sorted(folders)]
+
+
+def test_pyproject_leaves_the_metadata_to_setup_cfg(setup_cfg, root):
+    project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
+    del project["dynamic"]
+    assert project == {
+        "name": setup_cfg["metadata"]["name"],
+        "requires-python": setup_cfg["options"]["python_requires"],
+    }
+
+
+def test_every_run_time_dependency_has_a_lower_bound_for_ci_to_install():
+    declared = dependencies.requirements(dependencies.RUN_TIME_EXTRAS)
+    assert set(dependencies.lower_bounds(declared)) == {each.name for each in declared}
+
+
+@pytest.mark.parametrize("extra", [*dependencies.RUN_TIME_EXTRAS, "audit-cluster"])
+def test_no_extra_has_a_bound_that_another_hides_from_ci(extra):
+    def bounds(*extras):
+        return dependencies.lower_bounds(dependencies.requirements(extras)).items()
+
+    assert bounds(extra) <= bounds() | bounds(*dependencies.RUN_TIME_EXTRAS)
+
+
+def test_agent_and_workers_accept_websockets_15():
+    assert dependencies.lower_bounds(dependencies.requirements(["backend"]))["websockets"].major <= 15
 
 
 def test_every_package_has_its_init(package_sources):
@@ -43,7 +72,7 @@ def test_console_scripts_exist(setup_cfg, package_sources):
 
 
 def test_every_command_of_dev_has_its_target(setup_cfg, project_files):
-    tools = {"tox", "ruff", "mypy", "lint-imports", "mkdocs", "mvn"}
+    tools = {"pip", "tox", "ruff", "mypy", "lint-imports", "mkdocs", "mvn"}
     scripts = {line.split("=")[0].strip() for line in setup_cfg["options.entry_points"]["console_scripts"].split("\n")}
     for name, command in dev.COMMANDS.items():
         assert command.extras_for(list(command.option_extras)) <= set(setup_cfg["options.extras_require"]), name
@@ -80,9 +109,26 @@ def test_dev_refuses_an_old_python_with_a_clear_text(monkeypatch):
 
 
 def test_dev_names_a_missing_venv_module(monkeypatch):
-    monkeypatch.setattr(dev.importlib.util, "find_spec", lambda name: None)
+    monkeypatch.setattr(dev, "venv_runs", lambda code: "pip" not in code)
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.delenv("UV", raising=False)
     with pytest.raises(dev.SetUpError, match="python3-venv"):
-        dev.check_python()
+        dev.prepare_venv()
+
+
+def test_dev_reports_progress_while_a_step_runs_and_the_output_if_it_fails(monkeypatch, tmp_path):
+    step = """if True:
+        import os, sys, time
+        print("Collecting pyspark", flush=True)
+        while not os.path.exists(sys.argv[1]):
+            time.sleep(0.01)
+        sys.exit("No space left")
+    """
+    reported = tmp_path / "reported"
+    monkeypatch.setattr(dev, "PROGRESS_INTERVAL_S", 0.01)
+    monkeypatch.setattr(dev, "report", lambda text: text.endswith(" s  Collecting pyspark") and reported.touch())
+    with pytest.raises(dev.SetUpError, match="No space left\nThe remedy"):
+        dev.run_step([sys.executable, "-c", step, str(reported)], "The remedy.")
 
 
 def test_dev_names_a_missing_maven(monkeypatch, tmp_path, capsys):
@@ -131,14 +177,18 @@ def test_benchmarks_unpack_only_the_brokers_that_they_need(options, brokers):
     assert dev.brokers_for(options) == brokers
 
 
-def test_dev_installs_an_extra_once(tmp_path, monkeypatch):
+def test_dev_installs_an_extra_again_only_if_packages_were_removed(tmp_path, monkeypatch):
     targets = []
     monkeypatch.setattr(dev, "VENV", tmp_path)
-    monkeypatch.setattr(dev, "venv_works", lambda: True)
-    monkeypatch.setattr(dev, "run_quietly", lambda argv, hint: targets.append(argv[-1]))
+    monkeypatch.setattr(dev, "prepare_venv", lambda: None)
+    (package := tmp_path / "lib/python3/site-packages/tabulate-1.dist-info").mkdir(parents=True)
+    monkeypatch.setattr(dev, "run_step", lambda argv, hint: targets.append(argv[-1]))
     for extras in (set(), set(), {"station"}, {"tox"}, {"station"}, {"station", "tox"}):
         dev.install(extras)
     assert targets == [".", ".[station]", ".[tox]"]
+    package.rmdir()
+    dev.install({"station"})
+    assert targets[3:] == [".[station]"]
 
 
 @pytest.mark.parametrize(

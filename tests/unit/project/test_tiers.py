@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import PurePosixPath
@@ -57,11 +58,63 @@ def run_pytest(root, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("options", "expected"), [(["--tier=quick"], QUICK), (["--tier=full"], FULL), ([], QUICK | FULL | LONG)]
+    ("options", "expected"), [(["--tier=quick"], QUICK), (["--tier=full"], FULL), (["--tier=all"], QUICK | FULL | LONG)]
 )
 def test_the_nearest_mark_or_else_the_folder_decides_the_tier(run_pytest, options, expected):
     output, results = run_pytest(SUITE, *options)
     assert {result.test for result in results} == expected, output
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("", QUICK),
+        ("tests/integration", {"test_table[a]"}),
+        ("-k 'not table'", {"test_unit"}),
+        ("-k module", {"test_module"}),
+        ("-m long -k sample", {"test_sample[0]", "test_sample[1]"}),
+        ("--last-failed", QUICK),
+        ("tests/unit tests/integration/test_b.py", {"test_unit", "test_process"}),
+        ("tests tests/integration/test_b.py", {*QUICK, "test_process"}),
+        ("tests/integration/test_c.py::test_sample[1]", {"test_sample[1]"}),
+        ("--tier=quick tests/integration/test_c.py", {"test_table[a]"}),
+        ("--tier=quick tests/integration/test_b.py::test_process", {"test_process"}),
+        ("--tier=full tests/integration/test_c.py::test_table", {"test_table[a]", "test_table[b]", "test_table[c]"}),
+    ],
+)
+def test_pytest_runs_the_quick_tier_and_whatever_is_named(run_pytest, typed, expected):
+    output, results = run_pytest(SUITE, *shlex.split(typed))
+    assert {result.test for result in results} == expected, output
+
+
+@pytest.mark.full
+def test_the_last_failure_is_repeated_whatever_its_tier(run_pytest):
+    run_pytest(SUITE | {"tests/integration/test_b.py": "def test_process(): assert False"}, "--tier=full")
+    output, results = run_pytest(SUITE, "--last-failed")
+    assert [result.test for result in results] == ["test_process"], output
+
+
+def test_a_named_test_runs_in_one_pass():
+    rounds = runner.rounds("full", ["tests/unit/test_a.py::test_unit"], in_turn=False)
+    assert [list(together) for together in rounds] == [["full-units"]]
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("quick", "run"),
+        ("quick tests/unit", "run"),
+        ("quick tests/unit/test_a.py", "install run"),
+        ("full", "run install run"),
+    ],
+)
+def test_further_extras_are_installed_only_for_tests_beyond_the_quick_tier(typed, expected, monkeypatch):
+    steps = []
+    monkeypatch.setattr(runner.dependencies, "install", lambda extras: steps.append("install"))
+    monkeypatch.setattr(runner, "run_forwarding_signals", lambda programs: steps.append("run") or [0])
+    runner.main(*typed.split())
+    assert steps == expected.split()
 
 
 def test_a_mark_for_a_missing_case_is_an_error(run_pytest):
@@ -103,6 +156,7 @@ def test_a_path_limits_the_stages():
 )
 def test_the_run_passes_only_if_tests_ran_and_every_stage_passed(options, codes, expected, monkeypatch):
     remaining = iter(codes)
+    monkeypatch.setattr(runner.dependencies, "install", lambda extras: None)
     monkeypatch.setattr(runner, "run_forwarding_signals", lambda programs: [next(remaining) for _ in programs])
     assert (runner.main("quick", *options), list(remaining)) == (expected, [])
 
@@ -111,13 +165,14 @@ def test_the_run_passes_only_if_tests_ran_and_every_stage_passed(options, codes,
     ("typed", "tier", "for_tox"),
     [
         ("", "quick", "-e tiers"),
-        ("--full --install-system-packages", "full", "-e tiers,agent59-sample"),
-        ("--long -r", "long", "-e tiers,agent59 -r"),
+        ("--full --install-system-packages", "full", "-e tiers,agent59-sample,lowest"),
+        ("--long -r", "long", "-e tiers,agent59,lowest -r"),
         ("--long tests/unit/ -- -x", "long", "-e tiers -- tests/unit/ -x"),
         ("-e tests -- tests/fuzz", "quick", "-e tests -- tests/fuzz"),
     ],
 )
-def test_the_options_of_dev(typed, tier, for_tox):
+def test_the_options_of_dev(typed, tier, for_tox, monkeypatch):
+    monkeypatch.setattr(dev, "PYTHON_MIN", sys.version_info[:2])
     plan = dev.plan_tests(typed.split())
     assert (plan.tier, plan.tox_options) == (tier, for_tox.split())
 
